@@ -155,7 +155,7 @@ class LogStore(Protocol):
         """The next of these rows after `key`, about `bytes_max` of them; none only at the end. Raises DamagedRow."""
 
 
-class Stream(Protocol):
+class Pipeline(Protocol):
     """How far the commands of this node for a group have come.
 
     Attributes:
@@ -177,12 +177,12 @@ class AnyGroup(Protocol):
     """A group of any kind: replicated, in the memory of this node, or in the memory of another one."""
 
     @property
-    def stream(self) -> Stream:
-        """This node's stream into the group, for reading."""
+    def pipeline(self) -> Pipeline:
+        """This node's pipeline into the group, for reading."""
 
     @property
     def leads(self) -> bool:
         """Whether this node answers for the group."""
 
     def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
-        """Submit one command, in pieces, on this node's stream; see `Group.submit`."""
+        """Submit one command, in pieces, on this node's pipeline; see `Group.submit`."""

@@ -10,6 +10,6 @@ SESSION_GRACE_MS = 5_000
 """A node that is silent for longer loses its sessions, and one that lacks a leader for longer closes its clients."""
 SESSION_GRACE_MS_MIN = 2_000
 RESEND_MS = 1_000
-"""If the oldest batch of an origin stream makes no progress for this long, the stream is sent again."""
+"""If the oldest batch of a command pipeline makes no progress for this long, the pipeline is sent again."""
 
 assert FAILOVER_MS_MAX < SESSION_GRACE_MS, "the clients of the other nodes outlast an election"

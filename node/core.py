@@ -2,7 +2,7 @@
 
 The driver feeds it envelopes, ticks and write completions, and executes the turn that `flush` returns. The simulator
 does the same with many nodes in one process. On a message's path it stands between `session` and `cluster`: commands
-go from the sessions to the host's origin streams, and the effects of applied entries go back to the sessions.
+go from the sessions to the host's command pipelines, and the effects of applied entries go back to the sessions.
 """
 
 from collections import deque
@@ -117,7 +117,7 @@ class NodeCore:
         self._queue_queries: dict[int, tuple[int, int]] = {}  # (group, uid) by request id
         self._ids = 0
         self.read_waiters: list[Callable[[], None]] = []
-        # For each transient group of another node: positions in its origin stream, with the requests up to there.
+        # For each transient group of another node: positions in its command pipeline, with the requests up to there.
         self._forwarded: dict[int, deque[tuple[int, list[int]]]] = {}
 
     def _open_control_loops(self, disk: DiskGauges, *, moves_queues: bool) -> None:
@@ -181,7 +181,7 @@ class NodeCore:
     # -- NodeInterface --------------------------------------------------------------------------------------
 
     def submit(self, group: int, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
-        """Append one command, or several that belong together, to this node's origin stream of a group.
+        """Append one command, or several that belong together, to this node's command pipeline of a group.
 
         An epoch can end between two turns. Until the sessions have learnt that, their commands end with it: in the
         next epoch, a channel's later messages would be stored without its earlier ones.
@@ -192,7 +192,7 @@ class NodeCore:
         if group in self.host.transients.links and (request_ids := commands.request_ids(parts)):
             # Another node's transient group replies only locally. Here, "applied" stands in for the reply.
             forwarded = self._forwarded.setdefault(group, deque())
-            forwarded.append((self.host.directory[group].stream.submitted, request_ids))
+            forwarded.append((self.host.directory[group].pipeline.submitted, request_ids))
 
     def submit_background(self, group: int, parts: tuple[bytes, ...]) -> None:
         self.host.directory.submit_background(group, parts)
@@ -485,7 +485,7 @@ class NodeCore:
 
     def _reply_to_forwarded(self) -> None:
         for group, forwarded in list(self._forwarded.items()):
-            applied = self.host.directory[group].stream.applied
+            applied = self.host.directory[group].pipeline.applied
             replies: list[Reply] = []
             while forwarded and forwarded[0][0] <= applied:
                 replies += [Reply(request_id, 0) for request_id in forwarded.popleft()[1]]

@@ -1,7 +1,7 @@
 """What propose, replicate, commit and apply cost in CPU: python -m bench.micro.consensus.
 
 Three hosts in one process, with stores in memory that are durable at once and a machine that does nothing, so that
-only origin streams, Raft and the host are measured. Each round submits the commands of one turn at one node
+only command pipelines, Raft and the host are measured. Each round submits the commands of one turn at one node
 and goes on until all three have applied them: three nodes' work.
 """
 

@@ -164,7 +164,7 @@ class PeerValidator:
             raise PeerProtocolError(f"a hollow entry of group {group.id} that nobody can read")
 
     def check_batch(self, sender: int, boot: int, batch: Batch) -> None:
-        """Check commands of a peer's stream into a group of the cluster, or into a transient group."""
+        """Check commands of a peer's pipeline into a group of the cluster, or into a transient group."""
         is_transient = 0 < owner_of(batch.group) <= NODE_ID_MAX
         machine: StateMachine = (
             self._transient.machine if is_transient else self.check_group(batch.group, 0).machine
@@ -195,7 +195,7 @@ class PeerValidator:
         if expect.origin and not is_relayed:
             if not _are_nodes([expect.origin]) or expect.origin == sender:
                 raise PeerProtocolError(f"nothing can be passed on to node {expect.origin}")
-        elif link is not None and expect.epoch == link.stream.epoch and expect.seq > link.stream.next_seq:
+        elif link is not None and expect.epoch == link.pipeline.epoch and expect.seq > link.pipeline.next_seq:
             raise PeerProtocolError(f"group {expect.group} had no batch {expect.seq - 1}")
 
     def admits(self, message: PeerMessage) -> bool:

@@ -36,7 +36,7 @@ class SessionExpiry:
         self._led: dict[int, tuple[int, int]] = {}
 
     def end_origins(self, roster: Roster, now_ms: int, turn: Turn) -> None:
-        """As a leader, propose to end the streams of dead processes."""
+        """As a leader, propose to end the pipelines of dead processes."""
         reports = self._detector.reports_health
         self._stalled = {key: term for key, term in self._stalled.items() if reports(key[1], Health.STALLED)}
         for group in self._groups.values():
@@ -71,7 +71,7 @@ class SessionExpiry:
         """
         detector, metadata = self._detector, self._groups[METADATA_GROUP]
         for link in self._links.values():
-            if not link.stream.pending or link.owner in detector.contacts:
+            if not link.pipeline.pending or link.owner in detector.contacts:
                 continue
             if metadata.origins.get(link.owner)[1] == ENDED:
                 turn.lost.append(link.id)
@@ -82,7 +82,7 @@ class SessionExpiry:
                 turn.unreachable.append(link.id)
             else:
                 continue
-            link.stream.restart()
+            link.pipeline.restart()
 
     def _death_reason(self, node: int, boot: int, now_ms: int, led_ms: int) -> str:
         """Why this node, which has led a group for `led_ms`, takes a peer's process for dead. Empty if it does not."""
@@ -90,7 +90,7 @@ class SessionExpiry:
         if boot < peer.boot:
             return "it has restarted"
         if self._detector.reports_health(node, Health.STALLED):
-            # It has closed its clients, but may be unable to say so: its stream waits for its own replica.
+            # It has closed its clients, but may be unable to say so: its pipeline waits for its own replica.
             return STALLED
         is_refusing = peer.ended and boot == peer.boot
         silent_ms = now_ms - peer.heard_ms

@@ -34,7 +34,7 @@ class GroupDirectory(dict[int, AnyGroup]):
         if handle is None or handle.version < RELEASE_0_4:
             self[group].submit(parts)
         else:
-            handle.stream.submit_background(parts)
+            handle.pipeline.submit_background(parts)
             handle.touch()
 
     def log_time(self, group: int) -> int:

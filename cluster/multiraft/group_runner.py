@@ -70,28 +70,28 @@ class GroupRunner:
                 continue
             if messages := group.tick():
                 self.send(group, messages)
-            if group.stream.pending and group.raft.leader:
+            if group.pipeline.pending and group.raft.leader:
                 self._resend_overdue(replicas.handles[group.id], group.raft.leader)
         for gateway in replicas.gateways.values():
             gateway.tick(self._clock.now_ms, STATUS_REPORTS * self._health.detector.report_ms)
-            if gateway.stream.pending and gateway.leader:
+            if gateway.pipeline.pending and gateway.leader:
                 self._resend_overdue(gateway, gateway.leader)
 
     def _resend_overdue(self, handle: Handle, leader: int) -> None:
-        stream, now_ms = handle.stream, self._clock.now_ms
-        if now_ms - stream.resent_at_ms < RESEND_MS * stream.patience:
+        pipeline, now_ms = handle.pipeline, self._clock.now_ms
+        if now_ms - pipeline.resent_at_ms < RESEND_MS * pipeline.patience:
             return
-        oldest = stream.pending[0].seq
+        oldest = pipeline.pending[0].seq
         # Its Expect may be lost; a leader that is not ready ignores the batches.
-        stream.leader = leader
-        if stream.resend_mark == oldest:
+        pipeline.leader = leader
+        if pipeline.resend_mark == oldest:
             self._resend(handle)
-        stream.resend_mark = oldest
-        stream.resent_at_ms = now_ms
+        pipeline.resend_mark = oldest
+        pipeline.resent_at_ms = now_ms
 
     def _resend(self, handle: Handle) -> None:
         output = GroupOutput()
-        handle.resend(handle.stream.pending[0].seq, self._clock.now_ms, output)
+        handle.resend(handle.pipeline.pending[0].seq, self._clock.now_ms, output)
         self._dispatch_any(handle, output)
 
     def receive_expect(self, handle: Handle, leader: int, expect: Expect) -> None:
@@ -105,7 +105,7 @@ class GroupRunner:
                 self._open.envelope(node).expects.append(group.intake.expect_of(node))
         # The leader's link to this node may have been up first, and its request has found no way back.
         for handle in self._replicas.handles.values():
-            if handle.stream.pending and handle.stream.leader == node:
+            if handle.pipeline.pending and handle.pipeline.leader == node:
                 self._resend(handle)
 
     def peer_down(self, node: int) -> None:
@@ -185,7 +185,7 @@ class GroupRunner:
             else:
                 self._open.envelope(node).expects.append(expect)
         if output.batches or output.effects or output.passed or output.reset:
-            self.dispatch_stream(group.id, output)
+            self.dispatch_batches(group.id, output)
         if (group.outboxes.fresh or group.has_new_status) and group.leads:
             self._relay.publish(group)
         for report in output.checksums:
@@ -199,9 +199,9 @@ class GroupRunner:
         if isinstance(handle, Group):
             self.dispatch(handle, output)
         else:
-            self.dispatch_stream(handle.id, output)
+            self.dispatch_batches(handle.id, output)
 
-    def dispatch_stream(self, gid: int, output: GroupOutput) -> None:
+    def dispatch_batches(self, gid: int, output: GroupOutput) -> None:
         """The part of an output that concerns this node's own commands and sessions."""
         turn = self._open.turn
         for node, batch in output.batches:

@@ -45,7 +45,7 @@ from cluster.replication.envelope import (
 from cluster.replication.gateway import Gateway
 from cluster.replication.group import Group, Handle
 from cluster.replication.messenger import Messenger
-from cluster.replication.origin import BOOT_MAX, EPOCH_SHIFT, OriginStream
+from cluster.replication.origin import BOOT_MAX, EPOCH_SHIFT, CommandPipeline
 from cluster.replication.relay import Relay, RelayInterface
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.transient_group import TransientLink
@@ -141,26 +141,26 @@ class Host:
 
     def _register(self, handle: Handle | TransientLink) -> None:
         self.directory[handle.id] = handle
-        handle.stream.admits = partial(self.windows.admits_batch, handle.id)
+        handle.pipeline.admits = partial(self.windows.admits_batch, handle.id)
 
     def _new_group(
         self,
         draw: Callable[[int, int], int],
         machine: StateMachine,
-        stream: OriginStream,
+        pipeline: CommandPipeline,
         gateway: Gateway | None,
     ) -> Group:
-        view, own = self._store.view(stream.group), self.options
+        view, own = self._store.view(pipeline.group), self.options
         options = RaftOptions(
-            self.node, stream.group, own.heartbeat_ticks, own.election_ticks, first_tick=self.clock.ticks
+            self.node, pipeline.group, own.heartbeat_ticks, own.election_ticks, first_tick=self.clock.ticks
         )
         raft = Raft(options, view, draw, view.snapshot_meta().index, self.clock)
-        raft.admits = partial(self.windows.admits, stream.group)
+        raft.admits = partial(self.windows.admits, pipeline.group)
         return Group(
             raft,
             machine,
             self._store,
-            stream,
+            pipeline,
             self.replicas.touched,
             gateway=gateway,
             newest=own.version,
@@ -221,7 +221,7 @@ class Host:
             frames,
             clock,
             messenger=messenger,
-            dispatch=self._runner.dispatch_stream,
+            dispatch=self._runner.dispatch_batches,
             delete=self._delete_replica,
         )
         self._validator = PeerValidator(
@@ -323,7 +323,7 @@ class Host:
     # -- commands, time and the disk -------------------------------------------------------------------
 
     def submit(self, group: int, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
-        """Submit one command, in pieces, on this node's stream into any group; see `Group.submit`."""
+        """Submit one command, in pieces, on this node's pipeline into any group; see `Group.submit`."""
         self.directory[group].submit(parts, is_deferred=is_deferred)
 
     def set_clock(self, now_ms: int) -> None:

@@ -17,7 +17,7 @@ from cluster.raft.membership import is_voter, members
 from cluster.replication.envelope import RelayStatus
 from cluster.replication.gateway import Gateway
 from cluster.replication.group import Group, Handle
-from cluster.replication.origin import OriginStream
+from cluster.replication.origin import CommandPipeline
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.take_over import MUTE, SERVING
 from cluster.roster import Roster
@@ -45,7 +45,7 @@ class ReplicaSet:
         store: LogStore,
         machines: Mapping[int, StateMachine],
         *,
-        new_group: Callable[[StateMachine, OriginStream, Gateway | None], Group],
+        new_group: Callable[[StateMachine, CommandPipeline, Gateway | None], Group],
         on_handle: Callable[[Handle], None],
     ) -> None:
         self.groups: dict[int, Group] = {}
@@ -110,12 +110,12 @@ class ReplicaSet:
         first = first_configuration_of(self._roster, gid)
         if self._node in first.voters and gid not in self._store.groups():
             self._store.add(gid, first, recovering=not self._is_intact)
-        stream = OriginStream(self._node, gid, self._epoch)
+        pipeline = CommandPipeline(self._node, gid, self._epoch)
         is_stored = gid == METADATA_GROUP or self._is_stored(gid)
         if gid != METADATA_GROUP and (not is_stored or self._store.view(gid).initial_state()[0].recovering):
-            self._use_gateway(stream, Configuration(self._roster.placements[gid].voters), cursor=0)
+            self._use_gateway(pipeline, Configuration(self._roster.placements[gid].voters), cursor=0)
         if is_stored:
-            self._open(stream)
+            self._open(pipeline)
         self.handles[gid].submit(())  # begins the epoch of this process, and so ends the earlier one
 
     def _is_stored(self, gid: int) -> bool:
@@ -125,10 +125,12 @@ class ReplicaSet:
         is_empty = view.initial_state()[0].recovering and not view.last_index()
         return not is_empty or any(self._store.stored_below(gid, MARK_MAX))
 
-    def _open(self, stream: OriginStream) -> None:
+    def _open(self, pipeline: CommandPipeline) -> None:
         """Load a replica from the store. It is mute if the shard has a gateway."""
-        machine = self._machines.pop(stream.group, None) or self._template()
-        group = self.groups[stream.group] = self._new_group(machine, stream, self.gateways.get(stream.group))
+        machine = self._machines.pop(pipeline.group, None) or self._template()
+        group = self.groups[pipeline.group] = self._new_group(
+            machine, pipeline, self.gateways.get(pipeline.group)
+        )
         if group.state is SERVING:
             self._use(group)
 
@@ -136,10 +138,12 @@ class ReplicaSet:
         self.handles[handle.id] = handle
         self._on_handle(handle)
 
-    def _use_gateway(self, stream: OriginStream, configuration: Configuration, *, cursor: int) -> None:
-        gateway = self.gateways[stream.group] = Gateway(stream, configuration, self.touched_gateways, cursor)
-        if stream.leader == self._node:
-            stream.leader = 0
+    def _use_gateway(self, pipeline: CommandPipeline, configuration: Configuration, *, cursor: int) -> None:
+        gateway = self.gateways[pipeline.group] = Gateway(
+            pipeline, configuration, self.touched_gateways, cursor
+        )
+        if pipeline.leader == self._node:
+            pipeline.leader = 0
         self._use(gateway)
 
     def create(self, gid: int) -> Group | None:
@@ -148,7 +152,7 @@ class ReplicaSet:
             if self._store.is_full and gid not in self._store.groups():
                 return None  # the leader's next heartbeat tries again
             self._store.add(gid, first_configuration_of(self._roster, gid), recovering=True)
-            self._open(self.gateways[gid].stream)
+            self._open(self.gateways[gid].pipeline)
         return self.groups.get(gid)
 
     def on_take_over(self, group: Group) -> None:
@@ -171,7 +175,7 @@ class ReplicaSet:
         self._deleting[gid] = turn
         was_serving, barriers = group.state is SERVING, group.delete()
         if was_serving:
-            self._use_gateway(group.stream, group.configuration, cursor=group.applied)
+            self._use_gateway(group.pipeline, group.configuration, cursor=group.applied)
             gateway = self.gateways[gid]
             gateway.version = group.version
             gateway.touch()

@@ -62,7 +62,7 @@ class Rest:
         if not all(map(_is_quiescent, self._replicas.groups.values())):
             return False
         for gateway in self._replicas.gateways.values():
-            if gateway.stream.pending or gateway.stream.has_gathered:
+            if gateway.pipeline.pending or gateway.pipeline.has_gathered:
                 return False
         if self._requests.pending or self._repair.pending or self._backups.running or self._backups.served:
             return False

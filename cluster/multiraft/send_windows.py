@@ -84,7 +84,7 @@ class SendWindows:
     def _has_room(self, window: int) -> bool:
         if window == BATCHES:
             senders: list[Handle | TransientLink] = [*self._handles.values(), *self._links.values()]
-            sizes = [each.stream.unapplied_bytes for each in senders if each.leader]
+            sizes = [each.pipeline.unapplied_bytes for each in senders if each.leader]
         else:
             leads = [group.raft.leadership for group in self._groups.values()]
             sizes = [

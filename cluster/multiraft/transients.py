@@ -7,7 +7,7 @@ from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.peer import Peer
 from cluster.multiraft.open_turn import OpenTurn
 from cluster.replication.envelope import Batch, Expect
-from cluster.replication.origin import OriginStream
+from cluster.replication.origin import CommandPipeline
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.transient_group import TransientGroup, TransientLink
 from cluster.types import owner_of
@@ -36,7 +36,7 @@ class Transients:
     def link(self, gid: int) -> TransientLink:
         if gid not in self.links:
             self.links[gid] = TransientLink(
-                OriginStream(self.own.node, gid, self.own.epoch), self.dirty_links
+                CommandPipeline(self.own.node, gid, self.own.epoch), self.dirty_links
             )
         return self.links[gid]
 
@@ -66,7 +66,7 @@ class Transients:
             via = link.owner if link.owner in detector.contacts else detector.relay_to(link.owner)
             if via != link.via:
                 link.via = via
-                if link.stream.has_gathered:
+                if link.pipeline.has_gathered:
                     link.touch()
                 self._send(link, link.resend(self._clock.now_ms))
 

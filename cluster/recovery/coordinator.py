@@ -92,13 +92,13 @@ def recover(survivor: Survivor, names: Collection[str], plan_id: str, repairs: R
 
 
 def _repair(survivor: Survivor, positions: dict[int, tuple[int, int]], repairs: Repairs) -> None:
-    """Submit the repairs of these groups, by epoch and position in the stream, and drop those that are applied."""
+    """Submit the repairs of these groups, by epoch and position in the pipeline, and drop those that are applied."""
     for gid, (epoch, position) in list(positions.items()):
-        stream = survivor.replicas.handles[gid].stream
-        if epoch != stream.epoch:
+        pipeline = survivor.replicas.handles[gid].pipeline
+        if epoch != pipeline.epoch:
             survivor.replicas.handles[gid].submit((repairs(gid),))
-            positions[gid] = (stream.epoch, stream.submitted)
-        elif stream.applied >= position:
+            positions[gid] = (pipeline.epoch, pipeline.submitted)
+        elif pipeline.applied >= position:
             del positions[gid]
 
 

@@ -20,10 +20,10 @@ class PeerProtocolError(ValueError):
 
 
 class Batch(NamedTuple):
-    """A batch of an origin stream on its way to the group's leader. `data` becomes the data of an entry (origin.py).
+    """A batch of a command pipeline on its way to the group's leader. `data` becomes the data of an entry (origin.py).
 
     A batch for a transient group may travel through a third node (transient_group.py). `pending_from` is the oldest
-    batch of such a stream whose `Expect` the origin still lacks; 0: its release does not say, and takes no replies.
+    batch of such a pipeline whose `Expect` the origin still lacks; 0: its release does not say, and takes no replies.
     The leader may defer a background batch until its next tick.
     """
 
@@ -34,13 +34,13 @@ class Batch(NamedTuple):
 
 
 class Expect(NamedTuple):
-    """The leader of `group` in `term` is ready, and wants the receiver's stream from (epoch, seq) on.
+    """The leader of `group` in `term` is ready, and wants the receiver's pipeline from (epoch, seq) on.
 
     For a transient group its owner says this, in term 0. The owner has then carried out all batches before `seq`.
 
     Args:
         replies: of a transient group: (seq, what its machine has replied to this batch), ascending.
-        origin: whose stream is meant, if the message travels through a third node; else 0.
+        origin: whose pipeline is meant, if the message travels through a third node; else 0.
     """
 
     group: int
@@ -132,7 +132,7 @@ class RelayStatus(NamedTuple):
 
     Args:
         revision: of the roster that the shard has reached.
-        epoch, sent: the stream that the leader relays to the receiver, and how far it has sent it; 0: none.
+        epoch, sent: the epoch whose effects the leader relays to the receiver, and how far it has sent it; 0: none.
     """
 
     group: int
@@ -341,7 +341,7 @@ PeerMessage = (
     | UsageReport
     | MemoryReport
 )
-"""All that nodes tell each other beside Raft and the origin streams (messenger.py)."""
+"""All that nodes tell each other beside Raft and the command pipelines (messenger.py)."""
 
 PIGGYBACKED: dict[type, Callable[[Any, Any], PeerMessage]] = {
     Flows: lambda earlier, later: Flows(later.group, earlier.flows + later.flows),

@@ -1,6 +1,6 @@
 """A gateway: how a node uses a shard of which it has no replica.
 
-It submits on its origin stream like a replica. The leader relays the effects for this node (relay.py), and the gateway
+It submits on its command pipeline like a replica. The leader relays the effects for this node (relay.py), and the gateway
 keeps a cursor: the log index up to which it has them. Indexes are equal on all replicas, so any leader resumes there.
 
 Invariant: within an epoch, the sessions get a gapless, unrepeated prefix of their effects. If the leader cannot resume
@@ -19,7 +19,7 @@ from cluster.replication.envelope import (
     RelayStatus,
 )
 from cluster.replication.latencies import AnswerTimes
-from cluster.replication.origin import REQUEST_AGAIN_MS, OriginStream
+from cluster.replication.origin import REQUEST_AGAIN_MS, CommandPipeline
 from cluster.replication.turn import GroupOutput
 from cluster.types import Configuration
 
@@ -46,17 +46,17 @@ class Gateway:
 
     def __init__(
         self,
-        stream: OriginStream,
+        pipeline: CommandPipeline,
         configuration: Configuration,
         touched: dict[int, "Gateway"],
         cursor: int = 0,
     ) -> None:
-        self.id = stream.group
-        self.stream = stream
+        self.id = pipeline.group
+        self.pipeline = pipeline
         self.cursor = cursor
         self.configuration = configuration
         self.leader = self.term = self.applied = self.version = self.revision = self.last_ts = 0
-        self.answers = AnswerTimes(stream)
+        self.answers = AnswerTimes(pipeline)
         self.barriers: list[tuple[int, int]] = []  # request id, and the commands that must be applied first
         self._touched = touched
         self._heard_ms = 0
@@ -68,38 +68,38 @@ class Gateway:
         self._touched[self.id] = self
 
     def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
-        self.stream.submit(parts, is_deferred=is_deferred)
-        if self.stream.can_form:
+        self.pipeline.submit(parts, is_deferred=is_deferred)
+        if self.pipeline.can_form:
             self.touch()
 
     def barrier(self, request_id: int) -> None:
         """An empty command becomes an entry behind all that is committed now. The barrier passes with it."""
         self.submit(())
-        self.barriers.append((request_id, self.stream.submitted))
+        self.barriers.append((request_id, self.pipeline.submitted))
 
     def tick(self, now_ms: int, silent_ms_max: int) -> None:
         if now_ms - self._heard_ms > silent_ms_max:
             self.leader = 0
-        if self.stream.has_gathered:
-            self.stream.hurry()
+        if self.pipeline.has_gathered:
+            self.pipeline.hurry()
             self.touch()
 
     def collect(self, turn: int, now_ms: int, output: GroupOutput) -> None:
-        stream = self.stream
-        for batch in stream.form(turn):
-            if stream.leader:
+        pipeline = self.pipeline
+        for batch in pipeline.form(turn):
+            if pipeline.leader:
                 output.batches.append(
-                    (stream.leader, Batch(self.id, batch.data, is_background=batch.is_background))
+                    (pipeline.leader, Batch(self.id, batch.data, is_background=batch.is_background))
                 )
         self.answers.observe(now_ms)
 
     def resend(self, seq: int, now_ms: int, output: GroupOutput) -> None:
-        stream = self.stream
-        stream.resent_at_ms = now_ms
-        output.batches += [(stream.leader, Batch(self.id, batch.data)) for batch in stream.from_seq(seq)]
+        pipeline = self.pipeline
+        pipeline.resent_at_ms = now_ms
+        output.batches += [(pipeline.leader, Batch(self.id, batch.data)) for batch in pipeline.from_seq(seq)]
 
     def receive_expect(self, leader: int, expect: Expect, now_ms: int, output: GroupOutput) -> None:
-        if expect.term >= self.term and (seq := self.stream.take_expect(leader, expect, now_ms)):
+        if expect.term >= self.term and (seq := self.pipeline.take_expect(leader, expect, now_ms)):
             self.resend(seq, now_ms, output)
 
     def receive_status(self, leader: int, status: RelayStatus, now_ms: int, output: GroupOutput) -> None:
@@ -114,10 +114,10 @@ class Gateway:
         self.applied, self.term, self.last_ts, self.configuration, self.version = meta
         is_stuck = self._behind_at == self.cursor < status.sent
         self._behind_at = self.cursor if self.cursor < status.sent else -1
-        if is_new or is_stuck or status.epoch != self.stream.epoch:
+        if is_new or is_stuck or status.epoch != self.pipeline.epoch:
             self._request(now_ms, output)
         if is_new:
-            self.stream.leader = leader
+            self.pipeline.leader = leader
             self.resend(1, now_ms, output)
 
     def _is_rolled_back(self, now_ms: int) -> bool:
@@ -132,8 +132,8 @@ class Gateway:
 
     def receive_frame(self, frame: RelayFrame, unpack: Unpack, now_ms: int, output: GroupOutput) -> None:
         """A deposed leader's frame is as good as any: it has only effects of committed entries."""
-        stream = self.stream
-        if frame.epoch != stream.epoch:
+        pipeline = self.pipeline
+        if frame.epoch != pipeline.epoch:
             return
         if frame.is_over and frame.after >= self.cursor:
             self.reset(now_ms, output)
@@ -141,21 +141,21 @@ class Gateway:
             if self._requested[0] != self.cursor or now_ms - self._requested[1] >= REQUEST_AGAIN_MS:
                 self._request(now_ms, output)
         elif frame.upto > self.cursor:
-            if frame.seq >= stream.next_seq:
+            if frame.seq >= pipeline.next_seq:
                 raise PeerProtocolError(f"group {self.id} had no batch {frame.seq}")
             if frame.payload:
                 output.effects += unpack(self.id, frame.payload, self.cursor, now_ms)
             self.cursor = frame.upto
-            stream.accept_applied(frame.seq)
+            pipeline.accept_applied(frame.seq)
             self.answers.observe(now_ms)
-            while self.barriers and self.barriers[0][1] <= stream.applied:
+            while self.barriers and self.barriers[0][1] <= pipeline.applied:
                 output.passed.append(self.barriers.pop(0)[0])
-            if stream.can_form:
+            if pipeline.can_form:
                 self.touch()
 
     def reset(self, now_ms: int, output: GroupOutput) -> None:
         """End this node's epoch, and with it all that its sessions have in the shard."""
-        self.stream.restart()
+        self.pipeline.restart()
         self.cursor = 0
         self.barriers.clear()
         self.submit(())
@@ -165,4 +165,4 @@ class Gateway:
     def _request(self, now_ms: int, output: GroupOutput) -> None:
         if self.leader:
             self._requested, self._behind_at = (self.cursor, now_ms), -1
-            output.requests.append((self.leader, RelayRequest(self.id, self.stream.epoch, self.cursor)))
+            output.requests.append((self.leader, RelayRequest(self.id, self.pipeline.epoch, self.cursor)))

@@ -1,4 +1,4 @@
-"""One group on this node: its Raft core, its machine, and this node's stream of commands into it.
+"""One group on this node: its Raft core, its machine, and this node's pipeline of commands into it.
 
 `collect` does the group's share of a turn. It forms batches, and proposes them or sends them to the leader. It takes
 Raft's Ready, and applies what was committed. Nothing here waits or does IO: the log is read through the synchronous
@@ -24,7 +24,7 @@ from cluster.replication.envelope import Batch, Expect
 from cluster.replication.gateway import Gateway
 from cluster.replication.intake import Intake
 from cluster.replication.latencies import AnswerTimes, Latencies
-from cluster.replication.origin import GONE, HEADER, RESTORED_EPOCH, OriginStream
+from cluster.replication.origin import GONE, HEADER, RESTORED_EPOCH, CommandPipeline
 from cluster.replication.outbox import Outbox, Outboxes
 from cluster.replication.read_barriers import Barrier, ReadBarriers
 from cluster.replication.state_machine import Meta, Relayed, StateMachine
@@ -45,7 +45,7 @@ class Group:
         raft: Raft,
         machine: StateMachine,
         store: LogStore,
-        stream: OriginStream,
+        pipeline: CommandPipeline,
         touched: dict[int, "Group"],
         *,
         gateway: Gateway | None,
@@ -57,11 +57,11 @@ class Group:
         `raft` starts at the checkpoint. `touched` is the host's set of groups that have work in the next turn.
         With a `gateway`, the replica begins as mute. Effects for gateways are kept for `outbox_ticks` with a leader.
         """
-        self.id = stream.group
-        self.node = stream.node
+        self.id = pipeline.group
+        self.node = pipeline.node
         self.raft = raft
         self.machine = machine
-        self.stream = stream
+        self.pipeline = pipeline
         state = GroupState(machine)
         self.origins, self.register, self.rolling_hash = state.origins, state.register, state.rolling_hash
         self.incarnations = state.incarnations
@@ -72,19 +72,22 @@ class Group:
         self.last_ts = 0
         self._touched = touched
         self.compactor = Compactor(raft, state, store, touch=self.touch)
-        self._barriers = ReadBarriers(raft, stream)
+        self._barriers = ReadBarriers(raft, pipeline)
         self._store = store
         self._newest = newest
         self.staged: list[tuple[bytes, bytes]] = []  # rows of a snapshot that has arrived completely
         self.installing = False  # the rows in `staged` are on their way to the disk
         self.installs = 0  # how often this replica has installed a snapshot
-        self.latencies = Latencies(raft, stream)
+        self.latencies = Latencies(raft, pipeline)
         self.state, self.gateway = SERVING if gateway is None else MUTE, gateway
         machine.relayed = self.outboxes = Outboxes(outbox_ticks // IDLE_TICKS)
         self.is_relayed = False  # the shard has reached `version.RELEASE_0_4`
         self.has_new_status = False  # the relay has to tell the gateways, and clears this
         self._status_index = 0  # once this is applied, the relay sends another status
-        self._first_batch = (stream.epoch, stream.next_seq)  # that is formed during the life of this replica
+        self._first_batch = (
+            pipeline.epoch,
+            pipeline.next_seq,
+        )  # that is formed during the life of this replica
         self._proposed_roster = (0, 0)  # term and index of the last ROSTER entry that this node has proposed
         self._unapplied: list[Entry] = []  # committed entries that a later turn applies
         self._apply_at = 0  # the tick from which they are due
@@ -160,10 +163,10 @@ class Group:
 
     def is_settled(self) -> bool:
         """Whether ticks would bring this replica nothing but heartbeats."""
-        stream, intake = self.stream, self.intake
+        pipeline, intake = self.pipeline, self.intake
         if (
-            stream.pending
-            or stream.has_gathered
+            pipeline.pending
+            or pipeline.has_gathered
             or self._barriers.waiting
             or intake.queued
             or intake.refused
@@ -175,15 +178,15 @@ class Group:
         return quiescence.is_settled(self.raft)
 
     def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
-        """Submit one command for this group, on this node's stream.
+        """Submit one command for this group, on this node's pipeline.
 
         Nobody waits for a deferred command. It goes with the next one that somebody waits for, or after a tick.
         """
-        self.stream.submit(parts, is_deferred=is_deferred)
-        if self.stream.can_form:
+        self.pipeline.submit(parts, is_deferred=is_deferred)
+        if self.pipeline.can_form:
             self.touch()
         else:
-            self.raft.has_next_batch = self.stream.is_awaited
+            self.raft.has_next_batch = self.pipeline.is_awaited
             if self.is_quiescent:
                 self.wake()
 
@@ -207,7 +210,7 @@ class Group:
             self._barriers.waiting.remove(barrier)
 
     def receive_batch(self, node: int, batch: Batch, output: GroupOutput) -> None:
-        """Give a batch of another node's stream to the intake."""
+        """Give a batch of another node's pipeline to the intake."""
         sender, epoch, seq = HEADER.unpack_from(batch.data)
         if sender != node or not self.leads:
             return
@@ -219,27 +222,27 @@ class Group:
             self.touch()
 
     def receive_expect(self, leader: int, expect: Expect, now_ms: int, output: GroupOutput) -> None:
-        """The leader is ready for this node's stream from a seq on: send all batches that are not applied."""
-        if expect.term >= self.raft.term and (seq := self.stream.take_expect(leader, expect, now_ms)):
+        """The leader is ready for this node's pipeline from a seq on: send all batches that are not applied."""
+        if expect.term >= self.raft.term and (seq := self.pipeline.take_expect(leader, expect, now_ms)):
             self.resend(seq, now_ms, output)
 
     def resend(self, seq: int, now_ms: int, output: GroupOutput) -> None:
-        """Send the stream's batches from seq on again, to the leader that requested the stream last."""
-        self.stream.resent_at_ms = now_ms
-        for batch in self.stream.from_seq(seq):
+        """Send the pipeline's batches from seq on again, to the leader that requested the pipeline last."""
+        self.pipeline.resent_at_ms = now_ms
+        for batch in self.pipeline.from_seq(seq):
             self._send_batch(batch.seq, batch.data, output)
         self.touch()
 
     def _send_batch(self, seq: int, data: bytes, output: GroupOutput, *, is_background: bool = False) -> None:
-        if self.stream.leader != self.node:
-            output.batches.append((self.stream.leader, Batch(self.id, data, is_background=is_background)))
+        if self.pipeline.leader != self.node:
+            output.batches.append((self.pipeline.leader, Batch(self.id, data, is_background=is_background)))
         elif is_background:
-            self.intake.defer(self.node, self.stream.epoch, seq, data)
+            self.intake.defer(self.node, self.pipeline.epoch, seq, data)
         elif self.leads:
-            self.intake.take(self.node, self.stream.epoch, seq, data, output)
+            self.intake.take(self.node, self.pipeline.epoch, seq, data, output)
 
     def propose_gone(self, node: int, epoch: int) -> bool:
-        """As the leader, propose that the process behind a stream has ended. False: not taken now, propose it again."""
+        """As the leader, propose that the process behind a pipeline has ended. False: not taken now, propose it again."""
         self.touch()
         if self.intake.deferred:
             # Its last acks still count. If others lack a batch, they resend it once it is overdue.
@@ -289,13 +292,13 @@ class Group:
         raft = self.raft
         raft.tick()
         messages = raft.take_messages()
-        stream, intake = self.stream, self.intake
-        if has_gathered := stream.has_gathered and self.state is SERVING:
-            stream.hurry()
+        pipeline, intake = self.pipeline, self.intake
+        if has_gathered := pipeline.has_gathered and self.state is SERVING:
+            pipeline.hurry()
         is_waiting = (
             self.state is MUTE or self._barriers.waiting or intake.queued or intake.refused or intake.deferred
         )
-        if is_waiting or self._unapplied or (has_gathered and stream.can_form) or raft.has_ready():
+        if is_waiting or self._unapplied or (has_gathered and pipeline.can_form) or raft.has_ready():
             self.touch()
         return messages
 
@@ -316,7 +319,7 @@ class Group:
             self._apply_committed(output)
         if self.intake.deferred and self.intake.deferred_at < self.raft.ticks:
             self.intake.take_deferred(output)
-        stream = self.stream
+        pipeline = self.pipeline
         if self.state is MUTE:
             self._take_over_if_due(None, output)
         else:
@@ -328,7 +331,7 @@ class Group:
             self._handle_ready(self.raft.ready(), output)
             if self.state is MUTE:  # by the next turn, a busy gateway is ahead again
                 self._take_over_if_due(None, output)
-        if stream.expected[1] < self.applied_term:
+        if pipeline.expected[1] < self.applied_term:
             self._assume_expect(now_ms, output)
         if barriers.waiting:
             output.passed += barriers.take_passed(self.applied)
@@ -337,9 +340,9 @@ class Group:
         self.latencies.observe(now_ms)
         if not self.installing:
             self.compactor.step(self.applied, self.applied_term, self.last_ts, output)
-        self.raft.has_next_batch = stream.is_awaited
+        self.raft.has_next_batch = pipeline.is_awaited
         is_lazy = not self.machine.serves() and (
-            self.machine.version >= version.RELEASE_0_5 or not (stream.pending or barriers.waiting)
+            self.machine.version >= version.RELEASE_0_5 or not (pipeline.pending or barriers.waiting)
         )
         if is_lazy is not self.raft.is_lazy:
             self.raft.set_lazy(is_lazy=is_lazy)
@@ -347,24 +350,24 @@ class Group:
             self.touch()
 
     def _send_gathered(self, turn: int, output: GroupOutput) -> None:
-        stream = self.stream
-        if stream.leader != self.raft.leader:
+        pipeline = self.pipeline
+        if pipeline.leader != self.raft.leader:
             # A leader's Expect may overtake its first Raft message, and no second one follows.
-            leader, term, _, _ = stream.expected
-            stream.leader = leader if term >= self.raft.term else 0
-        for batch in stream.form(turn):
-            if stream.leader:
+            leader, term, _, _ = pipeline.expected
+            pipeline.leader = leader if term >= self.raft.term else 0
+        for batch in pipeline.form(turn):
+            if pipeline.leader:
                 self._send_batch(batch.seq, batch.data, output, is_background=batch.is_background)
 
     def _assume_expect(self, now_ms: int, output: GroupOutput) -> None:
         """A leader that has committed an entry of its term sends an Expect. Do not wait for it: it may be lost."""
         raft = self.raft
         if self.state is SERVING and raft.leader not in (0, self.node) and self.applied_term == raft.term:
-            self.stream.assume_expect(raft.leader, raft.term)
+            self.pipeline.assume_expect(raft.leader, raft.term)
             self.resend(1, now_ms, output)
 
     def _take_over_if_due(self, following: Entry | None, output: GroupOutput) -> None:
-        """As a mute replica, take the stream from the gateway. `following` is applied next."""
+        """As a mute replica, take the pipeline from the gateway. `following` is applied next."""
         gateway = self.gateway
         assert gateway is not None
         event = due_event(gateway, self.applied, self.origins, following)
@@ -375,7 +378,7 @@ class Group:
             self._reset(output)
             return
         if gateway.leader:
-            self.stream.expected = (gateway.leader, gateway.term, 0, 0)
+            self.pipeline.expected = (gateway.leader, gateway.term, 0, 0)
         if self.raft.recovering:
             self.submit(())
         for request_id, _ in gateway.barriers:
@@ -506,13 +509,13 @@ class Group:
         effects = self.machine.apply(meta, entry.data, HEADER.size)
         if node in self.outboxes:
             self.outboxes.fresh[node] = None
-        elif node == self.node and epoch == self.stream.epoch and self.state is SERVING:
-            self.stream.accept_applied(seq)
+        elif node == self.node and epoch == self.pipeline.epoch and self.state is SERVING:
+            self.pipeline.accept_applied(seq)
             if self.raft.recovering and (epoch, seq) >= self._first_batch:
                 recovering.finish(self.raft)
-            if self.stream.linger(self._turn):
+            if self.pipeline.linger(self._turn):
                 output.goes_on = True
-            elif self.stream.can_form or self._barriers.waiting:
+            elif self.pipeline.can_form or self._barriers.waiting:
                 self.touch()
         self.publish_effects(effects, output)
 
@@ -537,14 +540,14 @@ class Group:
             self.publish_effects(effects, output)
             return
         self._keep_relayed(effects)
-        if epoch == self.stream.epoch and self.state is SERVING:
+        if epoch == self.pipeline.epoch and self.state is SERVING:
             self._reset(output)
 
     def publish_effects(self, effects: list[Any], output: GroupOutput) -> None:
         """Keep effects from this epoch's first batch on. Earlier ones are of a replay, and their sessions are gone."""
         if self.outboxes:
             self._keep_relayed(effects)
-        if effects and self.state is SERVING and self.origins.get(self.node)[0] == self.stream.epoch:
+        if effects and self.state is SERVING and self.origins.get(self.node)[0] == self.pipeline.epoch:
             output.effects.extend(effects)
 
     def _keep_relayed(self, effects: list[Any]) -> None:
@@ -555,7 +558,7 @@ class Group:
                 self.outboxes.fresh[node] = None
 
     def _reset(self, output: GroupOutput) -> None:
-        self.stream.restart()
+        self.pipeline.restart()
         self.submit(())  # an empty batch begins the new epoch without waiting for a client
         self._barriers.waiting.clear()
         output.effects.clear()

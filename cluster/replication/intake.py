@@ -1,4 +1,4 @@
-"""A leader's intake of batches: it proposes those of each origin stream (origin.py) in their order, and each once.
+"""A leader's intake of batches: it proposes those of each command pipeline (origin.py) in their order, and each once.
 
 A batch that is not proposed at once is one of four:
 

@@ -5,7 +5,7 @@ These are samples: while one wait lasts, no other one is measured. So a turn cos
 
 from cluster.raft.core import Raft
 from cluster.replication.histogram import LATENCIES_MS, Histogram
-from cluster.replication.origin import OriginStream
+from cluster.replication.origin import CommandPipeline
 
 
 class Stopwatch:
@@ -29,22 +29,22 @@ class Stopwatch:
 class AnswerTimes(Stopwatch):
     """From a command of this node until this node knows that the group has carried it out."""
 
-    __slots__ = ("_epoch", "_stream")
+    __slots__ = ("_epoch", "_pipeline")
 
-    def __init__(self, stream: OriginStream) -> None:
+    def __init__(self, pipeline: CommandPipeline) -> None:
         super().__init__()
-        self._stream = stream
-        self._epoch = stream.epoch
+        self._pipeline = pipeline
+        self._epoch = pipeline.epoch
 
     def observe(self, now_ms: int) -> None:
-        stream = self._stream
-        if stream.epoch != self._epoch:  # its commands were lost, and it counts from 0 again
-            self._epoch, self.until = stream.epoch, 0
+        pipeline = self._pipeline
+        if pipeline.epoch != self._epoch:  # its commands were lost, and it counts from 0 again
+            self._epoch, self.until = pipeline.epoch, 0
         if self.until:
-            if stream.applied >= self.until:
+            if pipeline.applied >= self.until:
                 self.end(now_ms)
-        elif stream.pending and stream.is_busy:
-            self.begin(stream.submitted if stream.is_awaited else stream.pending[-1].upto, now_ms)
+        elif pipeline.pending and pipeline.is_busy:
+            self.begin(pipeline.submitted if pipeline.is_awaited else pipeline.pending[-1].upto, now_ms)
 
 
 class Latencies:
@@ -56,9 +56,9 @@ class Latencies:
 
     __slots__ = ("_raft", "answers", "commits")
 
-    def __init__(self, raft: Raft, stream: OriginStream) -> None:
+    def __init__(self, raft: Raft, pipeline: CommandPipeline) -> None:
         self._raft = raft
-        self.answers = AnswerTimes(stream)
+        self.answers = AnswerTimes(pipeline)
         self.commits = Stopwatch()
 
     def observe(self, now_ms: int) -> None:

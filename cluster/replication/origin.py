@@ -1,6 +1,6 @@
-"""Origin streams: a node's commands for a group count exactly once, and in order.
+"""Command pipelines: a node's commands for a group count exactly once, and in order.
 
-A node has one stream for each group. In each turn it joins its commands for the group to a batch. The batches of an
+A node has one pipeline for each group. In each turn it joins its commands for the group to a batch. The batches of an
 epoch have the numbers 1, 2, 3 ... The node keeps each batch until it knows that it is applied.
 
 The leader of the group accepts only the next number, so the log holds the batches in order. A change of leader can
@@ -8,7 +8,7 @@ write a batch twice. `apply` accepts only the next number too, so the batch coun
 node in the place of a client).
 
 Nobody waits for a background batch. The leader defers it until another batch comes, or until its next tick, so that
-both share a round of consensus. It delays no later batch of its stream.
+both share a round of consensus. It delays no later batch of its pipeline.
 
 An epoch ends when the node's process ends, when the group declares the node gone, or when the node had to install a
 snapshot. A batch that was not applied by then will never be applied.
@@ -37,13 +37,13 @@ BATCH_BESIDE_BYTES_MIN = 16 * 1024
 """While batches are in flight, new commands wait for their end, unless there are this many bytes of them. A round of
 consensus costs as much for one message as for a hundred, and two small rounds at once slow each other down."""
 UNAPPLIED_BYTES_MAX = 8 * 1024 * 1024
-"""Formed batches of one stream that are not applied yet. A leader may have to keep them for each node and group."""
+"""Formed batches of one pipeline that are not applied yet. A leader may have to keep them for each node and group."""
 PATIENCE_BYTES = 4 * 1024 * 1024
 REQUEST_AGAIN_MS = 100
-"""Least time between two requests for the same part of a stream: each makes the other end send all that follows."""
+"""Least time between two requests for the same part of a pipeline: each makes the other end send all that follows."""
 
 EPOCH_SHIFT = 16
-"""The first epoch of a stream is the boot epoch of its process, shifted by this. The low bits count the later epochs.
+"""The first epoch of a pipeline is the boot epoch of its process, shifted by this. The low bits count the later epochs.
 """
 BOOT_MAX = (1 << 63 - EPOCH_SHIFT) - 1
 """The highest boot epoch. No node starts so often, but a damaged node may claim it."""
@@ -65,8 +65,8 @@ class PendingBatch:
 
 
 @dataclass(slots=True)
-class OriginStream:
-    """The sending end of this node's stream into one group."""
+class CommandPipeline:
+    """The sending end of this node's pipeline into one group."""
 
     node: int
     group: int
@@ -74,7 +74,7 @@ class OriginStream:
     next_seq: int = 1
     submitted: int = 0
     applied: int = 0
-    # The leader that requested the stream with an Expect; 0: none yet, so keep all batches here.
+    # The leader that requested the pipeline with an Expect; 0: none yet, so keep all batches here.
     leader: int = 0
     resent_at_ms: int = 0
     resend_mark: int = 0  # seq of the oldest batch when the host last checked for overdue ones
@@ -197,7 +197,7 @@ class OriginStream:
                 self._turns_in_flight -= 1
 
     def take_expect(self, leader: int, expect: Expect, now_ms: int) -> int:
-        """A leader is ready for this stream. Returns the seq from which to send it again; 0: that was just done."""
+        """A leader is ready for this pipeline. Returns the seq from which to send it again; 0: that was just done."""
         request = (leader, expect.term, expect.epoch, expect.seq)
         self.leader = leader
         if request == self.expected and now_ms - self.resent_at_ms < REQUEST_AGAIN_MS // 2:
@@ -226,17 +226,17 @@ class OriginStream:
 
 
 class Origins:
-    """The receiving end in `apply`: how far each node's stream is applied. It is part of the replicated state."""
+    """The receiving end in `apply`: how far each node's pipeline is applied. It is part of the replicated state."""
 
-    __slots__ = ("_dirty", "_streams")
+    __slots__ = ("_dirty", "_pipelines")
 
     def __init__(self) -> None:
-        self._streams: dict[int, tuple[int, int]] = {}
+        self._pipelines: dict[int, tuple[int, int]] = {}
         self._dirty: set[int] = set()
 
     def get(self, node: int) -> tuple[int, int]:
         """(epoch, next seq) of a node; (0, ENDED) if it never sent a batch."""
-        return self._streams.get(node, (0, ENDED))
+        return self._pipelines.get(node, (0, ENDED))
 
     def accepts(self, node: int, epoch: int, seq: int) -> bool:
         """Whether this batch is the next one of its node. Does not change anything."""
@@ -244,7 +244,7 @@ class Origins:
         return seq == expected if epoch == current_epoch else epoch > current_epoch and seq == 1
 
     def advance(self, node: int, epoch: int, seq: int) -> None:
-        self._streams[node] = (epoch, seq + 1)
+        self._pipelines[node] = (epoch, seq + 1)
         self._dirty.add(node)
 
     def end(self, node: int, epoch: int) -> bool:
@@ -252,28 +252,28 @@ class Origins:
         current_epoch, expected = self.get(node)
         if epoch != current_epoch or expected == ENDED:
             return False
-        self._streams[node] = (epoch, ENDED)
+        self._pipelines[node] = (epoch, ENDED)
         self._dirty.add(node)
         return True
 
     def positions(self) -> dict[int, tuple[int, int]]:
         """`get` of every node that has sent a batch."""
-        return dict(self._streams)
+        return dict(self._pipelines)
 
     def alive(self) -> list[tuple[int, int]]:
-        """(node, epoch) of every stream that has not ended, by node."""
-        return [(node, epoch) for node, (epoch, seq) in sorted(self._streams.items()) if seq != ENDED]
+        """(node, epoch) of every pipeline that has not ended, by node."""
+        return [(node, epoch) for node, (epoch, seq) in sorted(self._pipelines.items()) if seq != ENDED]
 
     def changed_rows(self) -> list[tuple[bytes, bytes | None]]:
         nodes = sorted(self._dirty)
         self._dirty.clear()
-        return [(node.to_bytes(2, "big"), _ROW.pack(*self._streams[node])) for node in nodes]
+        return [(node.to_bytes(2, "big"), _ROW.pack(*self._pipelines[node])) for node in nodes]
 
     def restore(self, rows: list[tuple[bytes, bytes]]) -> None:
-        self._streams = {}
+        self._pipelines = {}
         for key, value in rows:
             epoch, seq = _ROW.unpack(value)
-            self._streams[int.from_bytes(key, "big")] = (epoch, seq)
+            self._pipelines[int.from_bytes(key, "big")] = (epoch, seq)
         self._dirty.clear()
 
 

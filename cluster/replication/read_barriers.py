@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from cluster.raft.core import Raft
 from cluster.raft.ready import ReadState
-from cluster.replication.origin import OriginStream
+from cluster.replication.origin import CommandPipeline
 
 BARRIER_RETRY_MS = 500
 """A ReadIndex without an answer by then may be lost. It is repeated under a new token, and at once for a new leader."""
@@ -28,26 +28,26 @@ class ReadBarriers:
     submitted, when the barrier was added.
     """
 
-    def __init__(self, raft: Raft, stream: OriginStream) -> None:
+    def __init__(self, raft: Raft, pipeline: CommandPipeline) -> None:
         self.waiting: list[Barrier] = []
         self._raft = raft
-        self._stream = stream
+        self._pipeline = pipeline
         self._next_token = 1
 
     def add(self, request_id: int, applied: int) -> None:
-        if self._stream.may_be_deferred:
-            self._stream.submit(())  # the next batch releases it
+        if self._pipeline.may_be_deferred:
+            self._pipeline.submit(())  # the next batch releases it
         # Gathered commands become an entry behind all that is committed now. Once that entry is applied, so is the
         # rest, and no ReadIndex is needed.
-        index = applied if self._stream.has_gathered else 0
-        self.waiting.append(Barrier(request_id, self._stream.submitted, index))
-        self._stream.hurry()
+        index = applied if self._pipeline.has_gathered else 0
+        self.waiting.append(Barrier(request_id, self._pipeline.submitted, index))
+        self._pipeline.hurry()
 
     def request_index(self, now_ms: int) -> None:
         """Send one ReadIndex for all barriers that need one."""
         token, asked = 0, (self._raft.term, self._raft.leader)
         for barrier in self.waiting:
-            if barrier.index or self._stream.applied < barrier.submitted:
+            if barrier.index or self._pipeline.applied < barrier.submitted:
                 continue
             is_in_flight = barrier.token and (barrier.asked == asked or not self._raft.leader)
             if is_in_flight and now_ms - barrier.requested_ms < BARRIER_RETRY_MS:
@@ -68,7 +68,7 @@ class ReadBarriers:
         """Remove the barriers that have passed, and return their request ids."""
         passed, waiting = [], []
         for barrier in self.waiting:
-            if 0 < barrier.index <= applied and barrier.submitted <= self._stream.applied:
+            if 0 < barrier.index <= applied and barrier.submitted <= self._pipeline.applied:
                 if barrier.request_id:
                     passed.append(barrier.request_id)
             else:

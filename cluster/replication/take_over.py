@@ -1,6 +1,6 @@
 """When a new replica takes this node's sessions over from the gateway that has served them while it was copied.
 
-Both use the same origin stream. Invariant: the sessions get each of their effects once, from one or the other. Where
+Both use the same command pipeline. Invariant: the sessions get each of their effects once, from one or the other. Where
 that cannot be, their epoch ends.
 """
 
@@ -17,7 +17,7 @@ class State(Enum):
 
     MUTE = auto()  # it applies entries, but the gateway sends the commands and gets the effects
     SERVING = auto()
-    DELETED = auto()  # a gateway has the stream for good: a later replica is another `Group`
+    DELETED = auto()  # a gateway has the pipeline for good: a later replica is another `Group`
 
 
 Event = Literal["draw_level", "begin_epoch", "lose_relay", "delete"]
@@ -26,7 +26,7 @@ MUTE, SERVING, DELETED = State
 TRANSITIONS: Final[dict[State, dict[Event, State]]] = {
     MUTE: {
         "draw_level": SERVING,  # it has applied exactly up to the gateway's cursor
-        "begin_epoch": SERVING,  # it applies the stream's first batch next, so there were no effects yet
+        "begin_epoch": SERVING,  # it applies the pipeline's first batch next, so there were no effects yet
         "lose_relay": SERVING,  # it is ahead, and no leader relays what lies between: the epoch ends
         "delete": DELETED,
     },
@@ -42,7 +42,7 @@ def due_event(gateway: Gateway, applied: int, origins: Origins, following: Entry
         return None
     if 0 < gateway.cursor == applied:
         return "draw_level"
-    node, epoch = gateway.stream.node, gateway.stream.epoch
+    node, epoch = gateway.pipeline.node, gateway.pipeline.epoch
     if origins.get(node)[0] == epoch:
         # After a snapshot, the replica may be ahead. Then it waits for the relay, if there is one.
         return None if gateway.leader else "lose_relay"

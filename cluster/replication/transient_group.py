@@ -11,7 +11,7 @@ from typing import Any
 
 from cluster.cluster_time import LogTime
 from cluster.replication.envelope import Batch, Expect
-from cluster.replication.origin import BATCH_BYTES_MAX, HEADER, Origins, OriginStream, PendingBatch
+from cluster.replication.origin import BATCH_BYTES_MAX, HEADER, CommandPipeline, Origins, PendingBatch
 from cluster.replication.state_machine import Meta, RemoteReply, StateMachine
 from cluster.timeouts import RESEND_MS
 from cluster.types import owner_of, transient_group_of
@@ -26,7 +26,7 @@ class TransientGroup:
     """The transient group of this node.
 
     Commands of the node's own sessions cannot get lost on the way, so their batches need no numbers. Otherwise the
-    group gathers them as an `OriginStream` does, and applies them.
+    group gathers them as an `CommandPipeline` does, and applies them.
 
     Attributes:
         epoch: of this node's commands. It ends only with the process.
@@ -50,7 +50,7 @@ class TransientGroup:
         self._origins = Origins()
         self._index = self._cleaned_index = 0
         self._fresh: list[int] = []  # entries that were applied in this turn
-        # Origins to which this node must report how far their streams are applied, each with the peer to send it to.
+        # Origins to which this node must report how far their pipelines are applied, each with the peer to send it to.
         self._replies_due: dict[int, int] = {}
         # By origin: (seq, reply) that it may still lack.
         self._replies: dict[int, list[tuple[int, bytes]]] = {}
@@ -60,7 +60,7 @@ class TransientGroup:
         self._bytes = 0
 
     @property
-    def stream(self) -> "TransientGroup":
+    def pipeline(self) -> "TransientGroup":
         """This group itself: it counts this node's commands."""
         return self
 
@@ -91,7 +91,7 @@ class TransientGroup:
             self.dirty = True
 
     def receive_batch(self, sender: int, batch: Batch, ts: int) -> list[Any]:
-        """Apply a batch of another node's stream, which that node or a relay has sent. Returns its effects here."""
+        """Apply a batch of another node's pipeline, which that node or a relay has sent. Returns its effects here."""
         node, epoch, seq = HEADER.unpack_from(batch.data)
         self._replies_due[node] = sender
         self.dirty = True
@@ -109,7 +109,7 @@ class TransientGroup:
         return [effect for effect in effects if type(effect) is not RemoteReply]
 
     def repeat_reply(self, node: int) -> None:
-        """A link to the peer is new. The last reply may be lost, and the peer's stream would wait for its resend."""
+        """A link to the peer is new. The last reply may be lost, and the peer's pipeline would wait for its resend."""
         if self._origins.get(node)[0]:
             self._replies_due.setdefault(node, node)
             self.dirty = True
@@ -160,7 +160,7 @@ class TransientGroup:
 
 
 class TransientLink:
-    """This node's stream into the transient group of another node.
+    """This node's pipeline into the transient group of another node.
 
     Attributes:
         via: the peer that gets the batches: the owner, or a relay; 0: there is no way now.
@@ -169,15 +169,15 @@ class TransientLink:
 
     leads = False
 
-    def __init__(self, stream: OriginStream, dirty: "dict[int, TransientLink]") -> None:
+    def __init__(self, pipeline: CommandPipeline, dirty: "dict[int, TransientLink]") -> None:
         """Args: dirty: of the host; the links that have something to do in the next turn."""
-        self.id = stream.group
-        self.owner = owner_of(stream.group)
-        self.stream = stream
+        self.id = pipeline.group
+        self.owner = owner_of(pipeline.group)
+        self.pipeline = pipeline
         self._dirty = dirty
         self.via = 0
         self.progress_ms = 0
-        self._boot = 0  # of the owner's process for which the stream is
+        self._boot = 0  # of the owner's process for which the pipeline is
 
     @property
     def leader(self) -> int:
@@ -188,45 +188,45 @@ class TransientLink:
 
     def follow(self, boot: int) -> bool:
         """Note that the owner has, or had, this process. Returns whether commands for an earlier one were dropped."""
-        is_over = 0 < self._boot < boot and self.stream.submitted > 0
+        is_over = 0 < self._boot < boot and self.pipeline.submitted > 0
         self._boot = max(self._boot, boot)
         if is_over:
-            self.stream.restart()
+            self.pipeline.restart()
         return is_over
 
     def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:  # noqa: ARG002 - never deferred
-        self.stream.submit(parts)
+        self.pipeline.submit(parts)
         self._dirty[self.id] = self
 
     def collect(self, turn: int, now_ms: int) -> list[Batch]:
-        if not self.stream.pending:
+        if not self.pipeline.pending:
             self.progress_ms = now_ms
-        formed = self.stream.form(turn)
+        formed = self.pipeline.form(turn)
         if formed:
-            self.stream.resent_at_ms = now_ms
+            self.pipeline.resent_at_ms = now_ms
         return self._batches(formed)
 
     def resend(self, now_ms: int) -> list[Batch]:
         """The batches that the owner has not reported as carried out, to be sent again."""
-        self.stream.resent_at_ms = now_ms
-        return self._batches(self.stream.pending)
+        self.pipeline.resent_at_ms = now_ms
+        return self._batches(self.pipeline.pending)
 
     def _batches(self, batches: Iterable[PendingBatch]) -> list[Batch]:
-        pending = self.stream.pending
+        pending = self.pipeline.pending
         return [Batch(self.id, batch.data, pending[0].seq) for batch in batches] if self.via else []
 
     def overdue(self, now_ms: int) -> bool:
         """Whether the owner has been silent about sent batches for too long."""
-        stream = self.stream
-        return bool(stream.pending) and now_ms - stream.resent_at_ms >= RESEND_MS * stream.patience
+        pipeline = self.pipeline
+        return bool(pipeline.pending) and now_ms - pipeline.resent_at_ms >= RESEND_MS * pipeline.patience
 
     def receive_expect(self, expect: Expect, now_ms: int) -> list[RemoteReply]:
         """The owner has carried out everything below `expect.seq`. Returns its replies that are new."""
-        stream = self.stream
-        if expect.epoch != stream.epoch or not stream.pending or expect.seq <= stream.pending[0].seq:
+        pipeline = self.pipeline
+        if expect.epoch != pipeline.epoch or not pipeline.pending or expect.seq <= pipeline.pending[0].seq:
             return []
-        first = stream.pending[0].seq
-        stream.accept_applied(expect.seq - 1)
+        first = pipeline.pending[0].seq
+        pipeline.accept_applied(expect.seq - 1)
         self.progress_ms = now_ms
         self._dirty[self.id] = self
         return [RemoteReply(data) for seq, data in expect.replies if seq >= first]

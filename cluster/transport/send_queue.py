@@ -23,7 +23,7 @@ from cluster.replication.envelope import (
 from cluster.transport.released import notes
 
 LANE_BYTES_MAX = 64 << 20
-"""Bytes that may wait for one peer. Further envelopes are dropped: Raft and the origin streams send them again."""
+"""Bytes that may wait for one peer. Further envelopes are dropped: Raft and the command pipelines send them again."""
 MERGE_BYTES_MAX = 1 << 20
 """Waiting envelopes are joined up to this size: a gRPC message costs about 0.1 ms, whatever its size."""
 PIGGYBACK_BYTES_MAX = 256 << 10

@@ -33,6 +33,6 @@ def drain_clients(
     clients = [session for session in frontend.sessions() if not session.is_internal]
     for session in islice((each for each in clients if not each.ended), CLOSES_MAX):
         frontend.close(session.conn, DRAINED)
-    streams = [group.stream for group in handles.values()]
-    is_idle = not clients and all(stream.applied == stream.submitted for stream in streams)
+    pipelines = [group.pipeline for group in handles.values()]
+    is_idle = not clients and all(pipeline.applied == pipeline.submitted for pipeline in pipelines)
     health.set_drained(is_drained=is_idle and not membership.leaves_last)

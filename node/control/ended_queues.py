@@ -24,7 +24,7 @@ SOURCE_LINGER_MS = 6 * SESSION_GRACE_MS
 
 
 class _Barrier(NamedTuple):
-    """A position in the origin stream, and the revision of the metadata when that was submitted."""
+    """A position in the command pipeline, and the revision of the metadata when that was submitted."""
 
     epoch: int
     submitted: int
@@ -80,10 +80,10 @@ class EndedQueues:
             self._directory[group].submit(commands.drop_outbox(uid))
 
     def _drop_sent_tombstones(self, group: int, machine: QueueMachine) -> None:
-        tombstones, stream = self._metadata.tombstones, self._directory[group].stream
+        tombstones, pipeline = self._metadata.tombstones, self._directory[group].pipeline
         barrier = self._barriers.get(group)
-        if barrier is not None and barrier.epoch == stream.epoch:
-            if stream.applied < barrier.submitted:
+        if barrier is not None and barrier.epoch == pipeline.epoch:
+            if pipeline.applied < barrier.submitted:
                 return
             uids = tombstones.uids_in(group, barrier.revision)
             self._drop_tombstones(
@@ -93,7 +93,9 @@ class EndedQueues:
                 return
         if group in tombstones.groups:
             self._directory[group].submit(commands.tick())
-            self._barriers[group] = _Barrier(stream.epoch, stream.submitted, tombstones.last_revision(group))
+            self._barriers[group] = _Barrier(
+                pipeline.epoch, pipeline.submitted, tombstones.last_revision(group)
+            )
 
     def _drop_tombstones(self, uids: Iterable[int]) -> None:
         if chosen := list(islice(uids, TOMBSTONES_MAX)):

@@ -80,7 +80,7 @@ class LeaderTaskRunner:
             if (due_ts := machine.due_ts) and self._directory[group].leads:
                 left_ms = due_ts - self._directory.log_time(group)
                 is_due_soon = is_due_soon or left_ms <= IDLE_AFTER_MS
-                if left_ms <= 0 and not self._directory[group].stream.is_busy:
+                if left_ms <= 0 and not self._directory[group].pipeline.is_busy:
                     self._directory[group].submit(commands.tick())
         return is_due_soon
 
@@ -94,10 +94,10 @@ class LeaderTaskRunner:
         else:
             self._dead_lettering.leave(group)
         if tasks.to_merge:
-            self._merger.step(group, machine, tasks.to_merge, self._directory[group].stream)
+            self._merger.step(group, machine, tasks.to_merge, self._directory[group].pipeline)
         else:
             self._merger.leave(group)
         for service in self._services:
             service.lead(group)
-        if tasks.unfinished and not self._directory[group].stream.is_busy:
+        if tasks.unfinished and not self._directory[group].pipeline.is_busy:
             self._directory[group].submit(commands.tick())

@@ -47,7 +47,7 @@ class Reconciler:
         # By group: what the metadata and the group had applied when its last sweep began.
         self._swept: dict[int, tuple[int, int] | None] = {}
         self._deleting: set[int] = set()  # uids of expired queues whose deletion is submitted
-        # By group: (epoch, position) in the origin stream.
+        # By group: (epoch, position) in the command pipeline.
         self._last_submitted: dict[int, tuple[int, int]] = {}
 
     def start_pass(self) -> None:
@@ -137,17 +137,17 @@ class Reconciler:
     def _applied(self, group: int) -> int:
         """Only this node's own commands create and change its transient queues."""
         replica = self._directory.groups.get(group)
-        return self._directory[group].stream.applied if replica is None else replica.applied
+        return self._directory[group].pipeline.applied if replica is None else replica.applied
 
     def _is_caught_up(self, group: int) -> bool:
         """Whether the group has applied all that earlier passes submitted, so that nothing is submitted twice."""
-        stream = self._directory[group].stream
-        return (stream.epoch, stream.applied) >= self._last_submitted.get(group, (0, 0))
+        pipeline = self._directory[group].pipeline
+        return (pipeline.epoch, pipeline.applied) >= self._last_submitted.get(group, (0, 0))
 
     def _submit(self, group: int, command: commands.Parts) -> None:
         self._directory[group].submit(command)
-        stream = self._directory[group].stream
-        self._last_submitted[group] = (stream.epoch, stream.submitted)
+        pipeline = self._directory[group].pipeline
+        self._last_submitted[group] = (pipeline.epoch, pipeline.submitted)
 
 
 def _delete_command(uid: int) -> commands.Parts:

@@ -51,9 +51,9 @@ def test_converged_shard_gets_no_command() -> None:
     node = SingleNode()
     node.declare(*(f"q{number}" for number in range(10)))
     node.wait(20)
-    submitted = node.core.host.directory[SHARD].stream.submitted
+    submitted = node.core.host.directory[SHARD].pipeline.submitted
     node.wait(60)
-    assert node.core.host.directory[SHARD].stream.submitted == submitted
+    assert node.core.host.directory[SHARD].pipeline.submitted == submitted
 
 
 def test_deletion_is_not_repeated_in_a_shard_that_has_done_it() -> None:
@@ -64,11 +64,11 @@ def test_deletion_is_not_repeated_in_a_shard_that_has_done_it() -> None:
     (uid,) = node.core.shards[SHARD].queue_uids()
     node.core.submit(SHARD, commands.delete_queue(0, uid, if_unused=False, if_empty=False))
     node.turn()
-    submitted = node.core.host.directory[SHARD].stream.submitted
+    submitted = node.core.host.directory[SHARD].pipeline.submitted
     node.core.submit(METADATA_GROUP, changes.delete_queue(0, uid))
     node.turn()
     assert node.core.metadata.topology.queue_by_uid(uid) is None
-    assert node.core.host.directory[SHARD].stream.submitted == submitted
+    assert node.core.host.directory[SHARD].pipeline.submitted == submitted
 
 
 def test_queues_of_a_deleted_vhost_are_deleted_in_their_shard() -> None:
@@ -143,9 +143,9 @@ def test_stale_arguments_are_updated() -> None:
     after = machine.arguments_of(uid)
     assert after is not None
     assert after[0] == record.effective_arguments != record.table
-    submitted = node.core.host.directory[SHARD].stream.submitted
+    submitted = node.core.host.directory[SHARD].pipeline.submitted
     node.wait(40)
-    assert node.core.host.directory[SHARD].stream.submitted == submitted
+    assert node.core.host.directory[SHARD].pipeline.submitted == submitted
 
 
 def test_queue_is_created_with_its_effective_arguments() -> None:

@@ -186,9 +186,9 @@ def test_reconciler_syncs_a_policy_to_the_shard() -> None:
         followed = machine.arguments_of(record.uid)
         assert followed is not None
         assert followed[0] == record.effective_arguments != record.table
-    submitted = alone.core.host.directory[SHARD].stream.submitted
+    submitted = alone.core.host.directory[SHARD].pipeline.submitted
     alone.wait(40)
-    assert alone.core.host.directory[SHARD].stream.submitted == submitted
+    assert alone.core.host.directory[SHARD].pipeline.submitted == submitted
 
 
 def test_request_waits_for_the_metadata_but_not_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -276,7 +276,7 @@ class Run:
         """Whether the group has not declared the client's node gone."""
         if group == 0:
             return True
-        epoch = self.cluster.cores[client.node].host.handles[group].stream.epoch
+        epoch = self.cluster.cores[client.node].host.handles[group].pipeline.epoch
         return self.model.is_current(group, client.node, epoch)
 
     def new_number(self) -> int:

@@ -73,7 +73,7 @@ class Participant:
 
     @property
     def _is_idle(self) -> bool:
-        return all(group.stream.applied == group.stream.submitted for group in self.host.handles.values())
+        return all(group.pipeline.applied == group.pipeline.submitted for group in self.host.handles.values())
 
     @property
     def _may_admit(self) -> bool:

@@ -2,7 +2,7 @@
 
 from unittest.mock import patch
 
-from cluster.replication.origin import OriginStream
+from cluster.replication.origin import CommandPipeline
 from cluster.types import Entry
 from node.broker.merger import Merger
 from node.broker.queues import commands
@@ -57,5 +57,5 @@ def test_streams_take_turns_in_merging(monkeypatch):
 
     merger = Merger(lambda _, index: Entry(index, 1, 0, 0, scene._log[index]), submit)
     for _ in range(4):
-        merger.step(1, scene.machine, scene.machine.leader_tasks().to_merge, OriginStream(1, 1, 1))
+        merger.step(1, scene.machine, scene.machine.leader_tasks().to_merge, CommandPipeline(1, 1, 1))
     assert merged == [UID, UID + 1] * 2

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from cluster.replication.origin import OriginStream
+from cluster.replication.origin import CommandPipeline
 from cluster.types import Entry
 from node.broker.effects import Deliver, Recall, Rejection, Reply
 from node.broker.merger import Merger
@@ -67,7 +67,7 @@ class Scene(Replicas):
             lambda _, index: Entry(index=index, term=1, kind=0, ts=0, data=self._log[index]),
             lambda _, command: submitted.append(command),
         )
-        merger.step(1, self.machine, self.machine.leader_tasks().to_merge, OriginStream(1, 1, 1))
+        merger.step(1, self.machine, self.machine.leader_tasks().to_merge, CommandPipeline(1, 1, 1))
         return submitted
 
 

@@ -163,7 +163,7 @@ class Cluster:
                 arrived = set(mine)
                 for boot, numbers in boots.items():
                     flags = [number in arrived for number in numbers]
-                    if not self.hosts[node].directory[group].stream.epoch > (
+                    if not self.hosts[node].directory[group].pipeline.epoch > (
                         boot << 16
                     ):  # never reset, still alive
                         assert all(flags), f"node {node} group {group} lost {numbers}"
@@ -448,8 +448,8 @@ def test_barrier_behind_a_command_passes_with_it() -> None:
     turns: dict[int, list[tuple[int, list[int]]]] = {node: [] for node in hosts.world.nodes}
 
     def note(sim: SimNode, turn: Any) -> None:
-        stream = hosts.hosts[sim.id].directory[GROUPS[0]].stream
-        turns[sim.id].append((stream.submitted - stream.applied, list(turn.passed)))
+        pipeline = hosts.hosts[sim.id].directory[GROUPS[0]].pipeline
+        turns[sim.id].append((pipeline.submitted - pipeline.applied, list(turn.passed)))
 
     hosts.world.on_turn.append(note)
     for node in hosts.world.nodes:

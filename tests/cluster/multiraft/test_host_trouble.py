@@ -1,4 +1,4 @@
-"""The host: duties that were forgotten, clocks that were fooled, streams into memory that stood still."""
+"""The host: duties that were forgotten, clocks that were fooled, pipelines into memory that stood still."""
 
 import random
 from collections.abc import Iterable, Mapping
@@ -11,7 +11,7 @@ from cluster.multiraft.host import Host, HostOptions
 from cluster.raft.rpc import RequestVote, VoteReply
 from cluster.repair.snapshot_senders import POSTPONE_MS_MAX
 from cluster.replication.envelope import Envelope, Expect
-from cluster.replication.origin import BATCH_BYTES_MAX, OriginStream
+from cluster.replication.origin import BATCH_BYTES_MAX, CommandPipeline
 from cluster.replication.read_barriers import BARRIER_RETRY_MS
 from cluster.replication.state_machine import Meta, Row
 from cluster.replication.transient_group import TURN_BYTES_MAX, TransientGroup
@@ -109,13 +109,13 @@ class OneHost:
                 self.turn()
 
     def begin(self) -> None:
-        """Lead, with a stream of node 2 in flight."""
+        """Lead, with a pipeline of node 2 in flight."""
         self.host.peer_up(2, START_MS, FIRST)
         self.run(1000)
         assert self.group.leads
-        stream = OriginStream(2, 1, START_MS << 16)
-        stream.submit((b"x",))
-        batch = stream.form(1)[0]
+        pipeline = CommandPipeline(2, 1, START_MS << 16)
+        pipeline.submit((b"x",))
+        batch = pipeline.form(1)[0]
         self.host.receive(
             Envelope(2, START_MS, START_MS, batches=[_batch(0, batch.data), _batch(1, batch.data)])
         )
@@ -201,11 +201,13 @@ def test_a_stream_into_the_memory_of_a_dead_process_ends() -> None:
     link = TRANSIENT_GROUP + 2
     one.host.submit(link, (b"message",))
     one.run(200)
-    assert one.host.transients.links[link].stream.submitted > one.host.transients.links[link].stream.applied
+    assert (
+        one.host.transients.links[link].pipeline.submitted > one.host.transients.links[link].pipeline.applied
+    )
     one.host.peer_down(2, refused=True)
     one.run(2000, peer_speaks=False)
     assert one.lost == [link]
-    assert one.host.transients.links[link].stream.submitted == 0
+    assert one.host.transients.links[link].pipeline.submitted == 0
 
 
 def test_a_stream_into_the_memory_of_a_silent_process_waits_for_the_grace() -> None:
@@ -229,13 +231,15 @@ def test_an_answer_to_the_stream_before_means_nothing() -> None:
     link = TRANSIENT_GROUP + 2
     one.host.submit(link, (b"message",))
     one.run(50)
-    epoch = one.host.transients.links[link].stream.epoch
+    epoch = one.host.transients.links[link].pipeline.epoch
     one.host.peer_down(2, refused=True)
     one.run(1000, peer_speaks=False)
     one.host.submit(link, (b"another",))
     one.turn()
     one.host.receive(Envelope(2, START_MS, START_MS, expects=[Expect(link, 0, epoch, 2)]))
-    assert one.host.transients.links[link].stream.submitted > one.host.transients.links[link].stream.applied
+    assert (
+        one.host.transients.links[link].pipeline.submitted > one.host.transients.links[link].pipeline.applied
+    )
 
 
 def test_a_slow_disk_does_not_begin_the_election_anew() -> None:

@@ -84,7 +84,9 @@ def _many_groups(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_message_for_all_groups_is_copied_for_one_at_a_time() -> None:
     cluster, copied = Cluster(), []
     handles = cluster.hosts[1].handles.values()
-    cluster.world.on_step.append(lambda: copied.append(sum(each.stream.unapplied_bytes for each in handles)))
+    cluster.world.on_step.append(
+        lambda: copied.append(sum(each.pipeline.unapplied_bytes for each in handles))
+    )
     numbers = [cluster.submit_large(1, group) for group in GROUPS]
     cluster.wait(1_000)
     assert max(copied) // LARGE_BYTES == 1

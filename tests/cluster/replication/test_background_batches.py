@@ -62,7 +62,9 @@ def test_a_barrier_does_not_wait_for_the_tick() -> None:
 
 def test_it_goes_ahead_of_the_end_of_its_origin() -> None:
     scene = Scene()
-    scene.leader.groups[GROUP].propose_gone(scene.follower.node, scene.follower.directory[GROUP].stream.epoch)
+    scene.leader.groups[GROUP].propose_gone(
+        scene.follower.node, scene.follower.directory[GROUP].pipeline.epoch
+    )
     scene.cluster.settle(2)
     assert [number for _, _, number in scene.cluster.machines[scene.leader.node][GROUP].reports] == [ACK]
 
@@ -77,8 +79,8 @@ def test_it_survives_the_death_of_the_leader_that_holds_it() -> None:
 
 def test_it_is_neither_load_nor_a_sample_of_latency() -> None:
     group = Scene().follower.groups[GROUP]
-    assert group.stream.pending
-    assert not group.stream.is_busy
+    assert group.pipeline.pending
+    assert not group.pipeline.is_busy
     assert not group.answers.until
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from cluster.replication.envelope import PeerProtocolError, RelayFrame, RelayRequest, RelayStatus
 from cluster.replication.gateway import Gateway
-from cluster.replication.origin import OriginStream
+from cluster.replication.origin import CommandPipeline
 from cluster.replication.turn import GroupOutput
 from cluster.types import Configuration, SnapshotMeta
 
@@ -15,7 +15,7 @@ VOTERS = Configuration((1, 2, 3))
 @pytest.fixture
 def gateway() -> Gateway:
     """It knows its leader, and has the effects up to entry 5."""
-    made = Gateway(OriginStream(4, GROUP, EPOCH), VOTERS, {})
+    made = Gateway(CommandPipeline(4, GROUP, EPOCH), VOTERS, {})
     status(made, LEADER, term=1)
     frame(made, 0, 5)
     return made
@@ -60,7 +60,7 @@ def test_frame_of_another_epoch_is_ignored(gateway: Gateway) -> None:
 def test_epoch_ends_only_if_the_leader_cannot_resume_at_the_cursor(gateway: Gateway) -> None:
     assert not frame(gateway, 4, 9, is_over=True).reset
     assert frame(gateway, 5, 9, is_over=True).reset
-    assert (gateway.stream.epoch, gateway.cursor) == (EPOCH + 1, 0)
+    assert (gateway.pipeline.epoch, gateway.cursor) == (EPOCH + 1, 0)
 
 
 def test_new_leader_gets_the_cursor_and_the_batches_in_flight(gateway: Gateway) -> None:

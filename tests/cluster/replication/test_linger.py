@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.replication.origin import BATCH_BESIDE_BYTES_MIN, HEADER, OriginStream
+from cluster.replication.origin import BATCH_BESIDE_BYTES_MIN, HEADER, CommandPipeline
 from tests.cluster.multiraft.test_host import Cluster
 
 GROUP = 1
@@ -15,14 +15,14 @@ def test_client_that_answers_at_once_joins_the_batch_of_those_who_waited(is_lead
     world = cluster.world
     world.run(until_ms=world.now_ms + 5000)
     host = next(host for host in cluster.hosts.values() if host.groups[GROUP].leads == is_leader)
-    stream, flush = host.directory[GROUP].stream, host.flush
-    first, sizes = stream.submitted + 1, {}
+    pipeline, flush = host.directory[GROUP].pipeline, host.flush
+    first, sizes = pipeline.submitted + 1, {}
 
     def flush_and_answer(now_ms):
         turn = flush(now_ms)
-        sizes.update({batch.seq: len(batch.data) - HEADER.size for batch in stream.pending})
-        is_in_flight, is_answered = stream.submitted == first, stream.applied == first
-        if is_in_flight or (is_answered and stream.submitted == first + 1):
+        sizes.update({batch.seq: len(batch.data) - HEADER.size for batch in pipeline.pending})
+        is_in_flight, is_answered = pipeline.submitted == first, pipeline.applied == first
+        if is_in_flight or (is_answered and pipeline.submitted == first + 1):
             host.submit(GROUP, COMMAND)
         return turn
 
@@ -30,11 +30,11 @@ def test_client_that_answers_at_once_joins_the_batch_of_those_who_waited(is_lead
     host.submit(GROUP, COMMAND)
     world.run(until_ms=world.now_ms + 1000)
     assert list(sizes.values()) == [8, 16]
-    assert stream.applied == first + 2
+    assert pipeline.applied == first + 2
 
 
 def test_large_batch_does_not_linger() -> None:
-    stream = OriginStream(1, GROUP, 1)
-    stream.submit((bytes(BATCH_BESIDE_BYTES_MIN),))
-    assert not stream.linger(7)
-    assert len(stream.form(7)) == 1
+    pipeline = CommandPipeline(1, GROUP, 1)
+    pipeline.submit((bytes(BATCH_BESIDE_BYTES_MIN),))
+    assert not pipeline.linger(7)
+    assert len(pipeline.form(7)) == 1

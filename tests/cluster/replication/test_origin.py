@@ -1,19 +1,19 @@
-"""The sending end of a stream: which commands make a batch, and which only ride along."""
+"""The sending end of a pipeline: which commands make a batch, and which only ride along."""
 
-from cluster.replication.origin import BATCH_BESIDE_BYTES_MIN, HEADER, TURNS_IN_FLIGHT_MAX, OriginStream
-
-
-def stream() -> OriginStream:
-    return OriginStream(1, 2, 3)
+from cluster.replication.origin import BATCH_BESIDE_BYTES_MIN, HEADER, TURNS_IN_FLIGHT_MAX, CommandPipeline
 
 
-def commands_of(made: OriginStream, turn: int) -> list[bytes]:
+def pipeline() -> CommandPipeline:
+    return CommandPipeline(1, 2, 3)
+
+
+def commands_of(made: CommandPipeline, turn: int) -> list[bytes]:
     return [batch.data[HEADER.size :] for batch in made.form(turn)]
 
 
 def test_deferred_commands_make_no_batch_by_themselves() -> None:
     """An ack that nobody waits for costs no entry of its own."""
-    made = stream()
+    made = pipeline()
     made.submit((b"a",), is_deferred=True)
     assert not made.can_form
     assert commands_of(made, 1) == []
@@ -21,7 +21,7 @@ def test_deferred_commands_make_no_batch_by_themselves() -> None:
 
 
 def test_deferred_commands_ride_with_the_next_urgent_one_in_order() -> None:
-    made = stream()
+    made = pipeline()
     made.submit((b"a",), is_deferred=True)
     made.submit((b"b",))
     made.submit((b"c",), is_deferred=True)
@@ -31,7 +31,7 @@ def test_deferred_commands_ride_with_the_next_urgent_one_in_order() -> None:
 
 def test_deferred_commands_go_when_they_are_hurried() -> None:
     """So a tick bounds how long they wait."""
-    made = stream()
+    made = pipeline()
     made.hurry()
     assert not made.can_form
     made.submit((b"a",), is_deferred=True)
@@ -40,8 +40,8 @@ def test_deferred_commands_go_when_they_are_hurried() -> None:
 
 
 def test_deferred_commands_keep_a_stream_no_more_busy_than_none() -> None:
-    """Else who waits for a stream to rest would wait for a tick."""
-    made = stream()
+    """Else who waits for a pipeline to rest would wait for a tick."""
+    made = pipeline()
     made.submit((b"a",), is_deferred=True)
     assert not made.is_busy
     made.submit((b"b",))
@@ -54,7 +54,7 @@ def test_deferred_commands_keep_a_stream_no_more_busy_than_none() -> None:
 
 def test_a_bounded_number_of_turns_is_in_flight() -> None:
     """More would only make batches smaller; a turn counts once, however many batches it made."""
-    made = stream()
+    made = pipeline()
     for turn in range(1, TURNS_IN_FLIGHT_MAX + 1):
         made.submit((bytes(200_000),))
         made.submit((bytes(200_000),))
@@ -69,7 +69,7 @@ def test_a_bounded_number_of_turns_is_in_flight() -> None:
 
 def test_a_turn_that_forms_twice_counts_once() -> None:
     """A turn has two passes: what the first applied makes room for a batch in the second."""
-    made = stream()
+    made = pipeline()
     made.submit((bytes(BATCH_BESIDE_BYTES_MIN),))
     made.form(1)
     made.submit((bytes(BATCH_BESIDE_BYTES_MIN),))
@@ -81,7 +81,7 @@ def test_a_turn_that_forms_twice_counts_once() -> None:
 
 def test_few_commands_wait_for_the_turn_in_flight() -> None:
     """A round costs as much for one message as for a hundred; what is much does not wait."""
-    made = stream()
+    made = pipeline()
     made.submit((b"a",))
     made.form(1)
     made.submit((bytes(BATCH_BESIDE_BYTES_MIN - 1),))
@@ -93,7 +93,7 @@ def test_few_commands_wait_for_the_turn_in_flight() -> None:
 
 
 def test_a_new_epoch_forgets_what_was_in_flight() -> None:
-    made = stream()
+    made = pipeline()
     for turn in range(1, TURNS_IN_FLIGHT_MAX + 1):
         made.submit((bytes(BATCH_BESIDE_BYTES_MIN),))
         made.form(turn)
@@ -105,7 +105,7 @@ def test_a_new_epoch_forgets_what_was_in_flight() -> None:
 
 def test_submission_is_never_split() -> None:
     """What is submitted together becomes part of one entry, however much it is."""
-    made = stream()
+    made = pipeline()
     small, large = bytes(200_000), bytes(400_000)
     made.submit((small,))
     made.submit((small, small))

@@ -1,6 +1,6 @@
 """What each group has agreed on, read from the nodes' logs as entries become committed.
 
-An independent reading: which batches of the origin streams count, which messages they hold. A node's replica
+An independent reading: which batches of the command pipelines count, which messages they hold. A node's replica
 must have come to the same, and a client may receive nothing that is not here.
 """
 

@@ -83,7 +83,7 @@ class QueueChecks:
         streams = tuple(sorted((node, *stream) for node, stream in group.origins._streams.items()))
         if streams != model.streams[group.applied]:
             raise Violation(
-                "origin streams",
+                "command pipelines",
                 f"n{sim.id} g{group.id} {group.applied}: {streams}, not {model.streams[group.applied]}",
             )
         machine: Any = group.machine

@@ -109,19 +109,19 @@ class Reference:
 @contextmanager
 def watching(run: "Run") -> Iterator[None]:
     """A turn does not say to which epoch its effects belong, so they are noted as they enter it."""
-    dispatch_stream, on_take_over = GroupRunner.dispatch_stream, ReplicaSet.on_take_over
+    dispatch_batches, on_take_over = GroupRunner.dispatch_batches, ReplicaSet.on_take_over
 
     def dispatch(runner: GroupRunner, gid: int, output: GroupOutput) -> None:
         if run.relay_checks is not None:
             run.relay_checks.note(runner._replicas.handles[gid], output)
-        dispatch_stream(runner, gid, output)
+        dispatch_batches(runner, gid, output)
 
     def count(replicas: ReplicaSet, group: Group) -> None:
         run.changes["take-overs"] += 1
         on_take_over(replicas, group)
 
     with (
-        patch.object(GroupRunner, "dispatch_stream", dispatch),
+        patch.object(GroupRunner, "dispatch_batches", dispatch),
         patch.object(ReplicaSet, "on_take_over", count),
     ):
         yield
@@ -153,7 +153,7 @@ class RelayChecks:
 
     def note(self, handle: Handle, output: GroupOutput) -> None:
         if output.effects and handle.id != METADATA_GROUP:
-            epoch = (handle.stream.node, handle.stream.epoch)
+            epoch = (handle.pipeline.node, handle.pipeline.epoch)
             self._unchecked.append((handle.id, epoch, comparable(output.effects)))
             self._counts["relayed effects"] += len(output.effects) * (not isinstance(handle, Group))
 
@@ -173,7 +173,7 @@ class RelayChecks:
         """Which node lacks effects of its present epoch; empty if none does."""
         for node, core in self._run.cluster.cores.items():
             for gid, reference in self._references.items():
-                epoch = (node, core.host.handles[gid].stream.epoch)
+                epoch = (node, core.host.handles[gid].pipeline.epoch)
                 if lacking := reference.expected[epoch].effects[self._received[gid, epoch] :]:
                     return f"n{node} g{gid} lacks {lacking[:3]}"
         return ""

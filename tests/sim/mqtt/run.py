@@ -147,7 +147,7 @@ class MqttRun(Run):
 
     def has_joined(self, node: int) -> bool:
         """Whether the metadata has not declared a node gone."""
-        epoch = self.cluster.cores[node].host.handles[METADATA_GROUP].stream.epoch
+        epoch = self.cluster.cores[node].host.handles[METADATA_GROUP].pipeline.epoch
         return self.model.is_current(METADATA_GROUP, node, epoch)
 
     def has_failed(self, socket: SimSocket, epochs: dict[int, int]) -> bool:

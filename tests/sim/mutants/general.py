@@ -24,7 +24,7 @@ from cluster.replication import checkpoint
 from cluster.replication.checkpoint import MACHINE_ROWS
 from cluster.replication.group import Group
 from cluster.replication.intake import Intake
-from cluster.replication.origin import Origins, OriginStream
+from cluster.replication.origin import CommandPipeline, Origins
 from cluster.replication.transient_group import TransientLink
 from cluster.types import Configuration, EntryKind, SnapshotMeta
 from node.broker.errors import UnknownCommand
@@ -228,7 +228,7 @@ def snapshot_brings_no_bodies(patch: Patch) -> None:
     patch.setattr(SnapshotSender, "begin", without)
 
 
-# -- origin streams -----------------------------------------------------------------------------------------
+# -- command pipelines -----------------------------------------------------------------------------------------
 
 
 def any_later_batch_is_accepted(patch: Patch) -> None:
@@ -286,7 +286,7 @@ def only_the_oldest_batch_is_sent_again(patch: Patch) -> None:
             stream.pending = deque(found)
         return found
 
-    patch.setattr(OriginStream, "from_seq", from_seq)
+    patch.setattr(CommandPipeline, "from_seq", from_seq)
 
 
 def effects_run_on_replay(patch: Patch) -> None:

@@ -17,7 +17,7 @@ def a_deferred_command_wakes_nobody(patch: Patch) -> None:
     original = Group.submit
 
     def submit(group: Group, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
-        (group.stream.submit if is_deferred else original.__get__(group))(parts, is_deferred=is_deferred)
+        (group.pipeline.submit if is_deferred else original.__get__(group))(parts, is_deferred=is_deferred)
 
     patch.setattr(Group, "submit", submit)
 

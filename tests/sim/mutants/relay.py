@@ -29,7 +29,7 @@ def a_gateway_takes_a_late_frame_again(patch: Patch) -> None:
     original = Gateway.receive_frame
 
     def receive_frame(self, frame, unpack, now_ms, output):
-        if frame.payload and frame.epoch == self.stream.epoch and frame.upto <= self.cursor:
+        if frame.payload and frame.epoch == self.pipeline.epoch and frame.upto <= self.cursor:
             output.effects += unpack(self.id, frame.payload, frame.after, now_ms)
         original(self, frame, unpack, now_ms, output)
 

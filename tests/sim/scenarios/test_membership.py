@@ -139,7 +139,7 @@ def test_expect_that_comes_before_the_first_raft_message_is_not_forgotten():
     leader = 1 if group.raft.leader == 3 else 3
     group.receive_expect(leader, Expect(0, group.raft.term + 1, 0, 0), host.clock.now_ms, GroupOutput())
     group.collect(1, host.clock.now_ms, GroupOutput())
-    assert group.raft.leader != leader == group.stream.leader
+    assert group.raft.leader != leader == group.pipeline.leader
 
 
 def test_removal_of_a_dead_node_does_not_give_up_the_next_in_the_same_roster():

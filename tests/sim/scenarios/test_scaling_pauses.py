@@ -28,9 +28,9 @@ class Probes:
         for node in self._cluster.roster.ids(State.ACTIVE):
             host = self._cluster.cores[node].host
             for gid, group in host.handles.items():
-                if gid > self._cluster.shards and not group.stream.applied:
+                if gid > self._cluster.shards and not group.pipeline.applied:
                     continue  # a new shard gets no queue before its first election
-                if not group.stream.is_busy:
+                if not group.pipeline.is_busy:
                     self._sent_ms[node, gid] = world.now_ms
                     group.submit(())
                 waited_ms = world.now_ms - self._sent_ms.setdefault((node, gid), world.now_ms)

@@ -113,6 +113,6 @@ def test_added_shard_elects_although_all_its_founders_crash_first(moment: str) -
     for node in founders:
         cluster.world.start(node)
     until(cluster, lambda: cluster.roster.added_shards and cluster.is_placed())
-    streams = [core.host.directory[2].stream for core in cluster.cores.values()]
+    streams = [core.host.directory[2].pipeline for core in cluster.cores.values()]
     until(cluster, lambda: all(stream.applied for stream in streams))
     assert leader_of(cluster, 2) is not None
