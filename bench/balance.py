@@ -98,7 +98,7 @@ class Model:
         return {
             "load": max(load.values()) * nodes / load.total(),
             "bytes": max(stored.values()) * nodes / stored.total(),
-            "pairs": copysets.links(each.voters for each in shards[1:]) / comb(nodes, 2),
+            "pairs": copysets.pairs(each.voters for each in shards[1:]) / comb(nodes, 2),
             "remote": remote / sum(usage.load.values()),
             "copied": self._copied,
         }

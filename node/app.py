@@ -17,8 +17,8 @@ from cluster.replication.envelope import Envelope
 from cluster.replication.version import UnsupportedVersion
 from cluster.roster import Departure, Roster
 from cluster.transport.hello import TransportError
-from cluster.transport.link import LinkEvents
 from cluster.transport.network import Network
+from cluster.transport.peer_connection import ConnectionEvents
 from cluster.transport.seeds import Seeds
 from cluster.types import METADATA_GROUP
 from node import __version__
@@ -279,7 +279,9 @@ class Node:
             self._config.cluster,
             {},
             driver.receive,
-            LinkEvents(driver.peer_up, driver.peer_down, self._on_rejected_by_peer, self._on_later_boot),
+            ConnectionEvents(
+                driver.peer_up, driver.peer_down, self._on_rejected_by_peer, self._on_later_boot
+            ),
             on_query=self._queries.answer_peer,
             admit=partial(admit, host.membership, host.health, host.groups[METADATA_GROUP]),
             room_bytes=lambda: (

@@ -189,7 +189,7 @@ class NodeCore:
         if group in self.host.open.turn.resets:
             return
         self.host.submit(group, parts, is_deferred=is_deferred)
-        if group in self.host.transients.links and (request_ids := commands.request_ids(parts)):
+        if group in self.host.transients.proxies and (request_ids := commands.request_ids(parts)):
             # Another node's transient group replies only locally. Here, "applied" stands in for the reply.
             forwarded = self._forwarded.setdefault(group, deque())
             forwarded.append((self.host.directory[group].pipeline.submitted, request_ids))
@@ -294,7 +294,7 @@ class NodeCore:
         peers = self.host.peers
         # The link to a removed node keeps its `via` until the next tick.
         owners = [
-            link.owner for link in self.host.transients.links.values() if link.via and link.owner in peers
+            link.owner for link in self.host.transients.proxies.values() if link.via and link.owner in peers
         ]
         return {owner: peers[owner].boot for owner in owners}
 
@@ -438,7 +438,7 @@ class NodeCore:
             if group == METADATA_GROUP:
                 self._follow_deletions(effects)
                 effects = self._answers.hold_replies(effects)
-            elif group in self.host.transients.links:
+            elif group in self.host.transients.proxies:
                 effects = list(map(decode_rejection, effects))
             frontend.on_effects(group, effects)
         if self.metadata.dependencies:

@@ -15,8 +15,8 @@ import uvloop
 from cluster.raft.rpc import AppendEntries, AppendReply
 from cluster.replication.envelope import Envelope
 from cluster.transport.hello import PeerIdentity
-from cluster.transport.link import LinkEvents
 from cluster.transport.network import Network
+from cluster.transport.peer_connection import ConnectionEvents
 from cluster.types import Entry
 from tests.cluster.transport.caller import SECRET
 
@@ -34,7 +34,7 @@ class Leader:
         self._up = asyncio.Event()
         self._answered = asyncio.Event()
         self._missing = 0
-        events = LinkEvents(lambda _node, _boot, _version: self._up.set(), lambda _node, _refused: None)
+        events = ConnectionEvents(lambda _node, _boot, _version: self._up.set(), lambda _node, _refused: None)
         peers = {THERE: (HOST, 0)}  # a member already, so that its first call is accepted
         self.network = Network(
             PeerIdentity("bench", HERE, 1, secret=SECRET), (HOST, 0), peers, self._receive, events
@@ -75,7 +75,7 @@ async def follow(leader_port: int) -> None:
         network.send(HERE, Envelope(THERE, 1, 1, list(replies)))
 
     up = asyncio.Event()
-    events = LinkEvents(lambda _node, _boot, _version: up.set(), lambda _node, _refused: None)
+    events = ConnectionEvents(lambda _node, _boot, _version: up.set(), lambda _node, _refused: None)
     peers = {HERE: (HOST, leader_port)}
     network = Network(PeerIdentity("bench", THERE, 1, secret=SECRET), (HOST, 0), peers, receive, events)
     await network.start()

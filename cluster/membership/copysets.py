@@ -8,8 +8,8 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping
 from itertools import combinations
 
-LINKS_KEPT_MAX = 0.8
-"""Replicas are copied only if at most this share of the links between voters remains."""
+PAIRS_KEPT_MAX = 0.8
+"""Replicas are copied only if at most this share of the pairs of voters remains."""
 
 MayReplace = Callable[[Collection[int], int, int], bool]
 """Whether, among these voters, the first member may give way to the second."""
@@ -23,10 +23,10 @@ def gather(
     while any([search.improve(gid) for gid in shards]):  # noqa: C419 - each shard gets a step in each pass
         pass
     gathered = {gid: tuple(sorted(voters)) for gid, voters in search.voters.items()}
-    return gathered if links(gathered.values()) <= LINKS_KEPT_MAX * links(shards.values()) else shards
+    return gathered if pairs(gathered.values()) <= PAIRS_KEPT_MAX * pairs(shards.values()) else shards
 
 
-def links(copysets: Iterable[tuple[int, ...]]) -> int:
+def pairs(copysets: Iterable[tuple[int, ...]]) -> int:
     """How many pairs of members have a shard in common. Each copyset is ascending."""
     return len({pair for voters in copysets for pair in combinations(voters, 2)})
 

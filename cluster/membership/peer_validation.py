@@ -49,7 +49,7 @@ from cluster.replication.envelope import (
 from cluster.replication.group import Group
 from cluster.replication.origin import BOOT_MAX, EPOCH_SHIFT, GONE, HEADER
 from cluster.replication.state_machine import StateMachine
-from cluster.replication.transient_group import TransientGroup, TransientLink
+from cluster.replication.transient_group import TransientGroup, TransientProxy
 from cluster.roster import NODE_ID_MAX, SHARDS_MAX, Roster
 from cluster.types import METADATA_GROUP, Entry, EntryKind, SnapshotMeta, owner_of
 
@@ -67,7 +67,7 @@ class PeerValidator:
         self,
         groups: Mapping[int, Group],
         transient: TransientGroup,
-        links: Mapping[int, TransientLink],
+        links: Mapping[int, TransientProxy],
         newest: int,
     ) -> None:
         self._groups = groups

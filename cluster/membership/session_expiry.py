@@ -7,7 +7,7 @@ from cluster.membership.peer import Peer
 from cluster.replication.envelope import Health
 from cluster.replication.group import Group
 from cluster.replication.origin import ENDED, EPOCH_SHIFT
-from cluster.replication.transient_group import TransientLink
+from cluster.replication.transient_group import TransientProxy
 from cluster.replication.turn import Turn
 from cluster.roster import Roster
 from cluster.types import METADATA_GROUP
@@ -22,7 +22,7 @@ class SessionExpiry:
         self,
         groups: Mapping[int, Group],
         peers: Mapping[int, Peer],
-        links: Mapping[int, TransientLink],
+        links: Mapping[int, TransientProxy],
         detector: FailureDetector,
     ) -> None:
         self._groups = groups
@@ -62,7 +62,7 @@ class SessionExpiry:
                         self._stalled[group.id, node] = group.raft.term
                     turn.expired_sessions.append((group.id, node, reason))
 
-    def give_up_links(self, now_ms: int, turn: Turn) -> None:
+    def give_up_proxies(self, now_ms: int, turn: Turn) -> None:
         """Give up the commands for transient groups that are out of reach: nobody will answer them.
 
         Only the metadata says whether their queues have ended: this node may be the one that is cut off. If it is not,

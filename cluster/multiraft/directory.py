@@ -18,12 +18,12 @@ class GroupDirectory(dict[int, AnyGroup]):
         self.clock = clock
         self.groups, self.handles, self.gateways = replicas.groups, replicas.handles, replicas.gateways
         self[transients.own.id] = self._transient = transients.own
-        self._link = transients.link
+        self._link = transients.proxy
         self._store = store
         self._repair = repair
 
     def __missing__(self, group: int) -> AnyGroup:
-        """The metadata may still have exclusive queues of a removed node. A link to that node reports them as lost."""
+        """The metadata may still have exclusive queues of a removed node. A proxy to that node reports them as lost."""
         if not owner_of(group):
             raise KeyError(group)
         return self.setdefault(group, self._link(group))

@@ -89,7 +89,7 @@ class HealthMonitor:
         self.update()
         for peer in self.detector.peers.values():
             peer.heard_ms = peer.alive_ms = now_ms
-        for link in self._transients.links.values():
+        for link in self._transients.proxies.values():
             link.progress_ms = now_ms
 
     def is_calm(self) -> bool:

@@ -48,7 +48,7 @@ from cluster.replication.messenger import Messenger
 from cluster.replication.origin import BOOT_MAX, EPOCH_SHIFT, CommandPipeline
 from cluster.replication.relay import Relay, RelayInterface
 from cluster.replication.state_machine import StateMachine
-from cluster.replication.transient_group import TransientLink
+from cluster.replication.transient_group import TransientProxy
 from cluster.replication.turn import GroupOutput, Turn
 from cluster.replication.version import FIRST
 from cluster.roster import Roster, State
@@ -129,7 +129,7 @@ class Host:
             node, epoch, store, replicated, new_group=partial(self._new_group, draw), on_handle=use
         )
         self.groups, self.handles = self.replicas.groups, self.replicas.handles
-        self.windows = SendWindows(self.groups, self.handles, self.transients.links)
+        self.windows = SendWindows(self.groups, self.handles, self.transients.proxies)
         self._open_repairs()
         self.directory = GroupDirectory(self.replicas, self.transients, store, self.repair, self.clock)
         self.replicas.follow(options.roster)
@@ -139,7 +139,7 @@ class Host:
         self._adopt_applied_roster()
         self.lease.update()
 
-    def _register(self, handle: Handle | TransientLink) -> None:
+    def _register(self, handle: Handle | TransientProxy) -> None:
         self.directory[handle.id] = handle
         handle.pipeline.admits = partial(self.windows.admits_batch, handle.id)
 
@@ -225,7 +225,7 @@ class Host:
             delete=self._delete_replica,
         )
         self._validator = PeerValidator(
-            self.groups, self.transients.own, self.transients.links, self.options.version
+            self.groups, self.transients.own, self.transients.proxies, self.options.version
         )
 
     def _open_control_loops(self) -> None:
@@ -241,7 +241,7 @@ class Host:
             self.open.note_lease_news,
         )
         self.upgrade = Upgrade(options.version, groups, peers)
-        self._session_expiry = SessionExpiry(groups, peers, self.transients.links, detector)
+        self._session_expiry = SessionExpiry(groups, peers, self.transients.proxies, detector)
         self.membership = MembershipManager(
             self.node,
             options.roster,
@@ -307,7 +307,7 @@ class Host:
                 self.peers[node] = Peer(
                     mark=self.options.marks.get(node, 0), heard_ms=now_ms, alive_ms=now_ms
                 )
-                self._register(self.transients.link(transient_group_of(node)))
+                self._register(self.transients.proxy(transient_group_of(node)))
             self.peers[node].is_active = member.state is State.ACTIVE
         self.receivers.follow(roster)
         names = {node: member.profile.node_name for node, member in roster.members.items()}
@@ -496,13 +496,13 @@ class Host:
         peer.boot, peer.ended, peer.version = boot, False, 0
         peer.report, peer.clock_ms = None, 0
         self.quiescence.drop_peer(node)
-        self.transients.follow_owner(self.transients.links[transient_group_of(node)], boot)
+        self.transients.follow_owner(self.transients.proxies[transient_group_of(node)], boot)
         self.senders.drop_peer(node)
         self.open.drop_replies(node)
 
     def _expire_sessions(self) -> None:
         self._session_expiry.end_origins(self.roster, self.clock.now_ms, self.open.turn)
-        self._session_expiry.give_up_links(self.clock.now_ms, self.open.turn)
+        self._session_expiry.give_up_proxies(self.clock.now_ms, self.open.turn)
 
     def newest_boot(self, node: int) -> int:
         """The highest boot epoch of a node that this process has met, or that a replica here has a batch of."""
@@ -533,14 +533,14 @@ class Host:
             self.replicas.check_intact()
             # Behind a broken link, only the metadata shows a restart, and it does so before it has its queues.
             origins = self.groups[METADATA_GROUP].origins
-            for link in transients.links.values():
+            for link in transients.proxies.values():
                 transients.follow_owner(link, origins.get(link.owner)[0] >> EPOCH_SHIFT)
             self.lease.update()
             if self.invalidations.is_busy:
                 self.invalidations.advance()
         if self.backups.running is not None or self.backups.served:
             self.backups.collect()
-        if transients.own.dirty or transients.dirty_links:
+        if transients.own.dirty or transients.dirty_proxies:
             transients.collect()
             self.rest.active_at = self.clock.ticks
         if self.windows.waiting:
@@ -584,7 +584,7 @@ class Host:
         """Whether another `flush` would do something now."""
         replicas, transients = self.replicas, self.transients
         return bool(
-            replicas.touched or transients.own.dirty or transients.dirty_links or replicas.touched_gateways
+            replicas.touched or transients.own.dirty or transients.dirty_proxies or replicas.touched_gateways
         )
 
     def has_pending_work(self) -> bool:

@@ -16,7 +16,7 @@ A window asks the groups what they have in flight. It keeps no count of its own,
 from collections.abc import Mapping
 
 from cluster.replication.group import Group, Handle
-from cluster.replication.transient_group import TransientLink
+from cluster.replication.transient_group import TransientProxy
 from cluster.types import OWN_BYTES
 
 WINDOW_BYTES_MAX = 32 << 20
@@ -34,7 +34,7 @@ class SendWindows:
     """
 
     def __init__(
-        self, groups: Mapping[int, Group], handles: Mapping[int, Handle], links: Mapping[int, TransientLink]
+        self, groups: Mapping[int, Group], handles: Mapping[int, Handle], links: Mapping[int, TransientProxy]
     ) -> None:
         self.bytes_max = WINDOW_BYTES_MAX
         self.waiting: dict[int, dict[int, None]] = {}
@@ -83,7 +83,7 @@ class SendWindows:
 
     def _has_room(self, window: int) -> bool:
         if window == BATCHES:
-            senders: list[Handle | TransientLink] = [*self._handles.values(), *self._links.values()]
+            senders: list[Handle | TransientProxy] = [*self._handles.values(), *self._links.values()]
             sizes = [each.pipeline.unapplied_bytes for each in senders if each.leader]
         else:
             leads = [group.raft.leadership for group in self._groups.values()]
@@ -99,5 +99,5 @@ class SendWindows:
             group.raft.leadership.wants_broadcast = True
             group.touch()
 
-    def _sender(self, gid: int) -> Handle | TransientLink:
+    def _sender(self, gid: int) -> Handle | TransientProxy:
         return self._handles.get(gid) or self._links[gid]

@@ -1,4 +1,4 @@
-"""The transient groups as one node uses them: its own, and a link to that of each peer (transient_group.py)."""
+"""The transient groups as one node uses them: its own, and a proxy to that of each peer (transient_group.py)."""
 
 from collections.abc import Mapping
 
@@ -9,12 +9,12 @@ from cluster.multiraft.open_turn import OpenTurn
 from cluster.replication.envelope import Batch, Expect
 from cluster.replication.origin import CommandPipeline
 from cluster.replication.state_machine import StateMachine
-from cluster.replication.transient_group import TransientGroup, TransientLink
+from cluster.replication.transient_group import TransientGroup, TransientProxy
 from cluster.types import owner_of
 
 
 class Transients:
-    """`collect` has work only while `own.dirty`, or while there are `dirty_links`."""
+    """`collect` has work only while `own.dirty`, or while there are `dirty_proxies`."""
 
     def __init__(
         self,
@@ -27,16 +27,16 @@ class Transients:
         open_turn: OpenTurn,
     ) -> None:
         self.own = TransientGroup(machine, node, epoch, LogTime(clock, clock.now_ms))
-        self.links: dict[int, TransientLink] = {}
-        self.dirty_links: dict[int, TransientLink] = {}
+        self.links: dict[int, TransientProxy] = {}
+        self.dirty_proxies: dict[int, TransientProxy] = {}
         self._clock = clock
         self._peers = peers
         self._open = open_turn
 
-    def link(self, gid: int) -> TransientLink:
+    def link(self, gid: int) -> TransientProxy:
         if gid not in self.links:
-            self.links[gid] = TransientLink(
-                CommandPipeline(self.own.node, gid, self.own.epoch), self.dirty_links
+            self.links[gid] = TransientProxy(
+                CommandPipeline(self.own.node, gid, self.own.epoch), self.dirty_proxies
             )
         return self.links[gid]
 
@@ -57,7 +57,7 @@ class Transients:
         ):
             self._open.turn.effects.append((link.id, replies))
 
-    def follow_owner(self, link: TransientLink, boot: int) -> None:
+    def follow_owner(self, link: TransientProxy, boot: int) -> None:
         if link.follow(boot):
             self._open.turn.lost.append(link.id)
 
@@ -85,10 +85,10 @@ class Transients:
                 turn.effects.append((own.id, effects))
             for node, expect in expects:
                 self._open.envelope(node).expects.append(expect)
-        for link in self.dirty_links.values():
+        for link in self.dirty_proxies.values():
             self._send(link, link.collect(turn.number, self._clock.now_ms))
-        self.dirty_links.clear()
+        self.dirty_proxies.clear()
 
-    def _send(self, link: TransientLink, batches: list[Batch]) -> None:
+    def _send(self, link: TransientProxy, batches: list[Batch]) -> None:
         if batches:
             self._open.envelope(link.via).batches += batches

@@ -8,8 +8,8 @@ So a recovering member receives entries and applies them like every other, but i
 confirms no read, and leaders do not count its answers towards a majority.
 
 Recovery ends when the member applies an entry that was proposed after the member's process had started. The first
-batch of its own pipeline is such an entry. A majority without this member has committed that entry. Every entry that the
-member may have lost was proposed earlier, so the member holds each of them that was committed.
+batch of its own pipeline is such an entry. A majority without this member has committed that entry. Every entry that
+the member may have lost was proposed earlier, so the member holds each of them that was committed.
 
 The member may also have lost a vote. No candidate can win with this vote any more: the candidate's log is as old
 as the vote, so it lacks the new entry. To win, the candidate needs the vote of a member that holds the new entry, and

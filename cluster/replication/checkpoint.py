@@ -1,4 +1,4 @@
-"""The rows of a group's checkpoint: its command pipelines, its state machine, its roster, and the identity of its log."""
+"""The rows of a group's checkpoint: its pipelines, its state machine, its roster, and the identity of its log."""
 
 from collections import deque
 from collections.abc import Iterable, Iterator

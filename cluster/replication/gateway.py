@@ -1,7 +1,8 @@
 """A gateway: how a node uses a shard of which it has no replica.
 
-It submits on its command pipeline like a replica. The leader relays the effects for this node (relay.py), and the gateway
-keeps a cursor: the log index up to which it has them. Indexes are equal on all replicas, so any leader resumes there.
+It submits on its command pipeline like a replica. The leader relays the effects for this node (relay.py), and the
+gateway keeps a cursor: the log index up to which it has them. Indexes are equal on all replicas, so any leader resumes
+there.
 
 Invariant: within an epoch, the sessions get a gapless, unrepeated prefix of their effects. If the leader cannot resume
 at the cursor, the epoch ends.

@@ -242,7 +242,7 @@ class Group:
             self.intake.take(self.node, self.pipeline.epoch, seq, data, output)
 
     def propose_gone(self, node: int, epoch: int) -> bool:
-        """As the leader, propose that the process behind a pipeline has ended. False: not taken now, propose it again."""
+        """As the leader, propose that the process behind a pipeline has ended. False: propose it again later."""
         self.touch()
         if self.intake.deferred:
             # Its last acks still count. If others lack a batch, they resend it once it is overdue.

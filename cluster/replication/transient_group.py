@@ -159,7 +159,7 @@ class TransientGroup:
             self.machine.checkpoint(full=False)
 
 
-class TransientLink:
+class TransientProxy:
     """This node's pipeline into the transient group of another node.
 
     Attributes:
@@ -169,8 +169,8 @@ class TransientLink:
 
     leads = False
 
-    def __init__(self, pipeline: CommandPipeline, dirty: "dict[int, TransientLink]") -> None:
-        """Args: dirty: of the host; the links that have something to do in the next turn."""
+    def __init__(self, pipeline: CommandPipeline, dirty: "dict[int, TransientProxy]") -> None:
+        """Args: dirty: of the host; the proxies that have something to do in the next turn."""
         self.id = pipeline.group
         self.owner = owner_of(pipeline.group)
         self.pipeline = pipeline

@@ -8,7 +8,7 @@ _ENGINE_MINORS = range(80, 86)
 Older releases have no such threads. Newer ones may not know the setting, and would then complain on stderr."""
 
 # grpc reads these variables once, when it is imported. So they are set before that, and an operator's values win.
-# grpc logs only errors, because the links log the rest themselves (link.py).
+# grpc logs only errors, because the connections log the rest themselves (peer_connection.py).
 os.environ.setdefault("GRPC_VERBOSITY", "ERROR")
 # Without the engine, the thread that waits for completions reads the sockets itself. So a message passes through one
 # thread less (ADR 12).

@@ -97,7 +97,7 @@ class BulkLane:
             return
         try:
             self._call.begin_write(to_bytes(envelope))
-        except Exception as error:  # noqa: BLE001 - it is raised in the link's task, not in the turn
+        except Exception as error:  # noqa: BLE001 - it is raised in the connection's task, not in the turn
             self._error = error
             self.queue.filled.set()
 

@@ -1,4 +1,4 @@
-"""Finds the IP address at which a peer answers, for a link and for discovery.
+"""Finds the IP address at which a peer answers, for a connection and for discovery.
 
 The name in `peers` may have several addresses, of which some are silent. It may also be unknown for half a minute, or
 lead to an old address, as in Kubernetes after a pod has restarted. So all addresses are probed at once, and there

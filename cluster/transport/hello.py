@@ -32,8 +32,8 @@ ANYBODY = 0
 
 KEEPALIVE_MS = 1_000
 KEEPALIVE_TIMEOUT_MS = 3 * KEEPALIVE_MS
-"""A silent peer's link breaks at most 4 s after its last sign of life; a dead process breaks it at once. A thread of
-gRPC answers the pings, so a peer whose event loop is busy keeps its links."""
+"""A silent peer's connection breaks at most 4 s after its last sign of life; a dead process breaks it at once. A thread
+of gRPC answers the pings, so a peer whose event loop is busy keeps its connections."""
 assert KEEPALIVE_MS + KEEPALIVE_TIMEOUT_MS < SESSION_GRACE_MS, (
     "a dead link is dialled again before sessions end"
 )

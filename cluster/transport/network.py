@@ -1,4 +1,4 @@
-"""All connections of a node to its peers: a link to each peer, and the server that the links of the peers lead to."""
+"""All connections of a node to its peers: one to each peer, and the server that the peers call."""
 
 import asyncio
 import sys
@@ -8,7 +8,7 @@ from dataclasses import replace
 from cluster.replication.envelope import Envelope
 from cluster.transport.hello import PeerIdentity
 from cluster.transport.join import Admit, admit_nobody
-from cluster.transport.link import Link, LinkEvents
+from cluster.transport.peer_connection import ConnectionEvents, Link
 from cluster.transport.query import QueryHandler, ignore_query
 from cluster.transport.server import Endpoint, PeerServer
 
@@ -22,7 +22,7 @@ class Network:
         listen: Endpoint,
         peers: Mapping[int, Endpoint],
         receive: Callable[[Envelope], None],
-        events: LinkEvents,
+        events: ConnectionEvents,
         *,
         on_query: QueryHandler = ignore_query,
         admit: Admit = admit_nobody,
@@ -54,7 +54,7 @@ class Network:
             link.start()
 
     def set_peers(self, peers: Mapping[int, Endpoint]) -> None:
-        """Have links to exactly these nodes, and accept only their streams. A link that is up stays so if it moves."""
+        """Connect to exactly these nodes, and accept only their calls. A connection stays up if its peer moves."""
         for node in self.links.keys() - peers.keys():
             link = self.links.pop(node)
             link.cancel()
@@ -95,7 +95,7 @@ class Network:
         await self._server.close()
 
     def _link_down(self, node: int, refused: bool) -> None:
-        """Pass on that a link is down, and whether the peer's address refuses connections because the peer is dead.
+        """Pass on that a connection is down, and whether its address refuses calls because the peer is dead.
 
         A peer that still has a stream to this node is not dead. Its address may have changed, as those of containers
         do.

@@ -28,7 +28,7 @@ LOGGERS = {
     "cluster": [
         "cluster.driver",
         "cluster.transport.dialer",
-        "cluster.transport.link",
+        "cluster.transport.peer_connection",
         "cluster.transport.servicer",
         "node.runtime.bootstrap_status",
         "node.runtime.monitor",
@@ -87,7 +87,7 @@ def restore_levels() -> Iterator[None]:
         ("node.storage.journal.aio", "disk"),
         ("node.auth.failed_logins", "logins"),
         ("node.callersome", "node"),
-        ("cluster.transport.link", "cluster"),
+        ("cluster.transport.peer_connection", "cluster"),
         ("aiohttp.server", "aiohttp"),
     ],
 )

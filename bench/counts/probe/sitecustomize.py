@@ -36,7 +36,7 @@ def calls() -> Counter[str]:
 def envelopes() -> Counter[str]:
     """The first call begins to count."""
     counts: Counter[str] = Counter(envelopes=0)
-    link = sys.modules["cluster.transport.link"].Link
+    link = sys.modules["cluster.transport.peer_connection"].PeerConnection
     send = link.send
 
     def counting_send(*arguments: object) -> object:

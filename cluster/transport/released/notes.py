@@ -2,7 +2,7 @@
 
 count u32, numbers u64 ..., and then the excerpts of a `RecordsReply`
 
-0.4.0 does not know the `MemoryReport`. It skips an unknown note, but would end the link at an unknown type.
+0.4.0 does not know the `MemoryReport`. It skips an unknown note, but would end the connection at an unknown type.
 """
 
 import struct

@@ -200,7 +200,7 @@ def test_proposal_that_is_no_roster_is_invalid(peers: Peers) -> None:
 def test_expect_of_what_was_never_sent_is_invalid(peers: Peers) -> None:
     """A transient group is spoken for by its owner alone."""
     host = peers.host(peers.member)
-    epoch = host.transients.links[TRANSIENT_GROUP + peers.leader].pipeline.epoch
+    epoch = host.transients.proxies[TRANSIENT_GROUP + peers.leader].pipeline.epoch
     for expect, text in (
         (Expect(2000, 1, 1, 1), "there is no shard 2000"),
         (Expect(TRANSIENT_GROUP + peers.other, 0, epoch, 1), "is not the transient group of node"),

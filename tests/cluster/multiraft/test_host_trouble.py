@@ -202,12 +202,13 @@ def test_a_stream_into_the_memory_of_a_dead_process_ends() -> None:
     one.host.submit(link, (b"message",))
     one.run(200)
     assert (
-        one.host.transients.links[link].pipeline.submitted > one.host.transients.links[link].pipeline.applied
+        one.host.transients.proxies[link].pipeline.submitted
+        > one.host.transients.proxies[link].pipeline.applied
     )
     one.host.peer_down(2, refused=True)
     one.run(2000, peer_speaks=False)
     assert one.lost == [link]
-    assert one.host.transients.links[link].pipeline.submitted == 0
+    assert one.host.transients.proxies[link].pipeline.submitted == 0
 
 
 def test_a_stream_into_the_memory_of_a_silent_process_waits_for_the_grace() -> None:
@@ -231,14 +232,15 @@ def test_an_answer_to_the_stream_before_means_nothing() -> None:
     link = TRANSIENT_GROUP + 2
     one.host.submit(link, (b"message",))
     one.run(50)
-    epoch = one.host.transients.links[link].pipeline.epoch
+    epoch = one.host.transients.proxies[link].pipeline.epoch
     one.host.peer_down(2, refused=True)
     one.run(1000, peer_speaks=False)
     one.host.submit(link, (b"another",))
     one.turn()
     one.host.receive(Envelope(2, START_MS, START_MS, expects=[Expect(link, 0, epoch, 2)]))
     assert (
-        one.host.transients.links[link].pipeline.submitted > one.host.transients.links[link].pipeline.applied
+        one.host.transients.proxies[link].pipeline.submitted
+        > one.host.transients.proxies[link].pipeline.applied
     )
 
 

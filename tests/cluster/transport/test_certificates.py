@@ -8,8 +8,8 @@ import pytest
 
 from cluster.transport.certificate import PeerCertificate
 from cluster.transport.hello import PeerIdentity
-from cluster.transport.link import LinkEvents
 from cluster.transport.network import Network
+from cluster.transport.peer_connection import ConnectionEvents
 from node.net.tls.ca import CertificateAuthority
 from tests.cluster.transport.caller import SECRET
 from tests.cluster.transport.test_network import free_ports, until
@@ -22,7 +22,7 @@ class Pair:
 
     def __init__(self, one: PeerCertificate | None, two: PeerCertificate | None) -> None:
         self.up: list[int] = []
-        self._events = LinkEvents(
+        self._events = ConnectionEvents(
             lambda node, _boot, _version: self.up.append(node), lambda _node, _refused: None
         )
         self._first = PeerIdentity("c", 1, 11, certificate=one, secret=SECRET)

@@ -12,7 +12,8 @@ from dataclasses import replace
 import pytest
 
 from cluster.membership.bootstrap import DiscoveryReply
-from cluster.transport import dialer, link, resolver
+from cluster.transport import dialer, resolver
+from cluster.transport import peer_connection as link
 from cluster.transport.address_hints import decode_hints, encode_hints
 from cluster.transport.discovery import Discovery
 from tests.cluster.transport.caller import SECRET

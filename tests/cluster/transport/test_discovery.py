@@ -12,13 +12,13 @@ from cluster.replication.version import FIRST
 from cluster.transport.discovery import Discovery
 from cluster.transport.handshake import OLDER_RELEASE
 from cluster.transport.hello import EXCHANGE, SERVICE, PeerIdentity
-from cluster.transport.link import LinkEvents
 from cluster.transport.network import Network
+from cluster.transport.peer_connection import ConnectionEvents
 from tests.cluster.transport.caller import SECRET
 from tests.cluster.transport.test_network import free_ports, until
 
 RECORD = BootstrapRecord("c1", ("s1", "s2"))
-QUIET = LinkEvents(lambda _node, _boot, _version: None, lambda _node, _refused: None)
+QUIET = ConnectionEvents(lambda _node, _boot, _version: None, lambda _node, _refused: None)
 
 
 def identity(
@@ -72,7 +72,7 @@ def test_store_that_is_older_than_its_peer_remembers_gets_no_link() -> None:
         here, there = [("127.0.0.1", port) for port in free_ports(2)]
         received: list[Envelope] = []
         refusals: list[tuple[int, int]] = []
-        events = LinkEvents(QUIET.up, QUIET.down, lambda node, mark: refusals.append((node, mark)))
+        events = ConnectionEvents(QUIET.up, QUIET.down, lambda node, mark: refusals.append((node, mark)))
         member = Network(identity(1, mark=9, remembers=77), here, {2: there}, received.append, QUIET)
         older = Network(identity(2, mark=76), there, {1: here}, lambda _: None, events)
         await member.start()
@@ -99,7 +99,7 @@ def test_process_learns_that_a_peer_remembers_a_higher_boot_epoch() -> None:
         await member.start()
         await lower.start()
         try:
-            await until(lambda: member.links[2].is_up and lower.links[1].is_up)
+            await until(lambda: member.connections[2].is_up and lower.connections[1].is_up)
             assert boots == [5]
         finally:
             await member.close()
@@ -114,14 +114,14 @@ def test_members_of_two_clusters_of_one_name_refuse_each_other() -> None:
     async def run() -> None:
         here, there = [("127.0.0.1", port) for port in free_ports(2)]
         refusals: list[tuple[int, int]] = []
-        events = LinkEvents(QUIET.up, QUIET.down, lambda node, mark: refusals.append((node, mark)))
+        events = ConnectionEvents(QUIET.up, QUIET.down, lambda node, mark: refusals.append((node, mark)))
         one = Network(identity(1), here, {2: there}, lambda _: None, QUIET)
         two = Network(identity(2, record=BootstrapRecord("c2", ())), there, {1: here}, lambda _: None, events)
         await one.start()
         await two.start()
         try:
             await until(lambda: bool(refusals))
-            assert not one.links[2].is_up and not two.links[1].is_up
+            assert not one.connections[2].is_up and not two.connections[1].is_up
         finally:
             await one.close()
             await two.close()
@@ -135,7 +135,7 @@ def test_program_that_is_older_than_the_cluster_gets_no_link() -> None:
     async def run() -> None:
         here, there = [("127.0.0.1", port) for port in free_ports(2)]
         refusals: list[tuple[int, int]] = []
-        events = LinkEvents(QUIET.up, QUIET.down, lambda node, mark: refusals.append((node, mark)))
+        events = ConnectionEvents(QUIET.up, QUIET.down, lambda node, mark: refusals.append((node, mark)))
         member = replace(identity(1, remembers=77), version=FIRST + 1, reached=lambda: FIRST + 1)
         newer = Network(member, here, {2: there}, lambda _: None, QUIET)
         older = Network(identity(2, mark=76), there, {1: here}, lambda _: None, events)

@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from cluster.transport import link
+from cluster.transport import peer_connection as link
 from cluster.transport.certificate import PeerCertificate
 from cluster.transport.hello import PeerIdentity
-from cluster.transport.link import LinkEvents
 from cluster.transport.network import Network
+from cluster.transport.peer_connection import ConnectionEvents
 from node.net.tls.ca import CertificateAuthority
 from tests.cluster.transport.caller import SECRET
 from tests.cluster.transport.test_certificates import make
@@ -28,7 +28,7 @@ class Moved:
             ("127.0.0.1", one_port),
             {2: ("127.0.0.1", old_port)},
             lambda _envelope: None,
-            LinkEvents(
+            ConnectionEvents(
                 lambda _node, _boot, _version: None, lambda _node, refused: self.downs.append(refused)
             ),
         )
@@ -37,7 +37,9 @@ class Moved:
             ("127.0.0.1", two_port),
             {1: ("127.0.0.1", one_port)},
             lambda _envelope: None,
-            LinkEvents(lambda node, _boot, _version: self.ups.append(node), lambda _node, _refused: None),
+            ConnectionEvents(
+                lambda node, _boot, _version: self.ups.append(node), lambda _node, _refused: None
+            ),
         )
 
     async def start(self) -> None:
@@ -95,7 +97,9 @@ def test_peer_is_reached_where_it_calls_from(tmp_path: Path, encrypted: bool) ->
     async def run() -> None:
         here, there = [("127.0.0.1", port) for port in free_ports(2)]
         ups: list[int] = []
-        events = LinkEvents(lambda node, _boot, _version: ups.append(node), lambda _node, _refused: None)
+        events = ConnectionEvents(
+            lambda node, _boot, _version: ups.append(node), lambda _node, _refused: None
+        )
         one = PeerIdentity("c", 1, 11, certificate=certificate("n1", here[0]), secret=SECRET)
         two = PeerIdentity("c", 2, 22, certificate=certificate("n2", old_host), secret=SECRET)
         networks = [
@@ -119,7 +123,7 @@ def test_node_is_dead_although_another_one_listens_where_it_called_from() -> Non
         addresses = [("127.0.0.1", port), ("127.0.0.2", port)]
         ups: list[int] = []
         deaths: list[int] = []
-        events = LinkEvents(
+        events = ConnectionEvents(
             lambda node, _boot, _version: ups.append(node),
             lambda node, refused: deaths.append(node) if refused else None,
         )

@@ -17,8 +17,8 @@ import pytest
 from cluster.raft.rpc import Heartbeat
 from cluster.replication.envelope import Batch, Envelope, RecordsReply, RelayFrame
 from cluster.transport.hello import PeerIdentity, TransportError
-from cluster.transport.link import LinkEvents
 from cluster.transport.network import Network
+from cluster.transport.peer_connection import ConnectionEvents
 from cluster.transport.query import QueryHandler, ignore_query
 from cluster.transport.send_queue import SendQueue, merge, split_by_lane
 from tests.cluster.transport.caller import SECRET
@@ -44,7 +44,7 @@ class End:
         self.received: list[Envelope] = []
         self.ups: list[tuple[int, int]] = []
         self.downs: list[tuple[int, bool]] = []
-        events = LinkEvents(
+        events = ConnectionEvents(
             lambda peer, peer_boot, _version: self.ups.append((peer, peer_boot)),
             lambda peer, refused: self.downs.append((peer, refused)),
         )

@@ -13,8 +13,8 @@ from cluster.replication.version import RELEASE_0_5, RELEASE_1_0
 from cluster.transport import pieces
 from cluster.transport.frames import join
 from cluster.transport.hello import PeerIdentity
-from cluster.transport.link import LinkEvents
 from cluster.transport.network import Network
+from cluster.transport.peer_connection import ConnectionEvents
 from cluster.transport.pieces import PIECE_BYTES, Admission, Reassembly, to_frames
 from cluster.types import Entry
 from cluster.wire import peer_pb2 as pb
@@ -38,7 +38,7 @@ async def _is_assembled(frames: list[bytes]) -> bool:
 
 async def _carry(envelopes: list[Envelope], version: int, received: list[Envelope]) -> None:
     ports = free_ports(2)
-    events = LinkEvents(lambda *_: None, lambda *_: None)
+    events = ConnectionEvents(lambda *_: None, lambda *_: None)
     one, two = [
         Network(
             PeerIdentity("c", node, 11 * node, secret=SECRET, version=version),
@@ -52,7 +52,7 @@ async def _carry(envelopes: list[Envelope], version: int, received: list[Envelop
     await one.start()
     await two.start()
     try:
-        await until(lambda: one.links[2].is_up)
+        await until(lambda: one.connections[2].is_up)
         assert all(one.send(2, envelope) for envelope in envelopes)
         await until(lambda: len(received) == len(envelopes))
     finally:

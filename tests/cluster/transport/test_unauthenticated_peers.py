@@ -12,12 +12,13 @@ import grpc
 import pytest
 
 from cluster.replication.envelope import Envelope, PeerProtocolError
-from cluster.transport import link, server, servicer
+from cluster.transport import peer_connection as link
+from cluster.transport import server, servicer
 from cluster.transport.authentication import make_claim, prove_call
 from cluster.transport.codec import to_bytes
 from cluster.transport.hello import BULK, CONTROL, PeerIdentity, hello_frame
-from cluster.transport.link import LinkEvents
 from cluster.transport.network import Network
+from cluster.transport.peer_connection import ConnectionEvents
 from tests.cluster.transport.caller import PATH, SECRET, call_with, challenge, lose_headers, proved_call
 from tests.cluster.transport.test_network import End, free_ports, until
 
@@ -233,7 +234,7 @@ def test_a_peer_that_breaks_the_protocol_is_disconnected_and_backs_off(
             ("127.0.0.1", ports[1]),
             {1: ("127.0.0.1", ports[0])},
             receive,
-            LinkEvents(lambda node, _boot, _version: ups.append(node), lambda _node, _refused: None),
+            ConnectionEvents(lambda node, _boot, _version: ups.append(node), lambda _node, _refused: None),
         )
         await two.start()
         await one.network.start()

@@ -114,7 +114,7 @@ class MqttHistory:
     def epochs(self, node: int) -> dict[int, int]:
         """Of the node's streams, by group."""
         host = self._cluster.cores[node].host
-        return {gid: host.directory[gid].pipeline.epoch for gid in (*host.handles, *host.transients.links)}
+        return {gid: host.directory[gid].pipeline.epoch for gid in (*host.handles, *host.transients.proxies)}
 
     # -- publishers ------------------------------------------------------------------------------------
 

@@ -25,7 +25,7 @@ from cluster.replication.checkpoint import MACHINE_ROWS
 from cluster.replication.group import Group
 from cluster.replication.intake import Intake
 from cluster.replication.origin import CommandPipeline, Origins
-from cluster.replication.transient_group import TransientLink
+from cluster.replication.transient_group import TransientProxy
 from cluster.types import Configuration, EntryKind, SnapshotMeta
 from node.broker.errors import UnknownCommand
 from node.broker.metadata.machine import MetadataMachine
@@ -303,7 +303,7 @@ def gone_streams_stay(patch: Patch) -> None:
 
 def transient_batches_are_not_resent(patch: Patch) -> None:
     """What was in flight to another node's transient group when the link lost it is never missed."""
-    patch.setattr(TransientLink, "resend", lambda link, now_ms: [])
+    patch.setattr(TransientProxy, "resend", lambda link, now_ms: [])
 
 
 # -- the queue machine --------------------------------------------------------------------------------------

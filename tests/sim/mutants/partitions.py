@@ -5,7 +5,7 @@ from cluster.membership.invalidations import Invalidations
 from cluster.membership.leader_balancer import LeaderBalancer
 from cluster.membership.leases import Leases
 from cluster.membership.metadata_lease import MetadataLease
-from cluster.replication.transient_group import TransientLink
+from cluster.replication.transient_group import TransientProxy
 from node.session.frontend import Frontend
 from tests.sim.mutants.members import Patch, found_as
 
@@ -19,9 +19,9 @@ def a_lease_never_lapses(patch: Patch) -> None:
 
 def a_refusal_stays_with_the_owner(patch: Patch) -> None:
     """A publisher on another node is not told that an exclusive queue is full."""
-    original = TransientLink.receive_expect
+    original = TransientProxy.receive_expect
     patch.setattr(
-        TransientLink, "receive_expect", lambda link, expect, now_ms: original(link, expect, now_ms)[:0]
+        TransientProxy, "receive_expect", lambda link, expect, now_ms: original(link, expect, now_ms)[:0]
     )
 
 

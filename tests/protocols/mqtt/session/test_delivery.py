@@ -230,7 +230,7 @@ def test_absent_device_keeps_the_newest_messages_and_one_node_counts_the_others(
 
 def test_message_goes_only_to_nodes_that_want_it(fleet: Fleet) -> None:
     wanted, _ = fleet.subscriber("a", node=2), fleet.subscriber("b", node=3)
-    publisher, links = fleet.connect(), fleet.cores[1].host.transients.links.values()
+    publisher, links = fleet.connect(), fleet.cores[1].host.transients.proxies.values()
     before = [link.pipeline.submitted for link in links]
     publisher.publish("a")
     assert [link.pipeline.submitted - count for link, count in zip(links, before, strict=True)] == [1, 0]

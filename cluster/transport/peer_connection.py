@@ -1,7 +1,8 @@
-"""The sending end: a link to one peer. It connects, notices within milliseconds that it broke, and reconnects.
+"""The sending end: a connection to one peer. It connects, notices within milliseconds that it broke, and reconnects.
 
-A link is up while both of its lanes are. When it breaks, it probes the peer's address at once. An address that refuses
-connections has no process behind it. So nobody has to wait for a timeout to learn that the peer's process has ended.
+A connection is up while both of its lanes are. When it breaks, it probes the peer's address at once. An address that
+refuses connections has no process behind it. So nobody has to wait for a timeout to learn that the peer's process has
+ended.
 """
 
 import asyncio
@@ -36,13 +37,14 @@ DYING_MS = 30
 
 
 @dataclass(slots=True, frozen=True)
-class LinkEvents:
-    """What a link reports, always in the loop's thread.
+class ConnectionEvents:
+    """What a connection reports, always in the loop's thread.
 
     Args:
         up: (node, boot, version) both lanes are open to a process. Its program knows versions up to this one.
-        down: (node, refused) the link broke, or the peer's address refuses connections. A refusal is reported at each
-            try, even if the link was never up.
+        down: (node, refused) the connection broke, or the peer's address refuses connections. A refusal is reported at
+        each
+            try, even if the connection was never up.
         refused: (node, mark) the peer rejects this node. `mark` is the highest mark of this node's store that
             the peer remembers.
         later_boot: (boot) the peer knows a process of this node with a higher boot epoch, and so ignores this one.
@@ -82,7 +84,7 @@ class Link:
         node: int,
         host: str,
         port: int,
-        events: LinkEvents,
+        events: ConnectionEvents,
         *,
         on_hint: OnHint = lambda _node, _address: None,
     ) -> None:
@@ -94,7 +96,7 @@ class Link:
         self._identity = identity
         self._on_hint = on_hint
         self._events = events
-        self._streams: _Streams | None = None  # while the link is up
+        self._streams: _Streams | None = None  # while the connection is up
         self._retry_now = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
         self._last_warning = ""
@@ -104,7 +106,7 @@ class Link:
         self._task = asyncio.create_task(self._run(), name=f"link to node {self.node}")
 
     def cancel(self) -> None:
-        """Begin to close the link. No event follows."""
+        """Begin to close the connection. No event follows."""
         if not self._closing and self._task is not None:
             self._task.cancel()
         self._closing = True
@@ -116,13 +118,13 @@ class Link:
                 await self._task
 
     def retry_now(self) -> None:
-        """Skip the backoff, unless the link is up."""
+        """Skip the backoff, unless the connection is up."""
         if not self.is_up:
             self._retry_now.set()
             self.dialer.probe_again()
 
     def send(self, envelope: Envelope) -> bool:
-        """Send without waiting. False: the link is down or full, and at least a part of the envelope is lost."""
+        """Send without waiting. False: the connection is down or full, and at least a part of the envelope is lost."""
         streams = self._streams
         if streams is None:
             return False
@@ -162,7 +164,7 @@ class Link:
                 await self._serve(streams)
                 began_s = loop.time()
                 if began_s - up_s > BACKOFF_MS_MAX / 1000:
-                    # Only after a link that lasted: the peer may end each link at once, over what this node sends.
+                    # Only after one that lasted: the peer may end each connection at once, over what this node sends.
                     backoff.reset()
                 if await self._has_ended():
                     self._report_end()
@@ -209,7 +211,7 @@ class Link:
         return _Streams(channels, control, SendQueue(), lane, answer)
 
     async def _has_ended(self) -> bool:
-        """Whether the process to which the link was up has ended. It does not wait for a name server."""
+        """Whether the process to which the connection was up has ended. It does not wait for a name server."""
         probe = await self.dialer.probe_reached()
         if probe is ProbeResult.OPEN:
             await asyncio.sleep(DYING_MS / 1000)
@@ -227,7 +229,7 @@ class Link:
             _logger.warning("%s", text)
 
     async def _serve(self, streams: _Streams) -> None:
-        """Report the link as up, send until it breaks, and report it as down."""
+        """Report the connection as up, send until it breaks, and report it as down."""
         try:
             self.is_up, self._streams = True, streams
             self._retry_now.clear()  # the retry was meant for this connection

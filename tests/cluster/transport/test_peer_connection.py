@@ -16,7 +16,7 @@ from cluster.transport.authentication import (
     PeerAuthenticator,
 )
 from cluster.transport.hello import EXCHANGE, SERVICE, PeerIdentity
-from cluster.transport.link import Link, LinkEvents
+from cluster.transport.peer_connection import ConnectionEvents, Link
 from cluster.types import Entry
 from cluster.wire import peer_pb2 as pb
 from tests.cluster.transport.caller import SECRET
@@ -63,7 +63,7 @@ async def life_of_a_link(status: grpc.StatusCode | None, ups_wanted: int) -> Lin
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
     ups: list[int] = []
-    events = LinkEvents(lambda _node, boot, _version: ups.append(boot), lambda _node, _refused: None)
+    events = ConnectionEvents(lambda _node, boot, _version: ups.append(boot), lambda _node, _refused: None)
     link = Link(PeerIdentity("c", 1, 1, secret=SECRET), 2, "127.0.0.1", port, events)
     link.start()
     try:
