@@ -294,7 +294,9 @@ class NodeCore:
         peers = self.host.peers
         # The link to a removed node keeps its `via` until the next tick.
         owners = [
-            link.owner for link in self.host.transients.proxies.values() if link.via and link.owner in peers
+            proxy.owner
+            for proxy in self.host.transients.proxies.values()
+            if proxy.via and proxy.owner in peers
         ]
         return {owner: peers[owner].boot for owner in owners}
 

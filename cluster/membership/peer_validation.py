@@ -67,12 +67,12 @@ class PeerValidator:
         self,
         groups: Mapping[int, Group],
         transient: TransientGroup,
-        links: Mapping[int, TransientProxy],
+        proxies: Mapping[int, TransientProxy],
         newest: int,
     ) -> None:
         self._groups = groups
         self._transient = transient
-        self._links = links
+        self._proxies = proxies
         self._newest = newest
         self._checks: dict[type, Callable[[Group, Any], None]] = {
             AppendEntries: self._append,
@@ -182,7 +182,7 @@ class PeerValidator:
 
     def check_expect(self, sender: int, expect: Expect) -> None:
         """Check what a leader wants next, or what the owner of a transient group has done."""
-        owner, link = owner_of(expect.group), self._links.get(expect.group)
+        owner, proxy = owner_of(expect.group), self._proxies.get(expect.group)
         if not owner:
             if expect.group in self._groups:
                 self.check_group(expect.group, expect.term)
@@ -195,7 +195,11 @@ class PeerValidator:
         if expect.origin and not is_relayed:
             if not _are_nodes([expect.origin]) or expect.origin == sender:
                 raise PeerProtocolError(f"nothing can be passed on to node {expect.origin}")
-        elif link is not None and expect.epoch == link.pipeline.epoch and expect.seq > link.pipeline.next_seq:
+        elif (
+            proxy is not None
+            and expect.epoch == proxy.pipeline.epoch
+            and expect.seq > proxy.pipeline.next_seq
+        ):
             raise PeerProtocolError(f"group {expect.group} had no batch {expect.seq - 1}")
 
     def admits(self, message: PeerMessage) -> bool:

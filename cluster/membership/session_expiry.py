@@ -22,12 +22,12 @@ class SessionExpiry:
         self,
         groups: Mapping[int, Group],
         peers: Mapping[int, Peer],
-        links: Mapping[int, TransientProxy],
+        proxies: Mapping[int, TransientProxy],
         detector: FailureDetector,
     ) -> None:
         self._groups = groups
         self._peers = peers
-        self._links = links
+        self._proxies = proxies
         self._detector = detector
         self._proposed: dict[tuple[int, int], tuple[int, int]] = {}  # (group, node) -> epoch, own term
         # (group, node) -> own term in which the sessions of a node that is still stalled were ended.
@@ -70,19 +70,19 @@ class SessionExpiry:
         refused because of a subscriber that is about to end.
         """
         detector, metadata = self._detector, self._groups[METADATA_GROUP]
-        for link in self._links.values():
-            if not link.pipeline.pending or link.owner in detector.contacts:
+        for proxy in self._proxies.values():
+            if not proxy.pipeline.pending or proxy.owner in detector.contacts:
                 continue
-            if metadata.origins.get(link.owner)[1] == ENDED:
-                turn.lost.append(link.id)
-            elif not link.via and detector.has_majority(metadata.configuration.voters):
-                link.progress_ms = now_ms
+            if metadata.origins.get(proxy.owner)[1] == ENDED:
+                turn.lost.append(proxy.id)
+            elif not proxy.via and detector.has_majority(metadata.configuration.voters):
+                proxy.progress_ms = now_ms
                 continue
-            elif now_ms - link.progress_ms > VOUCHED_GRACES * detector.grace_ms:
-                turn.unreachable.append(link.id)
+            elif now_ms - proxy.progress_ms > VOUCHED_GRACES * detector.grace_ms:
+                turn.unreachable.append(proxy.id)
             else:
                 continue
-            link.pipeline.restart()
+            proxy.pipeline.restart()
 
     def _death_reason(self, node: int, boot: int, now_ms: int, led_ms: int) -> str:
         """Why this node, which has led a group for `led_ms`, takes a peer's process for dead. Empty if it does not."""

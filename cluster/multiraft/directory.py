@@ -18,7 +18,7 @@ class GroupDirectory(dict[int, AnyGroup]):
         self.clock = clock
         self.groups, self.handles, self.gateways = replicas.groups, replicas.handles, replicas.gateways
         self[transients.own.id] = self._transient = transients.own
-        self._link = transients.proxy
+        self._proxy = transients.proxy
         self._store = store
         self._repair = repair
 
@@ -26,7 +26,7 @@ class GroupDirectory(dict[int, AnyGroup]):
         """The metadata may still have exclusive queues of a removed node. A proxy to that node reports them as lost."""
         if not owner_of(group):
             raise KeyError(group)
-        return self.setdefault(group, self._link(group))
+        return self.setdefault(group, self._proxy(group))
 
     def submit_background(self, group: int, parts: tuple[bytes, ...]) -> None:
         """Submit a command that leaves now, but may wait for a tick at the leader (origin.py)."""

@@ -89,8 +89,8 @@ class HealthMonitor:
         self.update()
         for peer in self.detector.peers.values():
             peer.heard_ms = peer.alive_ms = now_ms
-        for link in self._transients.proxies.values():
-            link.progress_ms = now_ms
+        for proxy in self._transients.proxies.values():
+            proxy.progress_ms = now_ms
 
     def is_calm(self) -> bool:
         """Whether this tick can do without `check_progress` and `update`. One that comes late cannot."""

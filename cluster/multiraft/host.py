@@ -533,8 +533,8 @@ class Host:
             self.replicas.check_intact()
             # Behind a broken link, only the metadata shows a restart, and it does so before it has its queues.
             origins = self.groups[METADATA_GROUP].origins
-            for link in transients.proxies.values():
-                transients.follow_owner(link, origins.get(link.owner)[0] >> EPOCH_SHIFT)
+            for proxy in transients.proxies.values():
+                transients.follow_owner(proxy, origins.get(proxy.owner)[0] >> EPOCH_SHIFT)
             self.lease.update()
             if self.invalidations.is_busy:
                 self.invalidations.advance()

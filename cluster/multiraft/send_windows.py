@@ -34,13 +34,16 @@ class SendWindows:
     """
 
     def __init__(
-        self, groups: Mapping[int, Group], handles: Mapping[int, Handle], links: Mapping[int, TransientProxy]
+        self,
+        groups: Mapping[int, Group],
+        handles: Mapping[int, Handle],
+        proxies: Mapping[int, TransientProxy],
     ) -> None:
         self.bytes_max = WINDOW_BYTES_MAX
         self.waiting: dict[int, dict[int, None]] = {}
         self._groups = groups
         self._handles = handles
-        self._links = links
+        self._proxies = proxies
         self._called: dict[int, int] = {}  # by window: the group that has been woken for its turn
 
     def resize(self, bytes_max: int) -> None:
@@ -83,7 +86,7 @@ class SendWindows:
 
     def _has_room(self, window: int) -> bool:
         if window == BATCHES:
-            senders: list[Handle | TransientProxy] = [*self._handles.values(), *self._links.values()]
+            senders: list[Handle | TransientProxy] = [*self._handles.values(), *self._proxies.values()]
             sizes = [each.pipeline.unapplied_bytes for each in senders if each.leader]
         else:
             leads = [group.raft.leadership for group in self._groups.values()]
@@ -100,4 +103,4 @@ class SendWindows:
             group.touch()
 
     def _sender(self, gid: int) -> Handle | TransientProxy:
-        return self._handles.get(gid) or self._links[gid]
+        return self._handles.get(gid) or self._proxies[gid]

@@ -27,18 +27,18 @@ class Transients:
         open_turn: OpenTurn,
     ) -> None:
         self.own = TransientGroup(machine, node, epoch, LogTime(clock, clock.now_ms))
-        self.links: dict[int, TransientProxy] = {}
+        self.proxies: dict[int, TransientProxy] = {}
         self.dirty_proxies: dict[int, TransientProxy] = {}
         self._clock = clock
         self._peers = peers
         self._open = open_turn
 
-    def link(self, gid: int) -> TransientProxy:
-        if gid not in self.links:
-            self.links[gid] = TransientProxy(
+    def proxy(self, gid: int) -> TransientProxy:
+        if gid not in self.proxies:
+            self.proxies[gid] = TransientProxy(
                 CommandPipeline(self.own.node, gid, self.own.epoch), self.dirty_proxies
             )
-        return self.links[gid]
+        return self.proxies[gid]
 
     def receive_batch(self, node: int, batch: Batch) -> None:
         """One for a third node is passed on, but not to an older release, which would take it for a fault."""
@@ -52,29 +52,29 @@ class Transients:
     def receive_expect(self, expect: Expect) -> None:
         if expect.origin not in (0, self.own.node):
             self._open.envelope(expect.origin).expects.append(expect)
-        elif (link := self.links.get(expect.group)) and (
-            replies := link.receive_expect(expect, self._clock.now_ms)
+        elif (proxy := self.proxies.get(expect.group)) and (
+            replies := proxy.receive_expect(expect, self._clock.now_ms)
         ):
-            self._open.turn.effects.append((link.id, replies))
+            self._open.turn.effects.append((proxy.id, replies))
 
-    def follow_owner(self, link: TransientProxy, boot: int) -> None:
-        if link.follow(boot):
-            self._open.turn.lost.append(link.id)
+    def follow_owner(self, proxy: TransientProxy, boot: int) -> None:
+        if proxy.follow(boot):
+            self._open.turn.lost.append(proxy.id)
 
     def reroute(self, detector: FailureDetector) -> None:
-        for link in self.links.values():
-            via = link.owner if link.owner in detector.contacts else detector.relay_to(link.owner)
-            if via != link.via:
-                link.via = via
-                if link.pipeline.has_gathered:
-                    link.touch()
-                self._send(link, link.resend(self._clock.now_ms))
+        for proxy in self.proxies.values():
+            via = proxy.owner if proxy.owner in detector.contacts else detector.relay_to(proxy.owner)
+            if via != proxy.via:
+                proxy.via = via
+                if proxy.pipeline.has_gathered:
+                    proxy.touch()
+                self._send(proxy, proxy.resend(self._clock.now_ms))
 
     def tick(self, now_ms: int) -> None:
         self.own.hurry()
-        for link in self.links.values():
-            if link.overdue(now_ms):
-                self._send(link, link.resend(now_ms))
+        for proxy in self.proxies.values():
+            if proxy.overdue(now_ms):
+                self._send(proxy, proxy.resend(now_ms))
 
     def collect(self) -> None:
         own, turn = self.own, self._open.turn
@@ -85,10 +85,10 @@ class Transients:
                 turn.effects.append((own.id, effects))
             for node, expect in expects:
                 self._open.envelope(node).expects.append(expect)
-        for link in self.dirty_proxies.values():
-            self._send(link, link.collect(turn.number, self._clock.now_ms))
+        for proxy in self.dirty_proxies.values():
+            self._send(proxy, proxy.collect(turn.number, self._clock.now_ms))
         self.dirty_proxies.clear()
 
-    def _send(self, link: TransientProxy, batches: list[Batch]) -> None:
+    def _send(self, proxy: TransientProxy, batches: list[Batch]) -> None:
         if batches:
-            self._open.envelope(link.via).batches += batches
+            self._open.envelope(proxy.via).batches += batches

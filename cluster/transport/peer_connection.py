@@ -75,7 +75,7 @@ class _Streams(NamedTuple):
     answer: pb.HelloReply
 
 
-class Link:
+class PeerConnection:
     """Sends envelopes to the peer `node`, which listens at `host` and `port`."""
 
     def __init__(

@@ -4,7 +4,7 @@ import contextlib
 from collections.abc import Set
 from typing import NamedTuple
 
-from node.backup.errors import BackupError, Damaged, Retained
+from node.backup.errors import BackupError, Damaged, ObjectLocked
 from node.backup.manifest import (
     MANIFEST_NAME,
     PART_NAME,
@@ -119,7 +119,7 @@ def delete_old(target: Target, *, lineage: str, keep: int) -> Pruned:
                 continue
             kept += 1
         if is_expired:
-            is_deleted = _delete_unless_retained(target, manifest_name(backup_id))
+            is_deleted = _delete_unless_locked(target, manifest_name(backup_id))
             (pruned.deleted if is_deleted else pruned.retained).append(backup_id)
     return pruned
 
@@ -129,7 +129,7 @@ def delete_unfinished(catalog: Catalog, sparing: Set[str] = frozenset()) -> None
     folders = tuple(map(part_folder, catalog.unfinished))
     for name in catalog.files:
         if name.startswith(folders) and PART_NAME.fullmatch(name) and name not in sparing:
-            _delete_unless_retained(catalog.target, name)
+            _delete_unless_locked(catalog.target, name)
 
 
 def delete_unused_parts(target: Target) -> None:
@@ -145,14 +145,14 @@ def delete_unused_parts(target: Target) -> None:
     for name in catalog.files:
         found = PART_NAME.fullmatch(name)
         if found and name not in used and number_of(found[1]) > unknown_up_to:
-            _delete_unless_retained(target, name)
+            _delete_unless_locked(target, name)
 
 
-def _delete_unless_retained(target: Target, name: str) -> bool:
+def _delete_unless_locked(target: Target, name: str) -> bool:
     """What stays is found again by a later backup."""
     try:
         target.delete(name)
-    except Retained:
+    except ObjectLocked:
         return False
     return True
 

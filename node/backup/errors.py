@@ -9,7 +9,7 @@ class Damaged(BackupError):
     """A file of a backup is missing, or is not what was written."""
 
 
-class Retained(BackupError):
+class ObjectLocked(BackupError):
     """A retention policy of the store forbids to delete or replace a file for now."""
 
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
-from cluster.interfaces import RepairPending, Stream
+from cluster.interfaces import Pipeline, RepairPending
 from cluster.types import Entry
 from node.broker.queues import commands
 from node.broker.queues.commands.streams import merge, skip_merge
@@ -47,7 +47,7 @@ class Merger:
     def is_busy(self) -> bool:
         return bool(self._copies)
 
-    def step(self, group: int, machine: QueueMachine, uids: Iterable[int], origin: Stream) -> None:
+    def step(self, group: int, machine: QueueMachine, uids: Iterable[int], origin: Pipeline) -> None:
         """Go on with the streams in which a merge is due. This node must lead the group."""
         in_flight = self._in_flight[group] = {
             uid: (epoch, number)

@@ -33,7 +33,7 @@ class LinkId(NamedTuple):
         return f"{self.type} {self.name!r}{of} in vhost {self.vhost!r}"
 
 
-class Wanted(NamedTuple):
+class DesiredLink(NamedTuple):
     """A link that should exist. Without a `spec` it stands for its parameter, and `error` says what is wrong."""
 
     id: LinkId
@@ -47,7 +47,7 @@ class Wanted(NamedTuple):
         return self.record is None or self.record.is_paused
 
 
-Change = tuple[Wanted | None, Wanted | None]
+Change = tuple[DesiredLink | None, DesiredLink | None]
 """A link before and after."""
 
 
@@ -68,7 +68,7 @@ class _Entry:
 
 class Catalog:
     def __init__(self, metadata: MetadataMachine) -> None:
-        self.links: dict[LinkId, Wanted] = {}
+        self.links: dict[LinkId, DesiredLink] = {}
         self._metadata = metadata
         self._entries: dict[Names, _Entry] = {}
         self._searching: deque[_Entry] = deque()
@@ -129,7 +129,7 @@ class Catalog:
     def _search(self, entry: _Entry) -> Iterator[int]:
         _, vhost, component, name, _ = entry.parameter
         kind, record, entry.topology = KINDS[component], entry.record, self._topology
-        found: dict[LinkId, Wanted] = {}
+        found: dict[LinkId, DesiredLink] = {}
         index = self._applied
         yield LINK_STEPS
         try:
@@ -138,20 +138,22 @@ class Catalog:
             for spec in kind.specs(self._metadata, LinkParameter(vhost, name, settings, key)):
                 if spec is not None:
                     link = LinkId(vhost, component, name, spec.type, spec.name)
-                    found[link] = Wanted(link, record, spec, settings.uris)
+                    found[link] = DesiredLink(link, record, spec, settings.uris)
                 yield 1 if spec is None else LINK_STEPS
         except Exception as error:  # noqa: BLE001 - a stored value must not end every node, at every start
             cause = str(error) if isinstance(error, ValueError) else f"unexpected {type(error).__name__}"
             # Its links stay listed, or they would count as deleted.
             links = entry.links or [LinkId(vhost, component, name, kind.type, name)]
-            found = {link: Wanted(link, record, None, error=f"invalid parameter: {cause}") for link in links}
+            found = {
+                link: DesiredLink(link, record, None, error=f"invalid parameter: {cause}") for link in links
+            }
         entry.index = index
         self._replace(entry, found)
 
-    def _replace(self, entry: _Entry, found: dict[LinkId, Wanted]) -> None:
+    def _replace(self, entry: _Entry, found: dict[LinkId, DesiredLink]) -> None:
         self._changes += [(self.links.pop(link), None) for link in entry.links if link not in found]
-        for link, wanted in found.items():
-            if (old := self.links.get(link)) != wanted:
-                self._changes.append((old, wanted))
-                self.links[link] = wanted
+        for link, desired in found.items():
+            if (old := self.links.get(link)) != desired:
+                self._changes.append((old, desired))
+                self.links[link] = desired
         entry.links = list(found)

@@ -13,7 +13,7 @@ from node.broker.metadata.records import LinkProgress
 from node.core import NodeCore
 from node.links import rights
 from node.links.budget import Budget
-from node.links.catalog import Wanted
+from node.links.catalog import DesiredLink
 from node.links.guard import Guard
 from node.links.interfaces import Dialer, LinkContext, RunningLink, State, Status, Stop
 from node.links.spec import LinkStart
@@ -40,7 +40,7 @@ class Report(NamedTuple):
 
 
 @dataclass(slots=True, frozen=True)
-class Surroundings:
+class LinkEnvironment:
     """What all links of a node share."""
 
     core: NodeCore
@@ -54,14 +54,14 @@ class Surroundings:
 class Instance:
     """`status` is the latest sample. `stop_reason` is None until the manager stops it, even if the link has ended."""
 
-    def __init__(self, node: Surroundings, wanted: Wanted, *, is_cleanup: bool = False) -> None:
-        assert wanted.record is not None
-        self.wanted, self._record = wanted, wanted.record
+    def __init__(self, node: LinkEnvironment, desired: DesiredLink, *, is_cleanup: bool = False) -> None:
+        assert desired.record is not None
+        self.desired, self._record = desired, desired.record
         self._node, self._core = node, node.core
-        self.rights = rights.local_rights(node.core.metadata, wanted.record, wanted.uris)
+        self.rights = rights.local_rights(node.core.metadata, desired.record, desired.uris)
         self.status = Status(since_ms=node.core.now_ms())
         self.stop_reason: Stop | None = None
-        self._guard = Guard(rights.dialer_for(node.core.metadata, wanted.record, node.dialer))
+        self._guard = Guard(rights.dialer_for(node.core.metadata, desired.record, node.dialer))
         self._link: RunningLink | None = None
         self._ended_ms: int | None = None
         self._saved = LinkProgress()  # what the metadata has of `status`
@@ -92,11 +92,11 @@ class Instance:
         if is_due:
             self._samples.append((now_ms, status.forwarded))
         self._report_state(now_ms)
-        is_changed = (status.doubtful, status.memo) != (self._saved.doubtful, self._saved.memo)
+        is_changed = (status.doubtful, status.checkpoint) != (self._saved.doubtful, self._saved.checkpoint)
         is_urgent = is_changed or self._link is None or status.remaining is not None
         if is_urgent or now_ms // SAVE_MS != last_ms // SAVE_MS:
             progress = LinkProgress(
-                status.forwarded, status.doubtful, status.dropped, status.remaining, status.memo
+                status.forwarded, status.doubtful, status.dropped, status.remaining, status.checkpoint
             )
             if not self._is_saving and (progress != self._saved or self._is_finished):
                 self._core.frontend.context.requests.run(self._save, progress)
@@ -127,13 +127,13 @@ class Instance:
     @property
     def unsaved(self) -> LinkProgress:
         status, saved = self.status, self._saved
-        memo = "" if status.memo == saved.memo else status.memo
+        checkpoint = "" if status.checkpoint == saved.checkpoint else status.checkpoint
         return LinkProgress(
             status.forwarded - saved.forwarded,
             status.doubtful - saved.doubtful,
             status.dropped - saved.dropped,
             status.remaining,
-            memo,
+            checkpoint,
         )
 
     @property
@@ -150,7 +150,7 @@ class Instance:
             if self._guard.fault is not None or self.status.state is State.STOPPED:
                 self._link, self._ended_ms = None, self._core.now_ms()
                 if self._is_finished:
-                    self._node.report(Report(f"{self.wanted.id} has moved its messages, and deletes itself"))
+                    self._node.report(Report(f"{self.desired.id} has moved its messages, and deletes itself"))
         return self.status
 
     @property
@@ -158,7 +158,7 @@ class Instance:
         return self.stop_reason is None and self.status.state is State.STOPPED and self.status.remaining == 0
 
     def _build(self, *, is_cleanup: bool) -> None:
-        node, core, link, spec = self._node, self._core, self.wanted.id, self.wanted.spec
+        node, core, link, spec = self._node, self._core, self.desired.id, self.desired.spec
         assert spec is not None
         context = LinkContext(
             key=spec.key,
@@ -173,7 +173,9 @@ class Instance:
             has_lease=lambda: core.lease.is_valid,
         )
         progress = partial(core.metadata.links.progress, link[:3], link.within_parameter)
-        self._link = spec.build(LinkStart(context, core, progress(), is_cleanup, lambda: progress().memo))
+        self._link = spec.build(
+            LinkStart(context, core, progress(), is_cleanup, lambda: progress().checkpoint)
+        )
 
     def _local_login(self) -> tuple[str, str]:
         answer = rights.identity(self._core.metadata, self._record)
@@ -194,7 +196,7 @@ class Instance:
             last_error=reason,
             last_error_ms=now_ms,
         )
-        self._node.report(Report(f"{self.wanted.id} has an internal error", is_warning=True, fault=fault))
+        self._node.report(Report(f"{self.desired.id} has an internal error", is_warning=True, fault=fault))
 
     def _report_state(self, now_ms: int) -> None:
         state, reason = current = self.status.state, self.status.reason
@@ -202,7 +204,7 @@ class Instance:
         if is_lasting and current != self._reported and self._reports.is_due(now_ms):
             self._reported = current
             self._reports.start(now_ms)
-            text = f"{self.wanted.id}: {state}"
+            text = f"{self.desired.id}: {state}"
             self._node.report(Report(f"{text}: {reason}" if reason else text, is_warning=bool(reason)))
 
     def _save(self, runner: Runner, progress: LinkProgress) -> Script:
@@ -211,12 +213,12 @@ class Instance:
             command = changes.end_link(request_id, self._record)
         else:
             command = changes.save_link(
-                request_id, self._record, self.wanted.id.within_parameter, self.unsaved
+                request_id, self._record, self.desired.id.within_parameter, self.unsaved
             )
         self._is_saving = True
         self._core.submit(METADATA_GROUP, command)
         try:
             yield
         except NoReply:  # it may have been applied, and the counts must not be added twice
-            progress = progress._replace(remaining=None, memo="")
+            progress = progress._replace(remaining=None, checkpoint="")
         self._saved, self._is_saving = progress, False

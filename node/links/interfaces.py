@@ -92,7 +92,8 @@ class Status:
         remaining: messages until the link ends by itself. None: there is no such limit, or it is not known yet.
         is_exactly_once: both ends are open, and know numbered messages.
         is_connected: its source is open, so it may take or hold messages.
-        memo: what its next owner must know, also under other settings. It is saved within a second; "" keeps the last.
+        checkpoint: what its next owner must know, also under other settings. It is saved within a second; "" keeps the
+        last.
     """
 
     state: State = State.STARTING
@@ -109,7 +110,7 @@ class Status:
     remaining: int | None = None
     is_exactly_once: bool = False
     is_connected: bool = False
-    memo: str = ""
+    checkpoint: str = ""
 
 
 class RunningLink(Protocol):

@@ -12,8 +12,8 @@ from cluster.backoff import Backoff
 from cluster.timeouts import FAILOVER_MS_MAX
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
-from node.links.catalog import LinkId, Wanted
-from node.links.instance import Instance, Report, Surroundings
+from node.links.catalog import DesiredLink, LinkId
+from node.links.instance import Instance, LinkEnvironment, Report
 from node.links.interfaces import Stop
 
 ATTEMPTS_MAX: Final = 6
@@ -26,7 +26,7 @@ AT_ONCE_MAX: Final = 20
 class _Leftover:
     """`is_fresh`: this node was the owner and has made no attempt, so no other link has had time to take its place."""
 
-    wanted: Wanted
+    desired: DesiredLink
     since_ms: int
     is_fresh: bool
     instance: Instance | None
@@ -38,7 +38,7 @@ class Leftovers:
     """`links` are those that should exist, live. `owns` tells whether this node is the owner of a link now."""
 
     def __init__(
-        self, node: Surroundings, links: Mapping[LinkId, Wanted], owns: Callable[[Wanted], bool]
+        self, node: LinkEnvironment, links: Mapping[LinkId, DesiredLink], owns: Callable[[DesiredLink], bool]
     ) -> None:
         self._node = node
         self._links = links
@@ -48,18 +48,18 @@ class Leftovers:
     def __bool__(self) -> bool:
         return bool(self._leftovers)
 
-    def add(self, wanted: Wanted, instance: Instance | None) -> None:
+    def add(self, desired: DesiredLink, instance: Instance | None) -> None:
         """`instance` still runs the link. It is ticked here from now on."""
         if instance is not None:
             instance.stop(Stop.DELETED)
-        self._leftovers[_Leftover(wanted, self._node.core.now_ms(), self._owns(wanted), instance)] = None
+        self._leftovers[_Leftover(desired, self._node.core.now_ms(), self._owns(desired), instance)] = None
 
     def instances(self) -> list[Instance]:
         return [each.instance for each in self._leftovers if each.instance is not None]
 
     def busy(self) -> set[LinkId]:
         """The links whose successors must wait, which is for the first attempt only."""
-        return {each.wanted.id for each in self._leftovers if each.is_fresh}
+        return {each.desired.id for each in self._leftovers if each.is_fresh}
 
     def tick(self, now_ms: int) -> None:
         active = sum([each.instance is not None for each in self._leftovers])
@@ -68,9 +68,9 @@ class Leftovers:
                 instance.tick(now_ms)
                 if instance.is_over:
                     self._attempted(each, instance, now_ms)
-                elif not each.is_fresh and self._is_back(each.wanted):
+                elif not each.is_fresh and self._is_back(each.desired):
                     instance.abort()
-            elif not (each.is_fresh or each.attempts or self._owns(each.wanted)):
+            elif not (each.is_fresh or each.attempts or self._owns(each.desired)):
                 if now_ms > each.since_ms + ORPHAN_MS:
                     del self._leftovers[each]
             elif active < AT_ONCE_MAX and each.backoff.is_due(now_ms):
@@ -84,8 +84,8 @@ class Leftovers:
         self._leftovers.clear()
 
     def _begin(self, leftover: _Leftover) -> None:
-        if leftover.is_fresh or not self._may_be_in_use(leftover.wanted):
-            leftover.instance = Instance(self._node, leftover.wanted, is_cleanup=True)
+        if leftover.is_fresh or not self._may_be_in_use(leftover.desired):
+            leftover.instance = Instance(self._node, leftover.desired, is_cleanup=True)
         else:
             del self._leftovers[leftover]
 
@@ -93,28 +93,26 @@ class Leftovers:
         leftover.instance = None
         if instance.stop_reason is not Stop.DELETED:  # it was stopping already
             return
-        wanted, reason, core = leftover.wanted, instance.status.reason, self._node.core
-        assert wanted.record is not None
-        assert wanted.spec is not None
+        desired, reason, core = leftover.desired, instance.status.reason, self._node.core
+        assert desired.record is not None
+        assert desired.spec is not None
         leftover.is_fresh = False
         leftover.attempts += 1
         leftover.backoff.start(now_ms)
-        if reason and leftover.attempts < ATTEMPTS_MAX and not self._may_be_in_use(wanted):
+        if reason and leftover.attempts < ATTEMPTS_MAX and not self._may_be_in_use(desired):
             return
         del self._leftovers[leftover]
         if reason:
-            text = (
-                f"{wanted.id} could not clean up at {wanted.spec.source}, so check what it has left: {reason}"
-            )
+            text = f"{desired.id} could not clean up at {desired.spec.source}, so check what it has left: {reason}"
             self._node.report(Report(text, is_warning=True))
-        if wanted.id not in self._links and core.metadata.links.get(*wanted.id[:3]) is not None:
-            core.submit(METADATA_GROUP, changes.forget_link(wanted.record, wanted.id.within_parameter))
+        if desired.id not in self._links and core.metadata.links.get(*desired.id[:3]) is not None:
+            core.submit(METADATA_GROUP, changes.forget_link(desired.record, desired.id.within_parameter))
 
-    def _is_back(self, old: Wanted) -> bool:
+    def _is_back(self, old: DesiredLink) -> bool:
         new = self._links.get(old.id)
         return bool(new and new.spec and old.spec and new.spec.places & old.spec.places)
 
-    def _may_be_in_use(self, old: Wanted) -> bool:
+    def _may_be_in_use(self, old: DesiredLink) -> bool:
         """The new source of a changed link may be the old one, under another address."""
         assert old.spec is not None
         key, places = old.spec.key, old.spec.places
@@ -123,7 +121,7 @@ class Leftovers:
         )
 
 
-def needs_cleanup(old: Wanted, new: Wanted | None) -> bool:
+def needs_cleanup(old: DesiredLink, new: DesiredLink | None) -> bool:
     """Whether a change calls for a clean-up. A link that has never run must not touch what may be another broker's."""
     if old.record is None or old.spec is None or not old.record.has_run:
         return False

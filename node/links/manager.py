@@ -14,8 +14,8 @@ from cluster.types import METADATA_GROUP
 from node.core import NodeCore
 from node.links import rights
 from node.links.budget import Budget
-from node.links.catalog import Catalog, LinkId, Wanted
-from node.links.instance import Instance, Report, Surroundings
+from node.links.catalog import Catalog, DesiredLink, LinkId
+from node.links.instance import Instance, LinkEnvironment, Report
 from node.links.interfaces import Dialer, State, Status, Stop
 from node.links.leftovers import Leftovers, needs_cleanup
 from node.links.rows import Row, link_row
@@ -59,11 +59,13 @@ class LinkManager:
         self.budget = budget = Budget(options.held_bytes_max, self._borrow)
         core.frontend.context.output_budget.do_links_wait = lambda: budget.is_short
         self._served_ms = core.now_ms()  # when no link last waited for it
-        self._node = Surroundings(core, dialer, report, self._cluster_name, options.message_bytes_max, budget)
+        self._node = LinkEnvironment(
+            core, dialer, report, self._cluster_name, options.message_bytes_max, budget
+        )
         self._catalog = Catalog(core.metadata)
         self._leftovers = Leftovers(self._node, self._catalog.links, self._owns)
         self._instances: dict[LinkId, Instance] = {}
-        self._waiting: dict[LinkId, Wanted] = {}  # for their start
+        self._waiting: dict[LinkId, DesiredLink] = {}  # for their start
         self._refused: dict[LinkId, tuple[str, int]] = {}  # why they may not run, and since when
         self._unled_ms: dict[int, int] = {}  # when this node was last seen not to lead a shard
         self._shards: frozenset[int] = frozenset()  # whose links it owns
@@ -90,16 +92,16 @@ class LinkManager:
     def rows(self) -> Iterator[Row]:
         """The links that this node owns, also the paused ones."""
         self._follow()
-        for link, wanted in list(self._catalog.links.items()):
-            if self._owns(wanted):
+        for link, desired in list(self._catalog.links.items()):
+            if self._owns(desired):
                 seen = self._instances.get(link) or self._status_of(link)
-                yield link_row(self._core.metadata, wanted, self._core.node_name, seen)
+                yield link_row(self._core.metadata, desired, self._core.node_name, seen)
 
     def other_rows(self, reported: Container[LinkId]) -> Iterator[Row]:
         """The links of the cluster that no owner has reported."""
-        for link, wanted in list(self._catalog.links.items()):
+        for link, desired in list(self._catalog.links.items()):
             if link not in reported:
-                yield link_row(self._core.metadata, wanted, None, Status(reason=NO_OWNER))
+                yield link_row(self._core.metadata, desired, None, Status(reason=NO_OWNER))
 
     def is_behind(self, index: int) -> bool:
         """Whether a link here may still move messages by a state of the metadata that is older than this entry."""
@@ -181,20 +183,20 @@ class LinkManager:
                 led.append(shard)
         return frozenset(led)
 
-    def _owns(self, wanted: Wanted) -> bool:
-        spec = wanted.spec
+    def _owns(self, desired: DesiredLink) -> bool:
+        spec = desired.spec
         return (1 if spec is None else spec.shard or 1 + spec.key % self._core.shard_count) in self._shards
 
     def _assign(self) -> None:
         metadata, links = self._core.metadata, self._catalog.links
         refused, self._refused, self._waiting = self._refused, {}, {}
-        for link, wanted in links.items():
-            if wanted.record is None or wanted.record.is_paused or not self._owns(wanted):
+        for link, desired in links.items():
+            if desired.record is None or desired.record.is_paused or not self._owns(desired):
                 continue
-            reason = wanted.error or rights.refusal(metadata, wanted.record)
+            reason = desired.error or rights.refusal(metadata, desired.record)
             if not reason and link not in self._instances:
                 if len(self._instances) + len(self._waiting) < LINKS_MAX:
-                    self._waiting[link] = wanted
+                    self._waiting[link] = desired
                 else:
                     reason = f"a node runs at most {LINKS_MAX} links: delete or pause some, or add nodes"
             if reason:
@@ -206,20 +208,20 @@ class LinkManager:
             if stop := self._reason_to_stop(instance, links.get(link)):
                 instance.stop(stop)
 
-    def _reason_to_stop(self, instance: Instance, wanted: Wanted | None) -> Stop | None:
-        if wanted is None or wanted.record is None or wanted.is_paused or wanted.id in self._refused:
+    def _reason_to_stop(self, instance: Instance, desired: DesiredLink | None) -> Stop | None:
+        if desired is None or desired.record is None or desired.is_paused or desired.id in self._refused:
             return Stop.PAUSED
-        if instance.rights != rights.local_rights(self._core.metadata, wanted.record, wanted.uris):
+        if instance.rights != rights.local_rights(self._core.metadata, desired.record, desired.uris):
             return Stop.PAUSED  # its successor may be refused, so the source gets its messages back
-        return None if wanted == instance.wanted and self._owns(wanted) else Stop.HANDED_OVER
+        return None if desired == instance.desired and self._owns(desired) else Stop.HANDED_OVER
 
     def _start_some(self) -> None:
         busy, started = self._leftovers.busy(), 0
-        for link, wanted in list(self._waiting.items()):
+        for link, desired in list(self._waiting.items()):
             if started == STARTS_MAX or self._reason_to_wait():
                 break
             # The catalog may be some ticks behind the metadata.
-            if link not in busy and self._core.metadata.links.get(*link[:3]) == wanted.record:
+            if link not in busy and self._core.metadata.links.get(*link[:3]) == desired.record:
                 self._instances[link] = Instance(self._node, self._waiting.pop(link))
                 self._guard.spend(LINK)
                 started += 1

@@ -4,8 +4,8 @@ from typing import Any, Final
 
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import LinkProgress
-from node.links.bookmark import place_in
-from node.links.catalog import Wanted
+from node.links.catalog import DesiredLink
+from node.links.checkpointer import place_in
 from node.links.instance import Instance
 from node.links.interfaces import State, Status
 
@@ -16,9 +16,11 @@ NO_RECORD: Final = "it was stored before this cluster could run links: check it,
 RESTORED: Final = "the cluster was restored from a backup: make sure that the original is off, and resume it"
 
 
-def link_row(metadata: MetadataMachine, wanted: Wanted, node: str | None, seen: Instance | Status) -> Row:
+def link_row(
+    metadata: MetadataMachine, desired: DesiredLink, node: str | None, seen: Instance | Status
+) -> Row:
     """`seen`: the link on this node, or why there is none."""
-    link, record, spec = wanted.id, wanted.record, wanted.spec
+    link, record, spec = desired.id, desired.record, desired.spec
     if isinstance(seen, Instance):
         status, unsaved, rate = seen.sample(), seen.unsaved, seen.rate
         state, reason = (
@@ -27,9 +29,11 @@ def link_row(metadata: MetadataMachine, wanted: Wanted, node: str | None, seen: 
         )
     else:
         status, unsaved, rate = seen, LinkProgress(), 0.0
-        state, reason = (PAUSED, _why_paused(wanted)) if wanted.is_paused else (seen.state.value, seen.reason)
+        state, reason = (
+            (PAUSED, _why_paused(desired)) if desired.is_paused else (seen.state.value, seen.reason)
+        )
     saved = metadata.links.progress(link[:3], link.within_parameter)
-    place = place_in(unsaved.memo or saved.memo)
+    place = place_in(unsaved.checkpoint or saved.checkpoint)
     return {
         **link._asdict(),
         "node": node,
@@ -56,7 +60,7 @@ def link_row(metadata: MetadataMachine, wanted: Wanted, node: str | None, seen: 
     }
 
 
-def _why_paused(wanted: Wanted) -> str:
-    if wanted.record is None:
-        return wanted.error or NO_RECORD
-    return RESTORED if wanted.record.is_restored else ""
+def _why_paused(desired: DesiredLink) -> str:
+    if desired.record is None:
+        return desired.error or NO_RECORD
+    return RESTORED if desired.record.is_restored else ""

@@ -46,14 +46,14 @@ class LinkParameter(Generic[S]):
 class LinkStart:
     """What a link is built from. It only reads `node`. `is_cleanup`: it is stopped as deleted before its first tick.
 
-    `saved_memo` reads what `progress.memo` has become since.
+    `saved_checkpoint` reads what `progress.checkpoint` has become since.
     """
 
     context: LinkContext
     node: NodeCore
     progress: LinkProgress = field(default_factory=LinkProgress)
     is_cleanup: bool = False
-    saved_memo: Callable[[], str] = str
+    saved_checkpoint: Callable[[], str] = str
 
 
 @dataclass(slots=True, frozen=True)

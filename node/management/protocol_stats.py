@@ -1,4 +1,4 @@
-"""The table of what client protocols add to the figures of a node. Their resources register themselves."""
+"""The table of what client protocols add to the metrics of a node. Their resources register themselves."""
 
 from collections.abc import Callable
 from typing import Final, NamedTuple
@@ -6,7 +6,8 @@ from typing import Final, NamedTuple
 from node.core import NodeCore
 from node.management.administration import Administration
 from node.management.interfaces import Metric
-from node.management.mqtt import figures, queries
+from node.management.mqtt import queries
+from node.management.mqtt.metrics import metrics, overview
 from node.management.queries import Queries
 
 
@@ -23,4 +24,4 @@ class ProtocolStats(NamedTuple):
     serve: Callable[[Queries, NodeCore, Administration, Callable[[int], str]], None]
 
 
-PROTOCOL_STATS: Final = (ProtocolStats(figures.metrics, figures.overview, queries.serve),)
+PROTOCOL_STATS: Final = (ProtocolStats(metrics, overview, queries.serve),)

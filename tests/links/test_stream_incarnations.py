@@ -10,7 +10,7 @@ import pytest
 from node.broker.queues.state import stream
 from node.broker.version import NEWEST, Behaviour
 from node.links.amqp.source import IDLE_POLL_MS
-from node.links.bookmark import Bookmark, place_in
+from node.links.checkpointer import Checkpointer, place_in
 from node.protocols.amqp091.wire import methods
 from tests.links import pair
 from tests.links.federation.sites import Sites
@@ -51,8 +51,8 @@ def publish(broker, count):
     broker.queue("in", *[b"same"] * count, queue_type="stream")
 
 
-def saved_memo(site):
-    return site.metadata.links.progress(NAMES, "shovel s").memo
+def saved_checkpoint(site):
+    return site.metadata.links.progress(NAMES, "shovel s").checkpoint
 
 
 def ready(broker):
@@ -84,7 +84,7 @@ def test_nothing_is_repeated_after_both_ends_went_back_together():
     site.shovel(src_consumer_args=FIRST, seconds=3)
     publish(site.here, 5)
     site.network.settle()
-    assert (ready(site.here), place_in(saved_memo(site)).offset) == (15, 10)
+    assert (ready(site.here), place_in(saved_checkpoint(site)).offset) == (15, 10)
     restart_here(site, snapshot(site.here))
     publish(site.here, 7)
     site.wait(5)
@@ -123,7 +123,7 @@ def test_link_fails_when_its_offset_names_another_message(how):
     assert "replaced or restored" in site.row["last_error"]
 
 
-def test_link_goes_on_when_its_stream_went_back_no_further_than_its_bookmark():
+def test_link_goes_on_when_its_stream_went_back_no_further_than_its_checkpointer():
     site = Site()
     publish(site.there, 10)
     shovel(site)
@@ -131,7 +131,7 @@ def test_link_goes_on_when_its_stream_went_back_no_further_than_its_bookmark():
     publish(site.there, 20)
     site.network.settle()
     assert ready(site.here) == 30
-    site.manager.abort()  # before the bookmark is saved
+    site.manager.abort()  # before the checkpointer is saved
     restart(site.there, earlier)
     publish(site.there, 25)
     site.start_manager()
@@ -185,13 +185,15 @@ def test_restarts_of_the_source_neither_stop_the_link_nor_repeat(monkeypatch, re
 
 
 def test_link_takes_up_incarnations_once_its_own_cluster_is_upgraded(monkeypatch):
-    monkeypatch.setattr(Bookmark, "is_upgraded", False)
+    monkeypatch.setattr(Checkpointer, "is_upgraded", False)
     site = Site()
     publish(site.there, 3)
     shovel(site)
-    memo = saved_memo(site)
-    assert "incarnation" not in memo and "sent_end" not in memo, "an owner of 0.5.0 could not read it"
+    checkpoint = saved_checkpoint(site)
+    assert "incarnation" not in checkpoint and "sent_end" not in checkpoint, (
+        "an owner of 0.5.0 could not read it"
+    )
     monkeypatch.undo()
     site.wait(IDLE_POLL_MS / 1000 + 2)
-    assert place_in(saved_memo(site)).incarnation
+    assert place_in(saved_checkpoint(site)).incarnation
     assert (ready(site.here), site.row["last_error"]) == (3, "")

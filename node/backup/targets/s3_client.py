@@ -14,7 +14,7 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 from botocore.parsers import ResponseParserError
 
-from node.backup.errors import BackupError, Retained
+from node.backup.errors import BackupError, ObjectLocked
 from node.backup.targets.retries import Transient, UnknownHost
 from node.config.settings import ConfigError
 
@@ -44,7 +44,7 @@ _TRANSIENT_CODES = {
 """They come with a status that is otherwise the client's fault."""
 _PERMANENT_CODES = {"AccessDenied", "NoSuchBucket", "InvalidAccessKeyId", "SignatureDoesNotMatch"}
 """botocore gives the status 500 to every error in the body of a 200."""
-_RETAINED_CODES = {"RetentionPolicyNotMet", "ObjectUnderActiveHold", "ObjectLockedByBucketPolicy"}
+_LOCKED_CODES = {"RetentionPolicyNotMet", "ObjectUnderActiveHold", "ObjectLockedByBucketPolicy"}
 """Of GCS and R2. Amazon's Object Lock refuses nothing that Warren asks: it keeps the old version."""
 _BROKEN_LINK = (
     exceptions.ConnectionError,
@@ -116,7 +116,7 @@ def _refusal(address: str, error: ClientError) -> BackupError:
     is_transient = code in _TRANSIENT_CODES or (
         status in _TRANSIENT_STATUSES and code not in _PERMANENT_CODES
     )
-    kind = Retained if code in _RETAINED_CODES else Transient if is_transient else BackupError
+    kind = ObjectLocked if code in _LOCKED_CODES else Transient if is_transient else BackupError
     if not code or code.isdigit():  # no error of S3, only an HTTP status
         code, message = str(status), "the store is unavailable" if is_transient else NO_S3
     return kind(f"{address}: {code} for {error.operation_name}: {_ADVICE.get(code, message)}")

@@ -14,7 +14,7 @@ import threading
 import time
 from dataclasses import replace
 
-from node.backup.errors import BackupError, Retained
+from node.backup.errors import BackupError, ObjectLocked
 from node.backup.targets.s3_objects import Listed, Objects
 
 LOCKS = "locks/"
@@ -94,7 +94,7 @@ class Lease:
         text = b"A backup is writing here (%d).\n" % self._renewals
         try:
             objects.write(self._name, text)
-        except Retained:
+        except ObjectLocked:
             name = f"{self._own}-{self._renewals}"
             objects.write(name, text)
             self._name = name
@@ -107,7 +107,7 @@ class Lease:
                 f"another backup is writing to {self._objects}: wait until it has ended "
                 f"(if it was killed, its lock expires in {left_s:.0f} s)"
             )
-        with contextlib.suppress(Retained):  # then the younger ones are retained too
+        with contextlib.suppress(ObjectLocked):  # then the younger ones are retained too
             for lease, _ in others:
                 self._objects.delete(lease.name)
 

@@ -12,7 +12,7 @@ from datetime import datetime
 from functools import partial
 from typing import Any, NamedTuple
 
-from node.backup.errors import BackupError, Retained
+from node.backup.errors import BackupError, ObjectLocked
 from node.backup.targets.retries import Retries, Transient
 from node.backup.targets.s3_client import NO_S3, explained, status_of
 from node.backup.targets.target import Stored
@@ -84,7 +84,7 @@ class Objects:
     def write(self, name: str, data: bytes) -> Stored:
         try:
             return self.retries.run(partial(self._put, name, data))
-        except Retained:
+        except ObjectLocked:
             # An attempt whose answer was lost may have succeeded, and this bucket lets nothing be overwritten.
             if self.read(name) != data:
                 raise

@@ -414,8 +414,12 @@ def control_link(
 
 
 def save_link(request_id: int, record: LinkRecord, link: str, progress: LinkProgress) -> Parts:
-    """Add to the counts of one of a record's links, lower its `remaining`, and set a memo if given. Reply: None."""
-    counts = (*progress[:3], NO_COUNT if progress.remaining is None else progress.remaining, progress.memo)
+    """Add to the counts of one of a record's links, lower its `remaining`, and set any checkpoint. Reply: None."""
+    counts = (
+        *progress[:3],
+        NO_COUNT if progress.remaining is None else progress.remaining,
+        progress.checkpoint,
+    )
     return command(ChangeKind.SAVE_LINK, request_id, *record[:3], record.key, record.revision, link, *counts)
 
 

@@ -249,7 +249,7 @@ class LinkProgress(NamedTuple):
     doubtful: int = 0
     dropped: int = 0
     remaining: int | None = None
-    memo: str = ""
+    checkpoint: str = ""
 
 
 class LinkRights(IntEnum):

@@ -19,7 +19,7 @@ from node.links.amqp.client import DATA, PREFETCH_MAX, REPLY_SUCCESS, AmqpClient
 from node.links.amqp.declarations import ACCESS_REFUSED, NOT_FOUND, Setup, nothing
 from node.links.amqp.stream_cursor import StreamCursor, StreamError, rename_offset_header
 from node.links.amqp.stream_tail import TailSearch
-from node.links.bookmark import Bookmark
+from node.links.checkpointer import Checkpointer
 from node.links.ends import Message, SourceEvents
 from node.links.interfaces import LinkContext
 from node.links.uri import Uri
@@ -49,7 +49,7 @@ IDLE_POLL_MS: Final = 30_000
 class SourceOptions:
     """`arguments` are the consumer's. `cleanup` runs when the link is deleted. A `prefetch` of 0 is the highest.
 
-    A stream needs a `bookmark`. With `keeps_offsets` its messages pass `rename_offset_header`.
+    A stream needs a `checkpointer`. With `keeps_offsets` its messages pass `rename_offset_header`.
     """
 
     uris: Sequence[Uri]
@@ -59,7 +59,7 @@ class SourceOptions:
     prefetch: int = 1_000
     consumer_tag: str = "link"
     arguments: Table = field(default_factory=dict)
-    bookmark: Bookmark | None = None
+    checkpointer: Checkpointer | None = None
     keeps_offsets: bool = False
 
 
@@ -203,10 +203,10 @@ class AmqpSource(AmqpClient):
         is_first_refusal = (
             self.is_open and self._cursor is None and close.reply_text.startswith(STREAM_REFUSALS)
         )
-        if options.bookmark is None or not is_first_refusal:
+        if options.checkpointer is None or not is_first_refusal:
             return False
         self.is_open = self.is_consuming = False
-        self._cursor = StreamCursor(self, options.bookmark, options.queue, options.arguments)
+        self._cursor = StreamCursor(self, options.checkpointer, options.queue, options.arguments)
         self.run(self._poll())
         return True
 

@@ -2,8 +2,8 @@
 
 In a stream that was replaced, restored or recovered, the same offsets name other messages. The link must not skip
 them, and its destination must not drop them as duplicates. So a Warren tells in which incarnation it has stored each
-offset: that is part of the message's sequence, and must match the bookmark. At any broker, the link also resumes one
-message early, and compares its checksum.
+offset: that is part of the message's sequence, and must match the checkpointer. At any broker, the link also resumes
+one message early, and compares its checksum.
 """
 
 import zlib
@@ -15,7 +15,7 @@ from cluster.replication.incarnations import Incarnation, incarnation_at
 from node.broker.queue_arguments import age_ms
 from node.links.amqp.client import AmqpClient
 from node.links.amqp.stream_tail import OFFSET, OFFSET_MAX, ORIGINAL_OFFSET, TailSearch, offset_of
-from node.links.bookmark import Bookmark, Place
+from node.links.checkpointer import Checkpointer, Place
 from node.links.ends import Message
 from node.message.field_types import Long, Table, Timestamp
 from node.message.properties import decode_header, encode_header
@@ -39,8 +39,8 @@ class StreamCursor:
         awaits_upgrade: the source knows incarnations, but one of the two clusters cannot use them yet.
     """
 
-    def __init__(self, client: AmqpClient, bookmark: Bookmark, queue: str, arguments: Table) -> None:
-        self._client, self._bookmark = client, bookmark
+    def __init__(self, client: AmqpClient, checkpointer: Checkpointer, queue: str, arguments: Table) -> None:
+        self._client, self._checkpointer = client, checkpointer
         self._arguments = {key: value for key, value in arguments.items() if key != "x-priority"}
         self._start = arguments.get(OFFSET, "next")
         self._origin = ascii((client.uri.vhost or "/", queue, self._start))
@@ -53,7 +53,7 @@ class StreamCursor:
         self._resumed: Place | None = None  # until the first delivery
         self._held: deque[tuple[int, int, int]] = deque()  # offset, checksum, and offsets missed before it
         self._acked: set[int] = set()  # offsets in `_held`
-        if bookmark.find(self._origin) is not None:
+        if checkpointer.find(self._origin) is not None:
             self._next = self._place.offset
             self._note_length()
 
@@ -69,16 +69,16 @@ class StreamCursor:
 
     def is_ready(self) -> bool:
         """Nothing is read before the start is saved: `next` would mean a later place to the next owner."""
-        return self._tail is not None and self._bookmark.agree()
+        return self._tail is not None and self._checkpointer.agree()
 
     def found_tail(self, tail: TailSearch) -> None:
         if tail.end is not None and tail.end < self._end_min:
             raise StreamError(REPLACED)
-        if self._bookmark.place is None:
-            self._bookmark.place = self._first_place(tail)
+        if self._checkpointer.place is None:
+            self._checkpointer.place = self._first_place(tail)
             self._next = self._place.offset
         if tail.end is not None or tail.count == 0:
-            self._bookmark.note_end(tail.end or 0)
+            self._checkpointer.note_end(tail.end or 0)
         self._tail = tail
         self._note_length()
 
@@ -93,7 +93,7 @@ class StreamCursor:
     def found_incarnations(self, incarnations: Sequence[Incarnation] | None) -> None:
         """They come before the consumer's first delivery. None: the stream's group has none yet."""
         self.is_pinned = incarnations is not None
-        self.awaits_upgrade = not self.is_pinned or not self._bookmark.is_upgraded
+        self.awaits_upgrade = not self.is_pinned or not self._checkpointer.is_upgraded
         self._incarnations = None if self.awaits_upgrade else incarnations
         place = self._place
         # 0 is also what the stream has forgotten, so then the checksum decides.
@@ -111,7 +111,7 @@ class StreamCursor:
         if expected is not None and offset == self._next - 1:
             if not message.fault and _checksum(message) != expected:
                 raise StreamError(REPLACED)
-            self._bookmark.place = self._place._replace(incarnation=self._incarnation_at(offset))
+            self._checkpointer.place = self._place._replace(incarnation=self._incarnation_at(offset))
             return False
         if offset is None or offset < self._next:
             offset, message.fault = self._next, f"the message at offset {self._next} has no valid {OFFSET}"
@@ -121,20 +121,20 @@ class StreamCursor:
         self._held.append((offset, _checksum(message), missed))
         message.number = self._next = offset + 1
         message.sequence = self._place.sequence ^ incarnation_at(self._incarnations or (), offset)
-        message.is_in_doubt = self._bookmark.note_read(offset)
+        message.is_in_doubt = self._checkpointer.note_read(offset)
         return True
 
     def acked(self, messages: Sequence[Message]) -> None:
-        """Move the bookmark to the first message that has not arrived."""
+        """Move the checkpointer to the first message that has not arrived."""
         held, acked, last = self._held, self._acked, None
         acked.update([message.number - 1 for message in messages if message.number])
         while held and held[0][0] in acked:
             offset, _, missed = last = held.popleft()
             acked.remove(offset)
             if missed:
-                self._bookmark.note_missed(range(offset - missed, offset), self._client.context.now_ms())
+                self._checkpointer.note_missed(range(offset - missed, offset), self._client.context.now_ms())
         if last is not None:
-            self._bookmark.place = Place(
+            self._checkpointer.place = Place(
                 self._origin,
                 self._place.sequence,
                 last[0] + 1,
@@ -147,8 +147,8 @@ class StreamCursor:
 
     @property
     def _place(self) -> Place:
-        assert self._bookmark.place is not None
-        return self._bookmark.place
+        assert self._checkpointer.place is not None
+        return self._checkpointer.place
 
     def _note_length(self) -> None:
         self._end_min = 0 if self._place.checksum is None else self._place.offset

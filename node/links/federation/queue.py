@@ -10,7 +10,7 @@ from node.links.amqp.client import PREFETCH_MAX, AmqpClient, Script
 from node.links.amqp.declarations import declare_missing
 from node.links.amqp.destination import AmqpDestination, DestinationOptions
 from node.links.amqp.source import AmqpSource, SourceOptions
-from node.links.bookmark import Bookmark
+from node.links.checkpointer import Checkpointer
 from node.links.ends import Message, SourceEvents
 from node.links.federation import headers
 from node.links.federation.demand import LINK_PRIORITY, Demand
@@ -69,7 +69,7 @@ class QueueLink:
         self._start = start
         self._demand = Demand(self._consumers)
         self._source: _MeteredSource | None = None
-        self._bookmark = Bookmark(start)
+        self._checkpointer = Checkpointer(start)
         self._hop: Table = {}
         self._may_declare = True
         self._consumed_ms = context.now_ms()  # when the queue last had a consumer
@@ -82,8 +82,8 @@ class QueueLink:
                 rewrite=self._rewrite,
                 reconnect_ms=upstream.reconnect_ms,
                 has_demand=self._has_demand,
-                complete_status=self._bookmark.complete,
-                may_send=self._bookmark.may_send,
+                complete_status=self._checkpointer.complete,
+                may_send=self._checkpointer.may_send,
             ),
         )
 
@@ -147,7 +147,7 @@ class QueueLink:
             prefetch=federated.upstream.prefetch,
             consumer_tag=federated.consumer_tag,
             arguments={"x-priority": Long(LINK_PRIORITY)},
-            bookmark=self._bookmark,
+            checkpointer=self._checkpointer,
         )
         self._source = _MeteredSource(self._start.context, options, link, attempt, self._room)
         return self._source

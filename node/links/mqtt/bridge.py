@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from node.links.interfaces import LinkContext, State, Status, Stop
 from node.links.link import STOP_MS, Link, LinkOptions
 from node.links.mqtt.notices import Notices
-from node.links.mqtt.session import Memo, Session
+from node.links.mqtt.session import Checkpoint, Session
 from node.links.mqtt.settings import BridgeSettings
 from node.links.mqtt.topics import Rule, TopicMapper
 
@@ -22,7 +22,7 @@ class Bridge:
     """A `RunningLink`.
 
     Args:
-        memo: that of its last `Status`, under whichever owner and settings.
+        checkpoint: that of its last `Status`, under whichever owner and settings.
         has_heir: whether another bridge has its remote session, now that it is deleted.
     """
 
@@ -30,16 +30,20 @@ class Bridge:
         self,
         context: LinkContext,
         settings: BridgeSettings,
-        memo: str,
+        checkpoint: str,
         has_heir: Callable[[], bool] = lambda: False,
     ) -> None:
         self._has_heir = has_heir
         self._context = context
         self._settings = settings
         self._notices = notices = Notices(context.now_ms)
-        memos = [Memo(*each) for each in json.loads(memo)] if memo else [Memo(), Memo()]
-        self._local = local = Session(context, settings.local, memos[0], notices, self._advance)
-        self._remote = remote = Session(context, settings.remote, memos[1], notices, self._advance)
+        checkpoints = (
+            [Checkpoint(*each) for each in json.loads(checkpoint)]
+            if checkpoint
+            else [Checkpoint(), Checkpoint()]
+        )
+        self._local = local = Session(context, settings.local, checkpoints[0], notices, self._advance)
+        self._remote = remote = Session(context, settings.remote, checkpoints[1], notices, self._advance)
         self._sessions = (local, remote)
         # A direction without rules still acknowledges what its former rules have left.
         self._links = (
@@ -109,7 +113,7 @@ class Bridge:
             + sum([len(each.source.inbox) for each in sessions]),
             stalled_ms=max(self._unreached_ms, *[each.stalled_ms for each in links]),
             is_connected=any(each.is_connected for each in links),
-            memo=json.dumps([each.memo for each in sessions], ensure_ascii=False),
+            checkpoint=json.dumps([each.checkpoint for each in sessions], ensure_ascii=False),
         )
 
     def _advance(self) -> None:
@@ -126,7 +130,7 @@ class Bridge:
         if self._remote.is_lost and (client := self._local.client) is not None:
             settings, self._remote.is_lost = self._settings, False
             filters = [rule.source_filter for rule in settings.outward if not settings.comes_back(rule)]
-            self._local.subscriptions.subscribe(client, filters, replays=True)
+            self._local.subscriptions.subscribe(client, filters, wants_retained=True)
 
     def _wind_down(self) -> None:
         if not all(session.client for session in self._sessions):  # so nothing can be finished

@@ -29,7 +29,7 @@ def _specs(metadata: MetadataMachine, parameter: LinkParameter[BridgeSettings]) 
             [f"{_topics(rules, rules[0].destination_filter)} at {uri}" for _, uri, rules in ways]
         ),
         build=lambda start: Bridge(
-            start.context, settings, start.progress.memo, partial(_is_wanted, metadata, remote)
+            start.context, settings, start.progress.checkpoint, partial(_is_wanted, metadata, remote)
         ),
         details={"local_client_id": local.connect.client_id, "client_id": remote.connect.client_id},
     )

@@ -58,9 +58,13 @@ class Connect:
         return packet(FIRST_BYTES[PacketType.CONNECT], b"".join([start, *fields]))
 
 
-def subscribe(version: int, packet_id: int, topic_filter: str, qos: int, *, replays: bool = False) -> bytes:
-    """`replays`: the retained messages come even if the session has the filter. In 3.1.1 they always do."""
-    options = _NO_LOCAL | _RETAIN_AS_PUBLISHED | _RETAINED_IF_NEW * (not replays) if version == V5 else 0
+def subscribe(
+    version: int, packet_id: int, topic_filter: str, qos: int, *, wants_retained: bool = False
+) -> bytes:
+    """`wants_retained`: the retained messages come even if the session has the filter. In 3.1.1 they always do."""
+    options = (
+        _NO_LOCAL | _RETAIN_AS_PUBLISHED | _RETAINED_IF_NEW * (not wants_retained) if version == V5 else 0
+    )
     fields = _request(version, packet_id, topic_filter) + bytes((options | qos,))
     return packet(FIRST_BYTES[PacketType.SUBSCRIBE], fields)
 

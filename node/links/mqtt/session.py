@@ -35,7 +35,7 @@ class SessionOptions:
     drops_refused: bool
 
 
-class Memo(NamedTuple):
+class Checkpoint(NamedTuple):
     """What the next owner must know of a session: whether it exists, and all filters that it may have."""
 
     was_opened: bool = False
@@ -60,17 +60,17 @@ class Session:
         self,
         context: LinkContext,
         options: SessionOptions,
-        memo: Memo,
+        checkpoint: Checkpoint,
         notices: Notices,
         on_read: Callable[[], None],
     ) -> None:
         self.source = MqttSource(context.budget, notices)
         self.destination = MqttDestination(options.limits, notices, drops_refused=options.drops_refused)
-        self.subscriptions = Subscriptions(options.filters, memo.filters, notices)
+        self.subscriptions = Subscriptions(options.filters, checkpoint.filters, notices)
         self.on_read = on_read
         self.error = ""
         self.is_lost = False
-        self._was_opened = memo.was_opened
+        self._was_opened = checkpoint.was_opened
         self._context, self._options, self._notices = context, options, notices
         self._connect = options.connect
         self._goal = Goal.STAY
@@ -84,8 +84,8 @@ class Session:
         return self._client if self._client is not None and self._client.phase is Phase.OPEN else None
 
     @property
-    def memo(self) -> Memo:
-        return Memo(self._was_opened, self.subscriptions.filters)
+    def checkpoint(self) -> Checkpoint:
+        return Checkpoint(self._was_opened, self.subscriptions.filters)
 
     @property
     def has_left(self) -> bool:

@@ -52,10 +52,14 @@ class Subscriptions:
         for topic_filter in self._unwanted:
             client.write(packets.unsubscribe(client.version, self._request(topic_filter), topic_filter))
 
-    def subscribe(self, client: MqttClient, filters: Iterable[str], *, replays: bool = False) -> None:
+    def subscribe(self, client: MqttClient, filters: Iterable[str], *, wants_retained: bool = False) -> None:
         for each in filters:
             qos = self._wanted[each]
-            client.write(packets.subscribe(client.version, self._request(each), each, qos, replays=replays))
+            client.write(
+                packets.subscribe(
+                    client.version, self._request(each), each, qos, wants_retained=wants_retained
+                )
+            )
 
     def answered(self, client: MqttClient, answer: packets.Answer) -> None:
         """Take SUBACK or UNSUBACK."""

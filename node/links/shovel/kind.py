@@ -12,7 +12,7 @@ from node.links.amqp.client import AmqpClient, Script
 from node.links.amqp.declarations import Setup, ensure_queue, nothing
 from node.links.amqp.destination import AmqpDestination, DestinationOptions
 from node.links.amqp.source import AmqpSource, SourceOptions
-from node.links.bookmark import Bookmark
+from node.links.checkpointer import Checkpointer
 from node.links.ends import Message, Rewrite
 from node.links.interfaces import LinkContext
 from node.links.link import Link, LinkOptions
@@ -55,7 +55,7 @@ def _build(shovel: Shovel, start: LinkStart) -> Link:
     settings, context, queue = shovel.settings, start.context, _source_queue(shovel)
     is_tap = settings.source.queue is None
     setup = partial(_declare_tap, settings.source, queue) if is_tap else _declaration(settings.source)
-    bookmark = Bookmark(start)
+    checkpointer = Checkpointer(start)
     source = SourceOptions(
         settings.source.uris,
         queue,
@@ -64,7 +64,7 @@ def _build(shovel: Shovel, start: LinkStart) -> Link:
         prefetch=settings.prefetch,
         consumer_tag=settings.consumer_tag,
         arguments=settings.consumer_arguments,
-        bookmark=bookmark,
+        checkpointer=checkpointer,
         keeps_offsets=settings.is_verbatim,
     )
     destination = DestinationOptions(
@@ -79,12 +79,12 @@ def _build(shovel: Shovel, start: LinkStart) -> Link:
         count_max = settings.delete_after
     options = LinkOptions(
         rewrite=_rewrite_of(shovel, context),
-        may_send=bookmark.may_send,
+        may_send=checkpointer.may_send,
         reconnect_ms=settings.reconnect_ms,
         count_max=count_max,
         ends_with_backlog=settings.delete_after == QUEUE_LENGTH,
         lifetime_ms=settings.lifetime_ms,
-        complete_status=bookmark.complete,
+        complete_status=checkpointer.complete,
     )
     return Link(
         context, partial(AmqpSource, context, source), partial(AmqpDestination, context, destination), options

@@ -11,7 +11,7 @@ class Header(NamedTuple):
             the message expiry and subscription identifiers.
         expiry_s: the message expiry interval; -1: none.
         published_ms: when that interval began, since 1970. 0: there is none, or it has not begun, as for a will.
-        replay_id: -1, except for a copy of a retained message for one subscription: then the subscription's
+        scan_id: -1, except for a copy of a retained message for one subscription: then the subscription's
             identifier, or 0.
         share_uid: the queue of the shared subscription that has handed the message to this session; 0: none has.
     """
@@ -22,7 +22,7 @@ class Header(NamedTuple):
     properties: bytes = b""
     expiry_s: int = -1
     published_ms: int = 0
-    replay_id: int = -1
+    scan_id: int = -1
     share_uid: int = 0
 
     def is_expired(self, now_ms: int) -> bool:

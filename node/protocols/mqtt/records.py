@@ -43,7 +43,7 @@ CACHED_MAX: Final = 4096
 CACHED_BYTES_MAX: Final = 512
 """The topic and properties of the longest of them."""
 
-_QOS, _RETAIN, _REPLAY_ID = "x-mqtt-qos", "x-mqtt-retain", "x-mqtt-replay-id"
+_QOS, _RETAIN, _SCAN_ID = "x-mqtt-qos", "x-mqtt-retain", "x-mqtt-replay-id"
 _PUBLISHED_MS, _PROPERTIES = "x-mqtt-published-ms", "x-mqtt-properties"
 _WILL_USER = "x-mqtt-will-user"
 _UNMAPPED = "x-mqtt-unmapped-properties"
@@ -145,8 +145,8 @@ def _head(header: Header) -> tuple[bytes, bytes]:
         extras[_QOS] = 2
     if header.retain:
         extras[_RETAIN] = True
-    if header.replay_id >= 0:
-        extras[_REPLAY_ID] = header.replay_id
+    if header.scan_id >= 0:
+        extras[_SCAN_ID] = header.scan_id
     if header.expiry_s >= 0:
         extras[_PUBLISHED_MS] = Long(header.published_ms)
     if not extras and not header.properties:
@@ -208,9 +208,9 @@ def _header(key_bytes: bytes, properties: bytes) -> Header:
     topic = _topic(key, headers.get(TOPIC_HEADER))
     qos = 0 if amqp.delivery_mode != 2 else 2 if _number(headers.get(_QOS), 2) == 2 else 1
     retain = headers.get(_RETAIN) is True
-    replay_id = _number(headers.get(_REPLAY_ID), VARINT_MAX)
+    scan_id = _number(headers.get(_SCAN_ID), VARINT_MAX)
     share_uid = max(_number(headers.get(SHARE_HEADER), 1 << 62), 0)
-    return Header(topic, qos, retain, _forwarded(amqp), *_expiry(amqp), replay_id, share_uid)
+    return Header(topic, qos, retain, _forwarded(amqp), *_expiry(amqp), scan_id, share_uid)
 
 
 _header_cached = lru_cache(CACHED_MAX)(_header)

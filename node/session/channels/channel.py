@@ -35,10 +35,10 @@ from node.session.channels.settle import ack, resume_deliveries, submit
 from node.session.channels.transaction import Transaction
 from node.session.clients.client import ClientSession
 from node.session.clients.sequencer import Sequencer
+from node.session.delivery.client_credit import ClientCredit
 from node.session.delivery.consumer import ClientConsumer
 from node.session.delivery.getter import Getter
 from node.session.delivery.link_consumer import LinkConsumer
-from node.session.delivery.link_credit import LinkCredit
 from node.session.delivery.shared_prefetch import SharedPrefetch
 from node.session.delivery.stream_reader import with_offsets
 from node.session.flow_control import charges
@@ -87,7 +87,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
         self.traffic = Traffic(session.node.now_ms())
         self.is_silenced = False  # True: the client gets no more answers on this channel
         self.prefetch = 0  # of each consumer that starts from now on
-        self.limit: SharedPrefetch | LinkCredit | None = None
+        self.limit: SharedPrefetch | ClientCredit | None = None
         self.transaction: Transaction | None = None
         self.last_link: tuple[int, LinkConsumer] | None = None  # the key of a link, and its newest consumer
         self.numbering: Numbering | None = None

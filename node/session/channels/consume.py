@@ -32,11 +32,11 @@ from node.session.channels.consumer_arguments import ConsumerArguments, Reading
 from node.session.channels.events import consumer_created
 from node.session.channels.holder import ConsumerOptions, Holder, ReplyConsumer
 from node.session.clients.client import ClientSession
+from node.session.delivery.client_credit import ClientCredit
 from node.session.delivery.consumer import ENDED, ClientConsumer, window_of
 from node.session.delivery.filtered_reader import FilteredReader
 from node.session.delivery.getter import Getter
 from node.session.delivery.link_consumer import LinkConsumer
-from node.session.delivery.link_credit import LinkCredit
 from node.session.delivery.shared_prefetch import SharedPrefetch
 from node.session.delivery.stream_reader import StreamReader
 from node.session.flow_control import charges
@@ -100,7 +100,7 @@ def _start_consumer(
             raise PreconditionFailed(f"invalid arg 'x-warren-link' for {arguments.queue}: it is a stream")
         reading = arguments.reading(options.filter) if record.settings.is_stream else None
     limit = channel.limit.prefetch if channel.limit is not None else 0
-    no_ack = options.no_ack and not isinstance(channel.limit, LinkCredit)
+    no_ack = options.no_ack and not isinstance(channel.limit, ClientCredit)
     consumer = _consumer_class(channel, options, reading)(
         session.context.consumers,
         session.node.next_id(),

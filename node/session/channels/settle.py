@@ -6,7 +6,7 @@ from node.broker.queues import commands
 from node.message.channel_events import Deliveries, Disposition
 from node.session.channels.holder import Holder
 from node.session.clients.client import ClientSession
-from node.session.delivery.link_credit import LinkCredit
+from node.session.delivery.client_credit import ClientCredit
 from node.session.delivery.shared_prefetch import SharedPrefetch
 
 RETURNS: Final = (Disposition.REQUEUE, Disposition.RELEASE)
@@ -17,7 +17,7 @@ class Settler(Protocol):
 
     session: ClientSession
     holders: dict[int, Holder]
-    limit: SharedPrefetch | LinkCredit | None
+    limit: SharedPrefetch | ClientCredit | None
 
 
 def ack(channel: Settler, deliveries: Deliveries) -> None:

@@ -45,17 +45,17 @@ class State(Enum):
     """
 
     ACTIVE = auto()
-    PARKED = auto()  # its `SharedCredit` has long been used up, so its window in the group is closed
+    NO_CREDIT = auto()  # its `SharedCredit` has long been used up, so its window in the group is closed
     ENDED = auto()  # it gets nothing more, but the group still knows which messages its client holds
 
 
-Event = Literal["park", "resize", "end"]
+Event = Literal["run_out", "resize", "end"]
 """The methods of `ClientConsumer` that change its state."""
 
-ACTIVE, PARKED, ENDED = State
+ACTIVE, NO_CREDIT, ENDED = State
 TRANSITIONS: Final[dict[State, dict[Event, State]]] = {
-    ACTIVE: {"park": PARKED, "end": ENDED},
-    PARKED: {"resize": ACTIVE, "end": ENDED},
+    ACTIVE: {"run_out": NO_CREDIT, "end": ENDED},
+    NO_CREDIT: {"resize": ACTIVE, "end": ENDED},
     ENDED: {},
 }
 """An event that a state does not list leaves it as it is."""
@@ -67,7 +67,7 @@ def window_of(prefetch: int, limit: int) -> int:
 
 
 class SharedCredit(Protocol):
-    """A limit beside the prefetch of a consumer; see `SharedPrefetch` and `LinkCredit`."""
+    """A limit beside the prefetch of a consumer; see `SharedPrefetch` and `ClientCredit`."""
 
     @property
     def credit(self) -> int: ...
@@ -413,7 +413,7 @@ class ClientConsumer:
             return False
         held = self.read_ahead.count + self.unacked + self._batched_acks  # as the group counts them
         # A client that has run dry has a right to the read-ahead of others, so its window alone counts.
-        if held * 2 >= window + (self._depth if left >= 0 else 0) or self.state is PARKED:
+        if held * 2 >= window + (self._depth if left >= 0 else 0) or self.state is NO_CREDIT:
             self._batched_acks, self._low_water = 0, max(left, 0) // 2
             return True
         return False
@@ -448,7 +448,7 @@ class ClientConsumer:
         """
         self._consumers.waiting.pop(self, None)
         credit = max((self.window or UNLIMITED) - self.unacked, 0)
-        kept = 0 if is_all or self.state is PARKED else credit
+        kept = 0 if is_all or self.state is NO_CREDIT else credit
         if self.read_ahead.count > kept or needs_reply:
             self._submit(self._rewind(kept))
 
@@ -474,13 +474,13 @@ class ClientConsumer:
 
     def resize(self, window: int) -> None:
         """Submit a new window. Unsent messages beyond this window go back."""
-        if self.state is PARKED or (window != self.window and self.state is not ENDED):
+        if self.state is NO_CREDIT or (window != self.window and self.state is not ENDED):
             self._transition("resize")
             self.window = window
             self._submit_window(window or commands.UNLIMITED_WINDOW)
 
     def set_cap(self, cap: int) -> None:
-        """What the group has assigned within the window stays. A parked consumer gets its cap with its next window."""
+        """What the group has assigned within the window stays. One without credit gets its cap with its next window."""
         before, self.cap = self.capped_window, cap
         if self.state is not ACTIVE:
             return
@@ -490,15 +490,15 @@ class ClientConsumer:
         if is_changed:
             self._submit(commands.resize(self.id, self.capped_window or commands.UNLIMITED_WINDOW))
 
-    def park(self) -> None:
+    def shrink_window(self) -> None:
         """Return all unsent messages, and get no new ones until `resize`."""
-        self._transition("park")
+        self._transition("run_out")
         self._submit_window(self.unacked)
 
     def close_window(self) -> None:
-        """Like `park`, for a client whose acks give it no credit."""
+        """Like `shrink_window`, for a client whose acks give it no credit."""
         if self.state is ACTIVE:
-            self._transition("park")
+            self._transition("run_out")
             self._submit(self._with_rewind(commands.resize(self.id, 0), 0))
 
     def _submit_window(self, size: int) -> None:
@@ -514,7 +514,7 @@ class ClientConsumer:
             count = max(self.cap - self.window, 0)
         if (
             count == self._depth
-            or self.state is PARKED
+            or self.state is NO_CREDIT
             or not node.has_version(self.group, Behaviour.RELEASE_0_3)
         ):
             return
@@ -534,7 +534,7 @@ class ClientConsumer:
         self.group = group
         self._depth = self._low_water = self._batched_acks = self._rewinds = 0
         self.writer.moved(self)
-        return 0 if self.state is PARKED else self.capped_window or commands.UNLIMITED_WINDOW
+        return 0 if self.state is NO_CREDIT else self.capped_window or commands.UNLIMITED_WINDOW
 
     # The end
 

@@ -24,7 +24,15 @@ class SharedPrefetch:
     """
 
     __slots__ = (
-        "_consumers", "_held", "_next_ids", "_parked", "_timers", "_turn", "_unacked", "prefetch", "timer_due_ms",
+        "_consumers",
+        "_held",
+        "_next_ids",
+        "_timers",
+        "_turn",
+        "_unacked",
+        "_without_credit",
+        "prefetch",
+        "timer_due_ms",
     )  # fmt: skip
 
     def __init__(self, consumers: Mapping[str, ClientConsumer], timers: Timers) -> None:
@@ -34,7 +42,7 @@ class SharedPrefetch:
         self._unacked = sum(self._held.values())
         self._turn = 0  # which consumer is served next
         self._next_ids: dict[int, int] = {}  # consumer -> its next delivery id at the last check
-        self._parked: list[ClientConsumer] = []  # they get no messages while there is no credit
+        self._without_credit: list[ClientConsumer] = []  # they get no messages while there is no credit
         self.prefetch = 0
         self.timer_due_ms = NEVER_MS
 
@@ -63,7 +71,7 @@ class SharedPrefetch:
     def set(self, prefetch: int) -> None:
         """Change the limit. It counts for the client at once, and for the groups with their next entry."""
         self.prefetch = prefetch
-        self._parked.clear()
+        self._without_credit.clear()
         for consumer in self._consumers.values():
             if not consumer.no_ack:
                 self._resize(consumer)
@@ -73,9 +81,9 @@ class SharedPrefetch:
 
     def flush(self) -> None:
         """Share the credit among the consumers that wait for it. They take turns."""
-        if self._parked and self.credit > 0:
-            parked, self._parked = self._parked, []
-            for consumer in parked:
+        if self._without_credit and self.credit > 0:
+            without_credit, self._without_credit = self._without_credit, []
+            for consumer in without_credit:
                 self._resize(consumer)
         consumers = list(self._consumers.values())
         start = self._turn % len(consumers) if consumers else 0
@@ -104,8 +112,8 @@ class SharedPrefetch:
             if not consumer.read_ahead.count or consumer.no_ack:
                 continue
             if next_ids.get(consumer.id) == consumer.read_ahead.next_id:
-                consumer.park()
-                self._parked.append(consumer)
+                consumer.shrink_window()
+                self._without_credit.append(consumer)
             else:
                 self._next_ids[consumer.id] = consumer.read_ahead.next_id
         self._set_timer()

@@ -198,49 +198,49 @@ def test_a_stream_into_the_memory_of_a_dead_process_ends() -> None:
     """It may never come back; who waits for its answer must not wait with it."""
     one = OneHost()
     one.begin()
-    link = TRANSIENT_GROUP + 2
-    one.host.submit(link, (b"message",))
+    proxy = TRANSIENT_GROUP + 2
+    one.host.submit(proxy, (b"message",))
     one.run(200)
     assert (
-        one.host.transients.proxies[link].pipeline.submitted
-        > one.host.transients.proxies[link].pipeline.applied
+        one.host.transients.proxies[proxy].pipeline.submitted
+        > one.host.transients.proxies[proxy].pipeline.applied
     )
     one.host.peer_down(2, refused=True)
     one.run(2000, peer_speaks=False)
-    assert one.lost == [link]
-    assert one.host.transients.proxies[link].pipeline.submitted == 0
+    assert one.lost == [proxy]
+    assert one.host.transients.proxies[proxy].pipeline.submitted == 0
 
 
 def test_a_stream_into_the_memory_of_a_silent_process_waits_for_the_grace() -> None:
     """A short silence may be a pause; a long one counts as an end, as for its sessions."""
     one = OneHost()
     one.begin()
-    link = TRANSIENT_GROUP + 2
-    one.host.submit(link, (b"message",))
+    proxy = TRANSIENT_GROUP + 2
+    one.host.submit(proxy, (b"message",))
     one.run(3000, peer_speaks=False)
     assert one.lost == []
     one.run(4000, peer_speaks=False)
-    assert one.lost == [link]
+    assert one.lost == [proxy]
     one.run(4000, peer_speaks=False)
-    assert one.lost == [link], "what is empty is not lost again"
+    assert one.lost == [proxy], "what is empty is not lost again"
 
 
 def test_an_answer_to_the_stream_before_means_nothing() -> None:
     """A late Expect of the epoch that was given up does not settle what was submitted since."""
     one = OneHost()
     one.begin()
-    link = TRANSIENT_GROUP + 2
-    one.host.submit(link, (b"message",))
+    proxy = TRANSIENT_GROUP + 2
+    one.host.submit(proxy, (b"message",))
     one.run(50)
-    epoch = one.host.transients.proxies[link].pipeline.epoch
+    epoch = one.host.transients.proxies[proxy].pipeline.epoch
     one.host.peer_down(2, refused=True)
     one.run(1000, peer_speaks=False)
-    one.host.submit(link, (b"another",))
+    one.host.submit(proxy, (b"another",))
     one.turn()
-    one.host.receive(Envelope(2, START_MS, START_MS, expects=[Expect(link, 0, epoch, 2)]))
+    one.host.receive(Envelope(2, START_MS, START_MS, expects=[Expect(proxy, 0, epoch, 2)]))
     assert (
-        one.host.transients.proxies[link].pipeline.submitted
-        > one.host.transients.proxies[link].pipeline.applied
+        one.host.transients.proxies[proxy].pipeline.submitted
+        > one.host.transients.proxies[proxy].pipeline.applied
     )
 
 

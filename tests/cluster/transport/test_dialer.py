@@ -13,7 +13,7 @@ import pytest
 
 from cluster.membership.bootstrap import DiscoveryReply
 from cluster.transport import dialer, resolver
-from cluster.transport import peer_connection as link
+from cluster.transport import peer_connection as connection
 from cluster.transport.address_hints import decode_hints, encode_hints
 from cluster.transport.discovery import Discovery
 from tests.cluster.transport.caller import SECRET
@@ -113,7 +113,7 @@ def test_peer_is_not_dead_while_one_of_its_addresses_is_silent(
     dns: Dns, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It may listen only there, and be cut off."""
-    monkeypatch.setattr(link, "CONNECT_TIMEOUT_MS", 20)
+    monkeypatch.setattr(connection, "CONNECT_TIMEOUT_MS", 20)
     (port,) = free_ports(1)
     dns.names["n2"] = [OTHER, HERE]
 

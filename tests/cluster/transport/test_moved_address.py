@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.transport import peer_connection as link
+from cluster.transport import peer_connection as connection
 from cluster.transport.certificate import PeerCertificate
 from cluster.transport.hello import PeerIdentity
 from cluster.transport.network import Network
@@ -70,8 +70,8 @@ def test_refusal_at_an_old_address_does_not_make_a_peer_dead() -> None:
 def test_a_refusal_counts_as_soon_as_the_peer_is_silent(monkeypatch: pytest.MonkeyPatch) -> None:
     """A killed process's address may refuse before the last of its streams has ended here; whoever waits for it
     need not wait until the address is tried the next time."""
-    monkeypatch.setattr(link, "BACKOFF_MS_MIN", 60_000)
-    monkeypatch.setattr(link, "BACKOFF_MS_MAX", 60_000)
+    monkeypatch.setattr(connection, "BACKOFF_MS_MIN", 60_000)
+    monkeypatch.setattr(connection, "BACKOFF_MS_MAX", 60_000)
 
     async def run() -> None:
         moved = Moved()

@@ -16,7 +16,7 @@ from cluster.transport.authentication import (
     PeerAuthenticator,
 )
 from cluster.transport.hello import EXCHANGE, SERVICE, PeerIdentity
-from cluster.transport.peer_connection import ConnectionEvents, Link
+from cluster.transport.peer_connection import ConnectionEvents, PeerConnection
 from cluster.types import Entry
 from cluster.wire import peer_pb2 as pb
 from tests.cluster.transport.caller import SECRET
@@ -54,7 +54,7 @@ class Peer:
             pass
 
 
-async def life_of_a_link(status: grpc.StatusCode | None, ups_wanted: int) -> Link:
+async def life_of_a_link(status: grpc.StatusCode | None, ups_wanted: int) -> PeerConnection:
     server = grpc.aio.server()
     exchange: grpc.RpcMethodHandler[bytes, pb.HelloReply] = grpc.stream_stream_rpc_method_handler(
         Peer(status).exchange, response_serializer=pb.HelloReply.SerializeToString
@@ -64,17 +64,17 @@ async def life_of_a_link(status: grpc.StatusCode | None, ups_wanted: int) -> Lin
     await server.start()
     ups: list[int] = []
     events = ConnectionEvents(lambda _node, boot, _version: ups.append(boot), lambda _node, _refused: None)
-    link = Link(PeerIdentity("c", 1, 1, secret=SECRET), 2, "127.0.0.1", port, events)
-    link.start()
+    connection = PeerConnection(PeerIdentity("c", 1, 1, secret=SECRET), 2, "127.0.0.1", port, events)
+    connection.start()
     try:
         async with asyncio.timeout(30):
             while len(ups) < ups_wanted:
-                link.send(Envelope(1, 1, 0, [(0, Heartbeat(1, 2, 1, 1))]))
+                connection.send(Envelope(1, 1, 0, [(0, Heartbeat(1, 2, 1, 1))]))
                 await asyncio.sleep(0.01)
     finally:
-        await link.close()
+        await connection.close()
         await server.stop(None)
-    return link
+    return connection
 
 
 @pytest.mark.parametrize("status", [grpc.StatusCode.CANCELLED, grpc.StatusCode.INTERNAL])

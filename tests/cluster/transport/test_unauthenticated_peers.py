@@ -12,7 +12,7 @@ import grpc
 import pytest
 
 from cluster.replication.envelope import Envelope, PeerProtocolError
-from cluster.transport import peer_connection as link
+from cluster.transport import peer_connection as connection
 from cluster.transport import server, servicer
 from cluster.transport.authentication import make_claim, prove_call
 from cluster.transport.codec import to_bytes
@@ -218,7 +218,7 @@ def test_a_peer_that_breaks_the_protocol_is_disconnected_and_backs_off(
     caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """One line says why. It may send the same each time: without backoff both would do nothing else."""
-    monkeypatch.setattr(link, "BACKOFF_MS_MIN", 80)
+    monkeypatch.setattr(connection, "BACKOFF_MS_MIN", 80)
     times: list[float] = []
     ups: list[int] = []
 
@@ -271,12 +271,12 @@ def test_an_address_of_another_node_is_named(
         await one.network.start()
         await three.network.start()
         try:
-            await until(lambda: bool(logged_by(link, caplog) and logged_by(servicer, caplog)))
+            await until(lambda: bool(logged_by(connection, caplog) and logged_by(servicer, caplog)))
         finally:
             await one.network.close()
             await three.network.close()
 
     with caplog.at_level(logging.WARNING):
         asyncio.run(run())
-    assert logged_by(link, caplog)[0].endswith(" is node 3: correct the addresses in peers")
+    assert logged_by(connection, caplog)[0].endswith(" is node 3: correct the addresses in peers")
     assert logged_by(servicer, caplog)[0].endswith(": it looks for node 2")

@@ -115,15 +115,15 @@ class Sites(Network):
         return self.tickers[0].status()
 
     def build(self, *topics, **keys):
-        """An earlier bridge dies, and leaves its memo."""
+        """An earlier bridge dies, and leaves its checkpoint."""
         value = {"uri": "mqtt://b", "topics": list(topics or [topic()])}
         value |= {key.replace("_", "-"): each for key, each in keys.items()}
-        memo = self.status.memo if self.tickers else ""
+        checkpoint = self.status.checkpoint if self.tickers else ""
         for each in self.wires:
             each.cut()
         for each in self.tickers:
             each.abort()
-        self.tickers = [Bridge(self.context, parse_bridge("/", value).with_client_ids(7), memo)]
+        self.tickers = [Bridge(self.context, parse_bridge("/", value).with_client_ids(7), checkpoint)]
 
     def start(self, *topics, **keys):
         self.build(*topics, **keys)

@@ -136,7 +136,7 @@ def test_a_change_removes_old_filters_and_keeps_what_waits(sites, version):
     sites.start(topic("kept"), topic("new", "in"), protocol_version=version)
     assert (kept_filters(sites.a), kept_filters(sites.b)) == ([["kept"]], [["kept", "new"]])
     assert sites.near.topics == sites.far.topics == ["kept"]
-    assert "old" not in sites.status.memo
+    assert "old" not in sites.status.checkpoint
 
 
 @VERSIONS

@@ -111,8 +111,8 @@ def test_round_trips() -> None:
         for topic in random.sample(samples.TOPICS, 3):
             properties = encode_properties(samples.forwarded_properties(random))
             expiry = random.choice(((-1, 0), (-1, 0), (0, 1), (9, 0), (0xFFFFFFFF, 1_800_000_000_123)))
-            replay_id = random.choice((-1, -1, 0, 268_435_455))
-            header = Header(topic, random.randrange(3), random.random() < 0.3, properties, *expiry, replay_id)
+            scan_id = random.choice((-1, -1, 0, 268_435_455))
+            header = Header(topic, random.randrange(3), random.random() < 0.3, properties, *expiry, scan_id)
             items.append((header, [random.randbytes(random.randrange(3)) for _ in range(3)]))
         data = b"pad" + b"".join(pack_records(*item) for item in items)
         assert unpack_records(data, 3, 9) == items, seed

@@ -109,7 +109,7 @@ def check_mqtt_delivery(random: Random, records: list[bytes]) -> int:
     terms = {"maximum_packet_size": bytes_max, "topic_alias_maximum": random.randrange(2)}
     subscriber, count = opened(version, properties=terms), 0
     for header, bodies in unpack_records(b"".join(records), 0, len(records)):
-        ids = (header.replay_id,) if header.replay_id > 0 else ()
+        ids = (header.scan_id,) if header.scan_id > 0 else ()
         _, skipped = subscriber.deliver(header, bodies, header.qos, subscription_ids=ids, is_dup=True)
         assert version == 5 or not skipped
         packets = []

@@ -58,27 +58,27 @@ def _subscribed(broker: Loopback, writer: Notes) -> ClientConsumer:
     return consumer
 
 
-def test_parked_consumer_gets_nothing_until_it_is_resized() -> None:
+def test_consumer_with_a_closed_window_gets_nothing_until_it_is_resized() -> None:
     broker = Loopback()
     client = ready(broker)
     writer = Notes(_session(broker))
     client.publish("q", b"0")
     consumer = _subscribed(broker, writer)
-    consumer.park()
+    consumer.shrink_window()
     client.publish("q", b"1")
-    assert (consumer.state, len(writer.got)) == (State.PARKED, 1)
+    assert (consumer.state, len(writer.got)) == (State.NO_CREDIT, 1)
     consumer.resize(PREFETCH)
     broker.run()
     assert (consumer.state, len(writer.got)) == (State.ACTIVE, 2)
 
 
 def test_ended_consumer_stays_ended() -> None:
-    """A shared prefetch resizes the consumers that it has parked, also one that was cancelled since."""
+    """A shared prefetch resizes the consumers whose windows it has closed, also one that was cancelled since."""
     broker = Loopback()
     client = ready(broker)
     client.publish("q", b"0")
     consumer = _subscribed(broker, Notes(_session(broker)))
-    consumer.park()
+    consumer.shrink_window()
     consumer.end()
     consumer.resize(PREFETCH + 1)
     client.publish("q", b"1")

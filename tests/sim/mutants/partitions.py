@@ -21,7 +21,7 @@ def a_refusal_stays_with_the_owner(patch: Patch) -> None:
     """A publisher on another node is not told that an exclusive queue is full."""
     original = TransientProxy.receive_expect
     patch.setattr(
-        TransientProxy, "receive_expect", lambda link, expect, now_ms: original(link, expect, now_ms)[:0]
+        TransientProxy, "receive_expect", lambda proxy, expect, now_ms: original(proxy, expect, now_ms)[:0]
     )
 
 
@@ -49,7 +49,7 @@ def a_node_that_is_cut_off_keeps_its_clients(patch: Patch) -> None:
 
 def a_resource_alarm_is_not_broadcast(patch: Patch) -> None:
     """Publishers of other nodes fill the disk of a node that is low on it."""
-    patch.setattr(FailureDetector, "shortages", lambda links: {})
+    patch.setattr(FailureDetector, "shortages", lambda proxies: {})
 
 
 MUTANTS = [(a_refusal_stays_with_the_owner, 49), (a_change_waits_for_no_peer, 1), (a_promise_binds_nobody, 3)]

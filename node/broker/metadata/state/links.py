@@ -86,7 +86,7 @@ class Links(MetadataPart):
             record = record._replace(revision=record.revision + 1)
             for link, (uid, progress) in list(entry.progress.items()):
                 if progress.remaining is not None:
-                    self._put_progress(entry, link, uid, *progress[:3], NO_COUNT, progress.memo)
+                    self._put_progress(entry, link, uid, *progress[:3], NO_COUNT, progress.checkpoint)
         record = record._replace(is_paused=is_paused or record.is_paused)
         self._update(meta, self._created_by(record, creator, rights))
         return old is None
@@ -118,7 +118,7 @@ class Links(MetadataPart):
     # -- commands of owners
 
     def _save(self, meta: Meta, vhost: str, component: str, name: str, key: int, *fields: Any) -> None:
-        revision, link, *counts, remaining, memo = fields
+        revision, link, *counts, remaining, checkpoint = fields
         entry = self._entries.get((vhost, component, name))
         if entry is None or entry.record.key != key:
             return
@@ -128,7 +128,7 @@ class Links(MetadataPart):
         left = NO_COUNT if old.remaining is None else old.remaining
         if revision == entry.record.revision:
             left = min(left, remaining)
-        self._put_progress(entry, link, uid, *map(add, old[:3], counts), left, memo or old.memo)
+        self._put_progress(entry, link, uid, *map(add, old[:3], counts), left, checkpoint or old.checkpoint)
 
     def _forget(self, meta: Meta, vhost: str, component: str, name: str, key: int, link: str) -> None:
         entry = self._entries.get((vhost, component, name))
@@ -152,10 +152,10 @@ class Links(MetadataPart):
         self._context.rows.put(RowKind.LINK, uid, record)
 
     def _put_progress(self, entry: _Entry, link: str, uid: int, *values: Any) -> None:
-        forwarded, doubtful, dropped, left, memo = values
+        forwarded, doubtful, dropped, left, checkpoint = values
         entry.progress[link] = (
             uid,
-            LinkProgress(forwarded, doubtful, dropped, None if left == NO_COUNT else left, memo),
+            LinkProgress(forwarded, doubtful, dropped, None if left == NO_COUNT else left, checkpoint),
         )
         self._context.rows.put(RowKind.LINK_PROGRESS, uid, (*entry.record[:3], link, *values))
 

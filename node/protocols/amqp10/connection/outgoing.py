@@ -16,7 +16,7 @@ from node.protocols.amqp10.wire.reference import message_frames
 
 
 class OutgoingLink(Link):
-    """A `CreditedLink`.
+    """A `CreditedReceiver`.
 
     Attributes:
         is_presettled: deliveries are sent settled. The broker may set it before `accept`.

@@ -18,9 +18,9 @@ from node.session.channels.consume import consume
 from node.session.channels.holder import ConsumerOptions
 from node.session.channels.settle import RETURNS
 from node.session.clients.client import ClientSession
+from node.session.delivery.client_credit import ClientCredit
 from node.session.delivery.consumer import ClientConsumer
 from node.session.delivery.delivery_times import DeliveryTimes
-from node.session.delivery.link_credit import LinkCredit
 from node.session.pending_requests import Script
 from node.session.topology.lookup import query_state
 
@@ -40,7 +40,7 @@ class ConsumingLink(LinkChannel):
         self, session: ClientSession, wire: OutgoingLink, on_end: OnEnd, on_held: Callable[[], None]
     ) -> None:
         super().__init__(session, wire, on_end)
-        self.limit = self._credit = LinkCredit(session, wire)
+        self.limit = self._credit = ClientCredit(session, wire)
         self._on_held = on_held
         self._sent_at = DeliveryTimes()
 

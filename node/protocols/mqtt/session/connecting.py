@@ -24,7 +24,7 @@ from node.protocols.mqtt.session.login import check_vhost, log_in
 from node.protocols.mqtt.session.ownership import may_replace
 from node.protocols.mqtt.session.permissions import publish_error, refusal_of
 from node.protocols.mqtt.session.refusal import Refusal
-from node.protocols.mqtt.session.retained import Replay
+from node.protocols.mqtt.session.retained import RetainedScan
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.access import login
 from node.session.flow_control import charges
@@ -114,10 +114,10 @@ def _would_retain_more(session: MqttClient, vhost: str, will: Will) -> Generator
     """Whether the will would add a retained topic during a memory alarm. That outlasts the session's reserve."""
     if not (will.header.retain and will.payload and session.context.pressure.is_low_on_memory):
         return False
-    replay = Replay(session.service, vhost, [(will.header.topic, Subscription(0))])
-    while not replay.is_done:
-        replay.request(session.request(replay.shard))
-        if any(replay.take((yield))):
+    scan = RetainedScan(session.service, vhost, [(will.header.topic, Subscription(0))])
+    while not scan.is_done:
+        scan.request(session.request(scan.shard))
+        if any(scan.take((yield))):
             return False
     return True
 

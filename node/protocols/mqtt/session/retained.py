@@ -44,7 +44,7 @@ def store_command(
     )
 
 
-class Replay:
+class RetainedScan:
     """A cursor over the retained messages for the filters of one SUBSCRIBE.
 
     Attributes:

@@ -16,7 +16,7 @@ from node.protocols.mqtt.session.refusal import Refusal, taken_over
 from node.protocols.mqtt.session.retained_reads import RetainedReads
 from node.protocols.mqtt.session.subscribing.interest import Interest
 from node.protocols.mqtt.session.subscribing.queue_expiry import QueueExpiry
-from node.protocols.mqtt.session.system_figures import SystemFigures
+from node.protocols.mqtt.session.system_metrics import SystemMetrics
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.frontend import Frontend
 from node.session.pending_requests import Runner, Script
@@ -68,7 +68,7 @@ class MqttService(Service):
         self.fan_out = FanOut(context, self.counters)
         self.retained_reads = RetainedReads(context)
         self.queue_expiry = QueueExpiry(context)
-        self.system_figures = SystemFigures(context, self.sessions.values())
+        self.system_metrics = SystemMetrics(context, self.sessions.values())
         self.queue_arguments = {"x-max-length": options.session_messages_max}
         self._is_joining = False
         self._waiting: list[int] = []  # requests that the next tick answers

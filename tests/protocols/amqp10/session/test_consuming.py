@@ -9,11 +9,11 @@ from node.broker.version import Behaviour
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.sections import Header
 from node.protocols.amqp10.wire.types import Described, Symbol, Ubyte
-from node.session.delivery import link_credit
+from node.session.delivery import client_credit
 from tests.protocols.amqp10.client import Link
 from tests.protocols.amqp10.session.simulated import Q, Site, numbered, numbers
 
-PARKED_MS = 4 * link_credit.POLL_MS
+WINDOW_CLOSED_MS = 4 * client_credit.POLL_MS
 QUORUM = {"x-queue-type": "quorum"}
 STREAM = {"x-queue-type": "stream"}
 
@@ -55,7 +55,7 @@ def test_credit_counts_deliveries_whatever_is_settled(site: Site) -> None:
     site.wait()
     assert numbers(link) == [0, 1, 2, 3, 4]
     link.session.settle(0, 4)
-    site.wait(PARKED_MS)
+    site.wait(WINDOW_CLOSED_MS)
     assert (len(link.deliveries), site.ready()) == (5, 5)
 
 
@@ -89,7 +89,7 @@ def test_credit_of_one_needs_few_rounds_and_keeps_nothing_afterwards(
     work_one_by_one(site, link, total=300, is_apart=is_apart)
     assert numbers(link) == list(range(300))
     assert group.applied - before < 50
-    site.wait(PARKED_MS)
+    site.wait(WINDOW_CLOSED_MS)
     assert numbers(site.receiver(500)) == list(range(300, 400))
 
 
@@ -105,7 +105,7 @@ def test_window_shrinks_with_the_credit() -> None:
 
 
 def test_huge_credit_is_served_in_steps(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(link_credit, "ASSIGNED_MAX", 10)
+    monkeypatch.setattr(client_credit, "ASSIGNED_MAX", 10)
     site = Site()
     site.declare(count=45)
     link = site.receiver()
@@ -175,7 +175,7 @@ def test_drain_goes_on_over_several_entries(site: Site, monkeypatch: pytest.Monk
     "arguments", [{}, STREAM, {"x-order-by": "routing-key"}, {"x-single-active-consumer": True}]
 )
 def test_drain_waits_for_a_backlog_of_any_length_in_its_shard(site: Site, monkeypatch, arguments) -> None:
-    monkeypatch.setattr(link_credit, "DRAIN_POLLS_MAX", 0)
+    monkeypatch.setattr(client_credit, "DRAIN_POLLS_MAX", 0)
     site.declare(name="busy")  # the older queue is served first
     site.declare(arguments, count=1)
     sender, link = site.sender("/queues/busy"), site.receiver(0, from_first() if arguments is STREAM else Q)
@@ -195,14 +195,14 @@ def test_drain_does_not_wait_for_messages_that_are_another_consumers(site: Site,
     began_ms = site.world.now_ms
     site.drain(link, 5)
     assert (numbers(first), numbers(link)) == ([0], [])
-    assert site.world.now_ms - began_ms < link_credit.POLL_MS
+    assert site.world.now_ms - began_ms < client_credit.POLL_MS
 
 
 @pytest.mark.parametrize("arguments", [{}, STREAM])
 def test_drain_works_in_a_group_of_the_last_release(site: Site, monkeypatch, arguments) -> None:
     monkeypatch.setattr(site.core, "has_version", lambda _, version: version <= Behaviour.RELEASE_0_5)
     monkeypatch.setattr(engine, "ASSIGN_SLICES_MAX", 1)
-    monkeypatch.setattr(link_credit, "TURN_SLICES", 1)
+    monkeypatch.setattr(client_credit, "TURN_SLICES", 1)
     site.declare(arguments)
     for number in range(6):
         site.fill(numbered(number))
@@ -333,7 +333,7 @@ def test_link_behind_a_closed_window_gives_way_and_goes_on_later(site: Site) -> 
     site.receiver(9, "/queues/other", link.session)
     site.outcomes(site.sender("/queues/other"), numbered(9))
     site.fill(numbered(0), numbered(1))
-    site.wait(PARKED_MS)
+    site.wait(WINDOW_CLOSED_MS)
     assert (numbers(link), site.ready()) == ([], 2)
     link.session.flow()
     site.until(lambda: numbers(link) == [0])
@@ -388,7 +388,7 @@ def test_urgent_message_overtakes_while_there_is_no_credit() -> None:
     site.declare({"x-max-priority": 9}, count=2)
     link = site.receiver(1)
     link.session.settle(0)
-    site.wait(PARKED_MS)
+    site.wait(WINDOW_CLOSED_MS)
     site.fill(numbered(2, header=Header(priority=Ubyte(9))))
     site.drain(link, 2)
     assert numbers(link) == [0, 2, 1]
@@ -399,7 +399,7 @@ def test_stream_is_read_without_gaps_across_pauses(site: Site) -> None:
     link = site.receiver(0, from_first())
     for total in (40, 80):
         work_one_by_one(site, link, total=total)
-        site.wait(PARKED_MS)
+        site.wait(WINDOW_CLOSED_MS)
     assert [each.message.annotations["x-stream-offset"] for each in link.deliveries] == list(range(80))
 
 

@@ -6,7 +6,7 @@ from node.broker.metadata import changes
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire.methods import BasicReturn, ExchangeBind
 from node.protocols.mqtt.session.publishing import publisher
-from node.protocols.mqtt.session.retained import Replay
+from node.protocols.mqtt.session.retained import RetainedScan
 from node.protocols.mqtt.session.service import MqttService
 from node.session.publishing.receipt import Receipt
 from tests.amqp_client import Received
@@ -331,10 +331,10 @@ def test_retained_value_is_not_newer_than_the_messages_that_wait_behind_it(
     device, reads = fleet.connect(), []
     device.publish("t", b"0", retain=True)
     with monkeypatch.context() as patch:
-        patch.setattr(Replay, "request", lambda *read: reads.append(read))
+        patch.setattr(RetainedScan, "request", lambda *read: reads.append(read))
         new = fleet.subscriber("t", node=2)
     for payload in (first, b"2"):
         device.publish("t", payload, retain=True)
-    Replay.request(*reads[0])
+    RetainedScan.request(*reads[0])
     got = [(each.payload, each.retain) for each in new.send(wire.PINGREQ) if each.kind == "PUBLISH"]
     assert got == [*[(each, True) for each in retained], (first, False), (b"2", False)]

@@ -6,7 +6,7 @@ import pytest
 
 from node import __version__
 from node.broker.metadata import changes
-from node.protocols.mqtt.session.system_figures import TOPICS, SystemFigures
+from node.protocols.mqtt.session.system_metrics import TOPICS, SystemMetrics
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet
 from tests.protocols.mqtt.session.test_rights import NOT_AUTHORIZED, add_user, topics
@@ -107,7 +107,7 @@ def test_nothing_is_computed_without_a_subscriber(fleet: Fleet, monkeypatch: pyt
     fleet.subscriber(UPTIME).drop()
     fleet.subscriber("$SYS/#").send(wire.unsubscribe(2, "$SYS/#"))
     calls: list[Any] = []
-    monkeypatch.setattr(SystemFigures, "payloads", lambda *each: calls.append(each))
+    monkeypatch.setattr(SystemMetrics, "payloads", lambda *each: calls.append(each))
     fleet.wait(2 * INTERVAL_MS)
     assert calls == []
 

@@ -14,7 +14,7 @@ from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.delivery.options import Options, size_of
 from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.refusal import Refusal
-from node.protocols.mqtt.session.retained import Replay
+from node.protocols.mqtt.session.retained import RetainedScan
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.pending_requests import Runner, Script
 
@@ -37,7 +37,7 @@ class Backlog:
     def __init__(self, outbound: Outbound) -> None:
         self._outbound = outbound
         self.session = outbound.session
-        self._items: deque[_Waiting | Replay] | None = None
+        self._items: deque[_Waiting | RetainedScan] | None = None
         self.size_bytes = self.message_count = 0
 
     def send(
@@ -58,19 +58,19 @@ class Backlog:
         else:
             session.service.counters.dropped += len(payloads)
 
-    def reserve(self, replay: Replay) -> None:
-        """Keep the place for retained messages. Call `flush` when the replay may begin."""
+    def reserve(self, scan: RetainedScan) -> None:
+        """Keep the place for retained messages. Call `flush` when the scan may begin."""
         if self._is_full():
             self._give_up()
         else:
-            self._append(replay)
+            self._append(scan)
 
     def flush(self) -> bool:
         """Write what the socket and the credit allow."""
         items, session = self._items, self.session
         while items:
             item = items[0]
-            if isinstance(item, Replay):
+            if isinstance(item, RetainedScan):
                 if item.is_done:
                     self._pop()
                     continue
@@ -125,13 +125,13 @@ class Backlog:
         outbound.write(header, payloads, outbound.new_ids(count) if has_ids else (), options)
         return True
 
-    def _read_page(self, runner: Runner, replay: Replay) -> Script:
-        replay.is_waiting = True
-        replay.request(runner.request(replay.shard))
+    def _read_page(self, runner: Runner, scan: RetainedScan) -> Script:
+        scan.is_waiting = True
+        scan.request(runner.request(scan.shard))
         page = yield
-        replay.is_waiting = False
+        scan.is_waiting = False
         if not self.session.ended:
-            self._prepend(list(self._retained_in(replay.take(page))))
+            self._prepend(list(self._retained_in(scan.take(page))))
             self.flush()
             if self._is_crowded() and self._is_full():
                 self._give_up()
@@ -159,7 +159,7 @@ class Backlog:
         text = f"{self.size_bytes} bytes of messages wait for the client: take them faster, or use a kept session"
         self.session.leave(Refusal(Reason.QUOTA_EXCEEDED, text))
 
-    def _append(self, item: _Waiting | Replay) -> None:
+    def _append(self, item: _Waiting | RetainedScan) -> None:
         if self._items is None:
             self._items = deque()
         self._items.append(item)
@@ -181,5 +181,5 @@ class Backlog:
         self.session.service.counters.backlog_bytes += size_bytes
 
 
-def _count(item: _Waiting | Replay) -> int:
+def _count(item: _Waiting | RetainedScan) -> int:
     return len(item.payloads) if isinstance(item, _Waiting) else 0

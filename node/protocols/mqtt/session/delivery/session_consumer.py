@@ -18,7 +18,7 @@ from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.options import Options, identifiers, merged
 from node.protocols.mqtt.session.delivery.outbound import WINDOW_MAX, Outbound, derived_ids
-from node.protocols.mqtt.session.retained import Replay
+from node.protocols.mqtt.session.retained import RetainedScan
 from node.session.pending_requests import Runner, Script
 
 
@@ -110,7 +110,7 @@ class SessionConsumer(QueueConsumer):
         return messages
 
     def _check_copies(self, messages: list[tuple[Header, list[bytes]]], index: int) -> None:
-        topics = [header.topic for header, _ in messages if header.replay_id >= 0 and header.retain]
+        topics = [header.topic for header, _ in messages if header.scan_id >= 0 and header.retain]
         if not topics or bisect_left(self._reads, index) or all(topic in self._stored for topic in topics):
             return
         if not self._is_reading:
@@ -120,10 +120,10 @@ class SessionConsumer(QueueConsumer):
 
     def _read_stored(self, runner: Runner, topics: list[str]) -> Script:
         session, stored = self.session, dict[str, int | None].fromkeys(topics)
-        replay = Replay(session.service, session.vhost, [(topic, Subscription(0)) for topic in stored])
-        while not replay.is_done:
-            replay.request(runner.request(replay.shard))
-            for header, payloads, _ in replay.take((yield)):
+        scan = RetainedScan(session.service, session.vhost, [(topic, Subscription(0)) for topic in stored])
+        while not scan.is_done:
+            scan.request(runner.request(scan.shard))
+            for header, payloads, _ in scan.take((yield)):
                 stored[header.topic] = zlib.crc32(payloads[-1])
         self._stored, self._is_reading = stored, False
         self.flush()
@@ -131,7 +131,7 @@ class SessionConsumer(QueueConsumer):
     def _options(
         self, header: Header, payloads: list[bytes], index: int, first_id: int
     ) -> Subscription | Options | None:
-        if header.replay_id >= 0:
+        if header.scan_id >= 0:
             if self._is_overtaken(header.topic, payloads, index):
                 return None
         elif self.copies and header.retain and not header.share_uid:
@@ -142,7 +142,7 @@ class SessionConsumer(QueueConsumer):
         return None if index <= self.qos0_after and not (header.qos and options.qos) else options
 
     def _present_options(self, header: Header) -> Subscription | Options:
-        """An AMQP publisher can write `replay_id` and `share_uid` too. So they only choose among the subscriptions."""
+        """An AMQP publisher can write `scan_id` and `share_uid` too. So they only choose among the subscriptions."""
         if header.share_uid and (share := self._share_of(header.share_uid)) is not None:
             return share
         options: Subscription | Options | None = None
@@ -152,9 +152,9 @@ class SessionConsumer(QueueConsumer):
             # It has outlasted its filter, or come by a binding. A client may not implement more than it has asked for.
             # Only a delivery at QoS 2 is handed over from a shared subscription.
             options = Options(2 if header.share_uid else 1 if self.removed_qos < 0 else self.removed_qos)
-        if header.replay_id < 0:
+        if header.scan_id < 0:
             return options
-        identifier = header.replay_id if header.replay_id in identifiers(options.identifier) else 0
+        identifier = header.scan_id if header.scan_id in identifiers(options.identifier) else 0
         return Options(min(header.qos, options.qos), retain_as_published=True, identifier=identifier)
 
     def _share_of(self, uid: int) -> Subscription | None:

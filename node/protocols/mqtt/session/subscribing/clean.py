@@ -6,31 +6,31 @@ from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.topics.filter_trie import FilterTrie
 from node.protocols.mqtt.session.delivery.backlog import Backlog
 from node.protocols.mqtt.session.delivery.outbound import Outbound
-from node.protocols.mqtt.session.retained import Replay
-from node.protocols.mqtt.session.subscribing.subscriptions import Subscriptions, Wanted, is_shared
+from node.protocols.mqtt.session.retained import RetainedScan
+from node.protocols.mqtt.session.subscribing.subscriptions import Requested, Subscriptions, is_shared
 from node.session.flow_control import charges
 from node.session.pending_requests import Script
 
 
 class CleanSubscriptions(Subscriptions):
-    __slots__ = ("_replay", "backlog")
+    __slots__ = ("_scan", "backlog")
 
     def __init__(self, outbound: Outbound) -> None:
         super().__init__(outbound)
         self.backlog = Backlog(outbound)
-        self._replay: Replay | None = None  # of the SUBSCRIBE that is not acknowledged yet
+        self._scan: RetainedScan | None = None  # of the SUBSCRIBE that is not acknowledged yet
 
     def _charge_of(self, filters: Sequence[str]) -> charges.Charge:
         """A shared subscription is charged as a consumer, when the session joins it."""
         own = [each for each in filters if not is_shared(each)]
         return charges.FILTER.times(len(own), sum(map(len, own)))
 
-    def _add(self, added: Mapping[str, Subscription], retained: Wanted) -> Script:
+    def _add(self, added: Mapping[str, Subscription], retained: Requested) -> Script:
         session = self.session
         service, vhost, local = session.service, session.vhost, session.context.topics.local
         if retained:
-            self._replay = Replay(service, vhost, retained)
-            self.backlog.reserve(self._replay)
+            self._scan = RetainedScan(service, vhost, retained)
+            self.backlog.reserve(self._scan)
         for topic_filter, subscription in added.items():
             if is_shared(topic_filter):
                 continue
@@ -61,8 +61,8 @@ class CleanSubscriptions(Subscriptions):
                 del local[vhost]
 
     def begin(self) -> None:
-        if self._replay is not None:
-            self._replay.is_waiting, self._replay = False, None
+        if self._scan is not None:
+            self._scan.is_waiting, self._scan = False, None
         super().begin()
 
     def flush(self) -> None:

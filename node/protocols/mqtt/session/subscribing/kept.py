@@ -20,8 +20,8 @@ from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.delivery.session_consumer import SessionConsumer
 from node.protocols.mqtt.session.permissions import queue_error, read_error, refusal_of
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
-from node.protocols.mqtt.session.retained import Replay
-from node.protocols.mqtt.session.subscribing.subscriptions import Subscriptions, Wanted, is_shared
+from node.protocols.mqtt.session.retained import RetainedScan
+from node.protocols.mqtt.session.subscribing.subscriptions import Requested, Subscriptions, is_shared
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.flow_control import charges
 from node.session.pending_requests import Script
@@ -109,7 +109,7 @@ class KeptSubscriptions(Subscriptions):
     def _charge_of(self, filters: Sequence[str]) -> charges.Charge:
         return charges.KEPT_FILTER.times(len(filters), sum(map(len, filters)))
 
-    def _add(self, added: Mapping[str, Subscription], retained: Wanted) -> Script:
+    def _add(self, added: Mapping[str, Subscription], retained: Requested) -> Script:
         if not added:
             return
         yield from self.declare_queue()  # see `_void_late`
@@ -125,7 +125,7 @@ class KeptSubscriptions(Subscriptions):
         self._use(added)
         yield from self._await_peers(self.session.node.metadata.revision)
         if retained:
-            yield from self._copy_retained(Replay(self.session.service, self.session.vhost, retained))
+            yield from self._copy_retained(RetainedScan(self.session.service, self.session.vhost, retained))
 
     def _remove(self, removed: Sequence[str]) -> Script:
         consumer = self._consumer
@@ -245,7 +245,7 @@ class KeptSubscriptions(Subscriptions):
     def _on_cancel(self, _consumer: QueueConsumer) -> None:
         self.session.leave(Refusal(Reason.ADMINISTRATIVE_ACTION, QUEUE_DELETED))
 
-    def _copy_retained(self, replay: Replay) -> Script:
+    def _copy_retained(self, scan: RetainedScan) -> Script:
         """Put the retained messages into the queue, page by page. After SUBACK, no failover loses them."""
         session = self.session
         assert self._consumer is not None, "there is a filter"
@@ -253,7 +253,7 @@ class KeptSubscriptions(Subscriptions):
             session.node.submit(session.home, commands.sync_point(session.request(session.home)))
             yield
         read_after = session.node.applied_index(session.home)
-        while not replay.is_done:
+        while not scan.is_done:
             # During an alarm, the client must take one page before the next is stored.
             while self._consumer.copies and session.context.pressure.has_alarm(session):
                 if session.ended:
@@ -261,13 +261,13 @@ class KeptSubscriptions(Subscriptions):
                 self.begin()
                 session.service.await_tick(session.request(METADATA_GROUP))
                 yield
-            replay.request(session.request(replay.shard))
+            scan.request(session.request(scan.shard))
             packed, count = list[bytes](), 0
-            for header, payloads, options in replay.take((yield)):
+            for header, payloads, options in scan.take((yield)):
                 if not self.outbound.readable.allows(header.topic):
                     continue
                 assert isinstance(options.identifier, int), "of one subscription"
-                copy = header._replace(qos=min(header.qos, options.qos), replay_id=options.identifier)
+                copy = header._replace(qos=min(header.qos, options.qos), scan_id=options.identifier)
                 packed.append(pack_records(copy, payloads))
                 count += len(payloads)
             if count:

@@ -26,7 +26,7 @@ from node.session.pending_requests import Script
 ALWAYS, IF_NEW = 0, 1
 """The values of Retain Handling that ask for retained messages."""
 
-Wanted = Sequence[tuple[str, Subscription]]
+Requested = Sequence[tuple[str, Subscription]]
 Shape = tuple[int, ...]
 
 
@@ -167,7 +167,7 @@ class Subscriptions(ABC):
         """The memory that these filters take."""
 
     @abstractmethod
-    def _add(self, added: Mapping[str, Subscription], retained: Wanted) -> Script:
+    def _add(self, added: Mapping[str, Subscription], retained: Requested) -> Script:
         """Make all nodes route by these filters. The retained messages go out after `begin`."""
 
     @abstractmethod

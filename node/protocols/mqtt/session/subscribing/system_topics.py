@@ -13,7 +13,7 @@ from node.limits import NEVER_MS
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.delivery.options import Options, merged
 from node.protocols.mqtt.session.delivery.outbound import Outbound
-from node.protocols.mqtt.session.system_figures import TOPICS
+from node.protocols.mqtt.session.system_metrics import TOPICS
 
 
 class SystemTopics:
@@ -46,7 +46,7 @@ class SystemTopics:
         if not (found and self._may_write()):
             return
         session = self._outbound.session
-        payloads = session.service.system_figures.payloads(session.vhost)
+        payloads = session.service.system_metrics.payloads(session.vhost)
         for topic, subscription in found:
             self._send(topic, payloads[topic], subscription._replace(retain_as_published=True))
 
@@ -61,7 +61,7 @@ class SystemTopics:
         for topic_filter, topics in self._topics.items():
             for topic in topics:
                 by_topic.setdefault(topic, []).append(session.filters[topic_filter])
-        payloads = session.service.system_figures.payloads(session.vhost)
+        payloads = session.service.system_metrics.payloads(session.vhost)
         for topic, (first, *others) in by_topic.items():
             if self._sent.get(topic) != payloads[topic]:
                 self._send(topic, payloads[topic], reduce(merged, others, Options(*first)))

@@ -1,6 +1,6 @@
 """Where a link is in the stream that it reads. A stream keeps what is acknowledged, so the link must remember that.
 
-The place is saved as the link's memo, and so lags a little. That is safe: a message's number is its offset, and a
+The place is saved as the link's checkpoint, and so lags a little. That is safe: a message's number is its offset, and a
 destination that deduplicates drops what the next owner repeats. Any other destination gets no message beyond a bound
 that is saved too, so the next owner knows which ones are doubtful.
 """
@@ -41,18 +41,18 @@ class Place(NamedTuple):
     sent_end: int | None = None
 
 
-def place_in(memo: str) -> Place | None:
-    """None: it is the memo of another kind of link, or there is none."""
-    if not memo.startswith('{"origin"'):
+def place_in(checkpoint: str) -> Place | None:
+    """None: it is the checkpoint of another kind of link, or there is none."""
+    if not checkpoint.startswith('{"origin"'):
         return None
-    return Place(**{name: value for name, value in json.loads(memo).items() if name in Place._fields})
+    return Place(**{name: value for name, value in json.loads(checkpoint).items() if name in Place._fields})
 
 
-def _memo_of(place: Place) -> str:
+def _checkpoint_of(place: Place) -> str:
     return json.dumps({name: value for name, value in place._asdict().items() if value is not None})
 
 
-class Bookmark:
+class Checkpointer:
     """One for each link on its owner. It outlasts the connections of the source."""
 
     def __init__(self, start: LinkStart) -> None:
@@ -124,12 +124,14 @@ class Bookmark:
             self._bound = max(self._read_end, self._inherited_end)
         else:
             self._raise_bound(place)
-        memo = _memo_of(place._replace(sent_end=self._bound if self.is_upgraded else None))
+        checkpoint = _checkpoint_of(place._replace(sent_end=self._bound if self.is_upgraded else None))
         error_ms, error = max(self._last_miss, (status.last_error_ms, status.last_error))
-        return replace(status, memo=memo, dropped=self._missed, last_error=error, last_error_ms=error_ms)
+        return replace(
+            status, checkpoint=checkpoint, dropped=self._missed, last_error=error, last_error_ms=error_ms
+        )
 
     def _raise_bound(self, place: Place) -> None:
-        """It also rises while a message waits for it: a deposed owner may have overwritten the last memo."""
+        """It also rises while a message waits for it: a deposed owner may have overwritten the last checkpoint."""
         now_ms = self._start.context.now_ms()
         if now_ms >= self._rate_ms + RATE_MS:
             self._rate = (self._read_end - self._rate_end) * RATE_MS // (now_ms - self._rate_ms)
@@ -139,5 +141,5 @@ class Bookmark:
         self._is_held_back = False
 
     def _saved(self, origin: str) -> Place | None:
-        saved = place_in(self._start.saved_memo())
+        saved = place_in(self._start.saved_checkpoint())
         return saved if saved is not None and saved.origin == origin else None

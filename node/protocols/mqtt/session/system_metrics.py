@@ -11,7 +11,7 @@ from node.session.context import SessionContext
 SESSIONS_PER_MS: Final = 20
 """A count of the sessions is used again for a millisecond for so many of them, so it takes under 1 % of the time."""
 
-_FIGURES: Final = {
+_METRICS: Final = {
     "version": "version",
     "uptime": "uptime",
     "clients/connected": "clients",
@@ -27,7 +27,7 @@ _FIGURES: Final = {
     "load/publish/received/1min": "received_rate",
     "load/publish/sent/1min": "sent_rate",
 }
-TOPICS: Final = tuple([f"{SYSTEM_LEVEL}/broker/{name}" for name in _FIGURES])
+TOPICS: Final = tuple([f"{SYSTEM_LEVEL}/broker/{name}" for name in _METRICS])
 
 
 class Counted(Protocol):
@@ -37,7 +37,7 @@ class Counted(Protocol):
     def filters(self) -> Mapping[str, object]: ...
 
 
-class SystemFigures:
+class SystemMetrics:
     """Computes them only when it is asked. `sessions` is a live view of the node's MQTT clients."""
 
     def __init__(self, context: SessionContext, sessions: Collection[Counted]) -> None:
@@ -53,7 +53,7 @@ class SystemFigures:
         if now_ms >= self._recount_ms:
             self._count(now_ms)
         counted = self._context.counters.vhost(vhost).counted(now_ms)
-        figures = {
+        metrics = {
             "version": f"warren version {__version__}",
             "uptime": f"{(now_ms - self._started_ms) // 1000} seconds",
             "clients": str(self._clients[vhost]),
@@ -61,9 +61,9 @@ class SystemFigures:
         }
         for name, kinds in (("received", ("publish",)), ("sent", ("deliver", "deliver_no_ack"))):
             found = [counted[kind] for kind in kinds if kind in counted]
-            figures[name] = str(sum([total for total, _ in found]))
-            figures[f"{name}_rate"] = f"{60 * sum([rate for _, rate in found]):.2f}"
-        return {topic: figures[name].encode() for topic, name in zip(TOPICS, _FIGURES.values(), strict=True)}
+            metrics[name] = str(sum([total for total, _ in found]))
+            metrics[f"{name}_rate"] = f"{60 * sum([rate for _, rate in found]):.2f}"
+        return {topic: metrics[name].encode() for topic, name in zip(TOPICS, _METRICS.values(), strict=True)}
 
     def _count(self, now_ms: int) -> None:
         self._clients, self._filters = Counter(), Counter()

@@ -2,7 +2,7 @@
 
 A group counts unsettled messages instead. So this node enforces the credit, and keeps the consumer's window at what the
 client holds plus its credit. Each resize ends the read-ahead. So the window grows at once, and shrinks only at a poll:
-a client that soon renews its credit costs the group nothing, and one that does not is parked.
+a client that soon renews its credit costs the group nothing, and the window of one that does not is closed.
 """
 
 from collections.abc import Generator
@@ -15,20 +15,20 @@ from node.broker.queues.streams.readers import TURN_SLICES
 from node.broker.version import Behaviour
 from node.limits import NEVER_MS
 from node.session.clients.client import ClientSession
-from node.session.delivery.consumer import PARKED, ClientConsumer
+from node.session.delivery.consumer import NO_CREDIT, ClientConsumer
 from node.session.delivery.read_ahead import AGE_MS_MAX, SLOW_MS
 from node.session.flow_control.windows import NARROW_WINDOW
 from node.session.pending_requests import Runner, Script
 
 POLL_MS: Final = SLOW_MS // 2
-"""A consumer is parked when it has had no credit from one poll to the next."""
+"""A consumer's window is closed when it has had no credit from one poll to the next."""
 DRAIN_POLLS_MAX: Final = AGE_MS_MAX // POLL_MS
 """A drain waits so often at `Pending.HELD`. A dead node may have read messages ahead, or the queue may be paused."""
 ASSIGNED_MAX: Final = NARROW_WINDOW
 """Of a larger credit, the group learns only so much at a time."""
 
 
-class CreditedLink(Protocol):
+class CreditedReceiver(Protocol):
     """The protocol's count of the credit. It falls as messages are written."""
 
     @property
@@ -46,7 +46,7 @@ class CreditedLink(Protocol):
         """Tell the client that the drain is over. Then there is no credit."""
 
 
-class LinkCredit:
+class ClientCredit:
     """The `limit` of a channel with one consumer. Call `start` when that is attached, and `update` after each flow.
 
     Attributes:
@@ -59,7 +59,7 @@ class LinkCredit:
         "_session", "presettled", "timer_due_ms",
     )  # fmt: skip
 
-    def __init__(self, session: ClientSession, link: CreditedLink) -> None:
+    def __init__(self, session: ClientSession, link: CreditedReceiver) -> None:
         self._session = session
         self._link = link
         self._consumer: ClientConsumer | None = None
@@ -138,7 +138,7 @@ class LinkCredit:
         peak, self._peak = self._peak, 0
         if not peak:
             consumer.close_window()
-        elif 2 * peak < consumer.window and consumer.state is not PARKED and consumer.read_ahead.count:
+        elif 2 * peak < consumer.window and consumer.state is not NO_CREDIT and consumer.read_ahead.count:
             consumer.resize(peak)
         self._advance(consumer)
 
@@ -152,7 +152,7 @@ class LinkCredit:
         credit = min(self._link.credit, ASSIGNED_MAX)
         window = consumer.unacked + credit
         self._peak = max(self._peak, window)
-        if consumer.state is not PARKED and consumer.window >= consumer.unacked + min(
+        if consumer.state is not NO_CREDIT and consumer.window >= consumer.unacked + min(
             credit, ASSIGNED_MAX // 2
         ):
             return
@@ -171,7 +171,7 @@ class LinkCredit:
         elif link.is_draining and link.sendable and not (self._is_syncing or consumer.read_ahead.count):
             self._session.requests.run(self._drain_round, consumer, session=self._session)
         self._had_credit = link.credit > 0
-        if consumer.state is not PARKED and (link.is_draining or not link.sendable):
+        if consumer.state is not NO_CREDIT and (link.is_draining or not link.sendable):
             self._poll()
 
     def _poll(self) -> None:
