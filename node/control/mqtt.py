@@ -9,10 +9,10 @@ from itertools import islice
 
 from cluster.multiraft.directory import GroupDirectory
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.mqtt.subscriptions import MqttQueue
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.state import MqttState
+from node.broker.topics.subscriptions import MqttQueue
 from node.protocols.mqtt.session.publishing.wills import WillSender
 from node.protocols.mqtt.session.service import MqttService
 from node.session.service import Service

@@ -25,9 +25,9 @@ from node.broker.effects import (
     Vouched,
 )
 from node.broker.metadata.effects import LimitsChanged, QueueDeleted, RowsChanged, UserChanged, VhostDeleted
-from node.broker.metadata.mqtt.subscriptions import SubscriptionsChanged
 from node.broker.metadata.records import Scope
 from node.broker.queues import commands
+from node.broker.topics.subscriptions import SubscriptionsChanged
 from node.errors import ConnectionForced, InternalError
 from node.limits import RELEASE_TIMEOUT_MS, SHUTDOWN_RELEASE_TIMEOUT_MS
 from node.session.access.connection_limits import count_open

@@ -9,7 +9,6 @@ from node.broker.argument_tables import encode_table
 from node.broker.events import EVENT_EXCHANGE
 from node.broker.metadata import changes
 from node.broker.metadata.mqtt import changes as mqtt_changes
-from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.metadata.records import (
     LinkAction,
     LinkCreator,
@@ -37,6 +36,7 @@ from node.broker.queues.moves import commands as moving
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.queue import Queue
 from node.broker.regex.compiler import PATTERN_SIZE_MAX
+from node.broker.topics.subscriptions import Subscription
 from node.message.field_types import Table
 from tests.broker.golden_mqtt import make_mqtt_command
 

@@ -9,10 +9,10 @@ from typing import Any, Final, NamedTuple, Protocol
 from node.broker.events import EVENT_EXCHANGE, is_event_exchange
 from node.broker.metadata.accounts.permissions import resource_access_error, topic_access_error
 from node.broker.metadata.accounts.topic_patterns import PatternRule
-from node.broker.metadata.mqtt.subscriptions import SESSION_QUEUE_PREFIX, SHARE_QUEUE_PREFIX
 from node.broker.metadata.records import BindingRecord
 from node.broker.topics.filter_lists import MARK, FilterListRule, is_filter_list
 from node.broker.topics.names import SYSTEM_LEVEL, binding_key_of, has_wildcards, is_reserved, topic_of
+from node.broker.topics.subscriptions import SESSION_QUEUE_PREFIX, SHARE_QUEUE_PREFIX
 from node.errors import AccessRefused, NotAllowed
 from node.session.access.remote_checks import decided
 from node.session.access.remote_grant import RemoteGrant, RemoteRule

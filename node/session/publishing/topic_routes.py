@@ -9,11 +9,11 @@ from typing import Any, Final, NamedTuple
 
 from cluster.types import transient_group_of
 from node.broker.exchanges.routable import RoutableMessage
-from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.topics.filter_trie import FilterTrie
 from node.broker.topics.names import TEMPORARY_TOPIC_PREFIX, is_reserved, topic_of
+from node.broker.topics.subscriptions import Subscription
 from node.broker.topics.topic_tree import TopicTree
 from node.session.interfaces import NodeInterface
 from node.session.publishing.route_cache import PlanCache

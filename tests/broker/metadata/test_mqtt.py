@@ -11,15 +11,15 @@ from node.broker.metadata import changes
 from node.broker.metadata.effects import QueueDeleted, QueueEnd, RowsChanged
 from node.broker.metadata.events import events_of
 from node.broker.metadata.mqtt import changes as mqtt_changes
-from node.broker.metadata.mqtt.subscriptions import (
+from node.broker.metadata.records import Scope
+from node.broker.topics.names import matches, split_share
+from node.broker.topics.subscriptions import (
     IDENTIFIER_MAX,
     Subscription,
     SubscriptionsChanged,
     session_queue_name,
     share_queue_name,
 )
-from node.broker.metadata.records import Scope
-from node.broker.topics.names import matches, split_share
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 from tests.broker.metadata.driver import MetadataDriver

@@ -5,8 +5,8 @@ from collections.abc import Mapping, Sequence
 
 from node.broker.argument_tables import Arguments, encode_table
 from node.broker.metadata.changes import ChangeKind, Parts, command
-from node.broker.metadata.mqtt.subscriptions import IDENTIFIER_MAX, Subscription
 from node.broker.topics.names import is_valid_filter
+from node.broker.topics.subscriptions import IDENTIFIER_MAX, Subscription
 from node.errors import PreconditionFailed
 
 _OPTIONS = struct.Struct(">I")

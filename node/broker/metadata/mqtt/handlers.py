@@ -10,7 +10,6 @@ from node.broker.metadata.declare_checks import check_queue_arguments, describe_
 from node.broker.metadata.effects import QueueEnd
 from node.broker.metadata.mqtt.changes import decode_filters, decode_subscriptions
 from node.broker.metadata.mqtt.state import Mqtt
-from node.broker.metadata.mqtt.subscriptions import Subscription, session_queue_name, share_queue_name
 from node.broker.metadata.policies.lookup import PolicyLookup
 from node.broker.metadata.records import QueueRecord, Scope
 from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart
@@ -18,6 +17,7 @@ from node.broker.metadata.state.limits import ResourceLimits
 from node.broker.metadata.state.topology import Topology
 from node.broker.queue_arguments import settings_of
 from node.broker.topics.names import split_share
+from node.broker.topics.subscriptions import Subscription, session_queue_name, share_queue_name
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed, ResourceLocked
 

@@ -7,12 +7,12 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from cluster.replication.state_machine import Meta
-from node.broker.metadata.mqtt.subscriptions import MqttQueue, Subscription, SubscriptionsChanged
 from node.broker.metadata.rows import RowKind
 from node.broker.metadata.state.context import MetadataContext, MetadataPart
 from node.broker.metadata.state.topology import Topology
 from node.broker.topics.filter_trie import FilterTrie
 from node.broker.topics.names import split_share
+from node.broker.topics.subscriptions import MqttQueue, Subscription, SubscriptionsChanged
 
 
 class Mqtt(MetadataPart):

@@ -5,7 +5,7 @@ from collections.abc import Callable, Generator, Mapping
 from typing import Any, Final, TypeVar
 
 from node.broker.effects import AskedToLeave, Rejection
-from node.broker.metadata.mqtt.subscriptions import Subscription
+from node.broker.topics.subscriptions import Subscription
 from node.errors import AmqpError, InternalError, ResourceError
 from node.protocols.mqtt.connection.connection import Connection
 from node.protocols.mqtt.session.delivery.fan_out import Subscriber

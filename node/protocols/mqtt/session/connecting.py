@@ -11,9 +11,9 @@ from typing import Any, Final
 
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection, SessionOpened
-from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.pages import decode_sessions
+from node.broker.topics.subscriptions import Subscription
 from node.broker.version import Behaviour
 from node.limits import HANDSHAKE_TIMEOUT_MS
 from node.protocols.mqtt.connection.events import Connect, Will

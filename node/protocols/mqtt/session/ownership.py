@@ -1,7 +1,7 @@
 """A session is its user's. This says when the connection of another user may end it, and have its client id."""
 
-from node.broker.metadata.mqtt.subscriptions import session_queue_name
 from node.broker.queues.mqtt.pages import SessionInfo
+from node.broker.topics.subscriptions import session_queue_name
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.permissions import queue_error
 from node.session.access.access_control import has_tag

@@ -3,8 +3,8 @@
 Each function returns why the client may not, or "". What a filter delivers is decided by `ReadableTopics`.
 """
 
-from node.broker.metadata.mqtt.subscriptions import session_queue_name, share_queue_name
 from node.broker.topics.names import split_share
+from node.broker.topics.subscriptions import session_queue_name, share_queue_name
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.reasons import Reason

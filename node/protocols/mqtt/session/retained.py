@@ -6,10 +6,10 @@ are read. So a new subscriber gets the newest value of each topic in one of thes
 
 from collections.abc import Iterator, Sequence
 
-from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.queues.commands import Parts
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.pages import decode_retained_page
+from node.broker.topics.subscriptions import Subscription
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import pack_records, unpack_records
 from node.protocols.mqtt.session.delivery.options import MESSAGE_BYTES, Options

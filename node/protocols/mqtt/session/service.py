@@ -7,7 +7,7 @@ from typing import Final, Protocol
 from cluster.types import METADATA_GROUP, owner_of
 from node.broker.effects import Announced, AskedToLeave, Inbound, TakenOver
 from node.broker.metadata.mqtt import changes as mqtt_changes
-from node.broker.metadata.mqtt.subscriptions import Subscription
+from node.broker.topics.subscriptions import Subscription
 from node.broker.version import Behaviour
 from node.protocols.mqtt.options import MqttOptions
 from node.protocols.mqtt.session.counters import MqttCounters

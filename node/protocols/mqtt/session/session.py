@@ -10,8 +10,8 @@ from typing import Any, Final, NamedTuple
 
 from cluster.types import METADATA_GROUP
 from node.broker.effects import AskedToLeave, SessionOpened
-from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.queues import commands
+from node.broker.topics.subscriptions import Subscription
 from node.errors import AmqpError
 from node.limits import SHUTDOWN_RELEASE_TIMEOUT_MS
 from node.protocols.mqtt.connection.events import (

@@ -14,10 +14,10 @@ from operator import attrgetter, itemgetter
 from typing import Any, Final
 
 from cluster.roster import node_name_of
-from node.broker.metadata.mqtt.subscriptions import Subscription, session_queue_name
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.pages import SessionInfo, decode_sessions
 from node.broker.queues.mqtt.queries import PAGE_BYTES_MAX, PAGE_ITEMS_MAX
+from node.broker.topics.subscriptions import Subscription, session_queue_name
 from node.management.api import errors
 from node.management.api.parsing.models import takes
 from node.management.api.request import ApiRequest, Tag

@@ -5,8 +5,8 @@ from typing import Any, Final
 
 from pydantic import Field
 
-from node.broker.metadata.mqtt.subscriptions import session_queue_name
 from node.broker.topics.names import SHARE_PREFIX, is_valid_filter
+from node.broker.topics.subscriptions import session_queue_name
 from node.management.api import errors
 from node.management.api.parsing.models import takes
 from node.management.api.request import ApiRequest

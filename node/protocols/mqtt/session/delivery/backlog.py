@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
-from node.broker.metadata.mqtt.subscriptions import Subscription
+from node.broker.topics.subscriptions import Subscription
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.delivery.options import Options, size_of
 from node.protocols.mqtt.session.delivery.outbound import Outbound

@@ -6,8 +6,8 @@ from typing import Final
 
 from cluster.interfaces import RepairPending
 from node.broker.effects import Slice
-from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.metadata.records import QueueRecord
+from node.broker.topics.subscriptions import Subscription
 from node.errors import InternalError
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import unpack_records

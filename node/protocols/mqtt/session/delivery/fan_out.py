@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, Protocol
 
 from node.broker.effects import Inbound
-from node.broker.metadata.mqtt.subscriptions import Subscription
+from node.broker.topics.subscriptions import Subscription
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import unpack_records
 from node.protocols.mqtt.session.counters import MqttCounters

@@ -2,7 +2,7 @@
 
 from typing import Final, NamedTuple
 
-from node.broker.metadata.mqtt.subscriptions import Subscription
+from node.broker.topics.subscriptions import Subscription
 from node.protocols.mqtt.message import Header
 
 MESSAGE_BYTES: Final = 64

@@ -9,9 +9,9 @@ from collections.abc import Iterable, Sequence
 from enum import IntEnum
 from typing import Final
 
-from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt_commands
+from node.broker.topics.subscriptions import Subscription
 from node.protocols.mqtt.connection.events import Acks
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.client import MqttClient

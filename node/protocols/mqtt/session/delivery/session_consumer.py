@@ -11,9 +11,9 @@ from collections.abc import Callable
 
 from cluster.interfaces import LostEntry, RepairPending
 from node.broker.effects import PartlyLost, Slice
-from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.metadata.records import QueueRecord
 from node.broker.topics.filter_trie import FilterTrie
+from node.broker.topics.subscriptions import Subscription
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.options import Options, identifiers, merged

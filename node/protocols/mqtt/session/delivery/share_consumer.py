@@ -5,11 +5,11 @@ from typing import Final
 
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Slice
-from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.mqtt.commands import hand_over
 from node.broker.topics.names import is_reserved
+from node.broker.topics.subscriptions import Subscription
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.options import Options, size_of

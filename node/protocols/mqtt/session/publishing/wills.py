@@ -7,10 +7,10 @@ from typing import Final, NamedTuple
 
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection
-from node.broker.metadata.mqtt.subscriptions import session_queue_name
 from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.wills import DueWill
+from node.broker.topics.subscriptions import session_queue_name
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import pack_records, unpack_records, user_of_will
 from node.protocols.mqtt.session.pages import pages

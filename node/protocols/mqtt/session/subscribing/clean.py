@@ -2,8 +2,8 @@
 
 from collections.abc import Mapping, Sequence
 
-from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.topics.filter_trie import FilterTrie
+from node.broker.topics.subscriptions import Subscription
 from node.protocols.mqtt.session.delivery.backlog import Backlog
 from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.retained import RetainedScan

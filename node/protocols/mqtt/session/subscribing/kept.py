@@ -8,10 +8,10 @@ from cluster.interfaces import RepairPending
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection, SessionOpened
 from node.broker.metadata.mqtt import changes as mqtt_changes
-from node.broker.metadata.mqtt.subscriptions import Subscription, session_queue_name
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt_commands
+from node.broker.topics.subscriptions import Subscription, session_queue_name
 from node.errors import AmqpError, ResourceLocked
 from node.protocols.mqtt.records import pack_records
 from node.protocols.mqtt.session.client import MqttClient

@@ -6,9 +6,9 @@ from typing import Any
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection
 from node.broker.metadata.mqtt import changes as mqtt_changes
-from node.broker.metadata.mqtt.subscriptions import Subscription, share_queue_name
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
+from node.broker.topics.subscriptions import Subscription, share_queue_name
 from node.errors import AmqpError
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.outbound import Outbound

@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 
 from cluster.types import METADATA_GROUP
-from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.topics.names import SHARE_PREFIX, SYSTEM_LEVEL, has_wildcards, is_valid_filter
+from node.broker.topics.subscriptions import Subscription
 from node.errors import AccessRefused
 from node.limits import MQTT_FILTER_SHAPES_MAX, MQTT_FILTERS_SIZE_MAX, MQTT_SHARES_MAX, MQTT_SUBSCRIPTIONS_MAX
 from node.protocols.mqtt.connection.events import Request, Subscribe, Unsubscribe

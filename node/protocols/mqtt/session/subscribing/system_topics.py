@@ -7,8 +7,8 @@ client's own, so a node without such a subscriber does nothing.
 from collections.abc import Sequence
 from functools import reduce
 
-from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.topics.names import matches
+from node.broker.topics.subscriptions import Subscription
 from node.limits import NEVER_MS
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.delivery.options import Options, merged

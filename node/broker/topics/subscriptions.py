@@ -5,8 +5,8 @@ import re
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from node.broker.metadata.records import NAME_SIZE_MAX
 from node.broker.topics.names import SHARE_PREFIX
+from node.limits import NAME_BYTES_MAX
 
 IDENTIFIER_MAX: Final = (1 << 28) - 1
 """The highest subscription identifier that a packet can hold."""
@@ -76,7 +76,7 @@ def share_queue_name(share_filter: str) -> str:
 
 
 def _queue_name(prefix: str, text: str, suffix: str) -> str:
-    raw, room = text.encode("utf-8", "surrogateescape"), NAME_SIZE_MAX - len(prefix) - len(suffix)
+    raw, room = text.encode("utf-8", "surrogateescape"), NAME_BYTES_MAX - len(prefix) - len(suffix)
     if len(raw) > room or _NEEDS_HASH.search(text):
         digest = "~" + hashlib.sha256(raw).hexdigest()
         start = raw[: room - len(digest)].decode(errors="ignore")
