@@ -12,7 +12,7 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.state import MqttState
-from node.broker.topics.subscriptions import MqttQueue
+from node.broker.topics.subscriptions import SubscriberQueue
 from node.protocols.mqtt.session.publishing.wills import WillSender
 from node.protocols.mqtt.session.service import MqttService
 from node.session.service import Service
@@ -34,7 +34,7 @@ class MqttLeader(Service):
         self._shards = shards
         self._service = service
         self._wills: dict[int, WillSender] = {}  # by shard
-        self._sweep: Iterator[MqttQueue] | None = None
+        self._sweep: Iterator[SubscriberQueue] | None = None
         self._unused: dict[int, None] = {}  # the shared subscriptions without a consumer in this sweep
         self._unused_before: dict[int, None] = {}
 
@@ -47,14 +47,14 @@ class MqttLeader(Service):
     def start_pass(self) -> None:
         """Drop the state of deleted vhosts and, if the last sweep has ended, begin the next."""
         metadata = self._metadata
-        if not metadata.mqtt.shard_count:
+        if not metadata.subscribers.shard_count:
             return
         for gid, machine in self._shards.items():
             for uid in machine.state_of(MqttState).vhosts() if self._directory.handles[gid].leads else ():
                 if uid <= metadata.revision and metadata.vhosts.name_of(uid) is None:
                     self._directory[gid].submit(mqtt_commands.drop_vhost(uid))
         if self._sweep is None:
-            self._sweep, self._unused_before, self._unused = metadata.mqtt.queues(), self._unused, {}
+            self._sweep, self._unused_before, self._unused = metadata.subscribers.queues(), self._unused, {}
 
     def tick(self) -> None:
         if self._sweep is None:
@@ -71,7 +71,7 @@ class MqttLeader(Service):
             ):
                 self._check(queue, record.group)
 
-    def _check(self, queue: MqttQueue, gid: int) -> None:
+    def _check(self, queue: SubscriberQueue, gid: int) -> None:
         """A session that this replica has not applied yet has a higher uid than all that it has."""
         machine = self._shards[gid]
         if not machine.has_queue(queue.uid) or machine.counts(queue.uid)[2]:
@@ -80,7 +80,7 @@ class MqttLeader(Service):
             state = machine.state_of(MqttState)
             if queue.session <= state.last_session and not state.has_session(queue.session):
                 self._directory[gid].submit(mqtt_commands.expire_queue(queue.uid))
-        elif not any(self._metadata.mqtt.kept_members(queue.vhost, share) for share in queue.filters):
+        elif not any(self._metadata.subscribers.kept_members(queue.vhost, share) for share in queue.filters):
             self._unused[queue.uid] = None
             if queue.uid in self._unused_before:
                 self._service.queue_expiry.suspect(queue.uid)

@@ -199,12 +199,21 @@ def test_imports_form_no_circle() -> None:
 
 
 def test_core_knows_no_client_protocol() -> None:
-    """A protocol plugs in by its folders and by tables. Sessions know MQTT's topics, which every publish can reach."""
-    core = sources("cluster", "node/net", "node/relay", "node/storage", "node/message", "node/broker")
+    """A protocol plugs in by its folders and by tables. The core speaks of topics and their subscribers."""
+    core = sources(
+        "cluster",
+        "node/net",
+        "node/relay",
+        "node/storage",
+        "node/message",
+        "node/broker",
+        "node/session",
+        "node/control",
+    )
     naming = [
         name(file)
         for file in (ROOT / "node/core.py", *core)
-        if not re.search(r"/(mqtt|topics)/|/parts\.py$", name(file))
+        if not re.search(r"/(mqtt|topics)/|/(mqtt|parts)\.py$", name(file))
         and re.search(r"(?i)mqtt|node\.protocols", file.read_text())
     ]
     assert naming == []

@@ -1,7 +1,7 @@
 """The table of the parts of the metadata. A new part adds its folder, and its lines here."""
 
 from node.broker.metadata.mqtt.handlers import MqttCommands
-from node.broker.metadata.mqtt.state import Mqtt
+from node.broker.metadata.mqtt.state import Subscribers
 from node.broker.metadata.state.accounts import Accounts
 from node.broker.metadata.state.context import MetadataContext, MetadataPart
 from node.broker.metadata.state.limits import ResourceLimits
@@ -33,8 +33,8 @@ class MetadataParts:
         self.parameters = Parameters(context)
         self.links = Links(context, self.parameters, self.accounts)
         self.uid_gaps = UidGaps(context, self.vhosts, self.topology, self.accounts)
-        self.mqtt = Mqtt(context, self.topology)
-        self.moves = Moves(context, self.topology, is_bound=self.mqtt.is_session_queue)
+        self.subscribers = Subscribers(context, self.topology)
+        self.moves = Moves(context, self.topology, is_bound=self.subscribers.is_session_queue)
         self._parts: tuple[MetadataPart, ...] = (
             self.vhosts,
             self.topology,
@@ -46,7 +46,7 @@ class MetadataParts:
             self.links,
             self.uid_gaps,
             self.moves,
-            self.mqtt,
+            self.subscribers,
             TopologyCommands(context, self.topology, self.limits),
-            MqttCommands(context, self.topology, self.limits, self.mqtt),
+            MqttCommands(context, self.topology, self.limits, self.subscribers),
         )

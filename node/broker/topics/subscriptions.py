@@ -13,6 +13,9 @@ IDENTIFIER_MAX: Final = (1 << 28) - 1
 
 SESSION_QUEUE_PREFIX: Final = "mqtt-subscription-"
 SHARE_QUEUE_PREFIX: Final = "mqtt-share-"
+QUEUE_PREFIXES: Final = (SESSION_QUEUE_PREFIX, SHARE_QUEUE_PREFIX)
+SUBSCRIBE_INSTEAD: Final = "with a topic permission, subscribe over MQTT"
+"""The advice to a user who may use a name with such a prefix only as a subscriber."""
 
 _NEEDS_HASH: Final = re.compile(r"[\r\n]|~[0-9a-f]{64}\Z")
 """No queue name has CR or LF. A text that looks hashed is hashed too, so that it cannot pose as another."""
@@ -36,7 +39,7 @@ class Subscription(NamedTuple):
 
 
 @dataclass(slots=True)
-class MqttQueue:
+class SubscriberQueue:
     """The queue of a kept session or of a shared subscription. Only the metadata changes it.
 
     Args:

@@ -122,7 +122,7 @@ class MovePolicy:
                 for uid, target in chosen.items():
                     self._mover.begin(uid, source=gid, target=target)
                 return
-        if is_packing:  # what is left may never move, such as streams and the queues of MQTT's sessions
+        if is_packing:  # what is left may never move, such as streams and the queues of kept sessions
             self._paused_until_ms = now_ms + PAUSE_MS
 
     def _note_outcomes(self, now_ms: int) -> None:
@@ -177,7 +177,7 @@ class MovePolicy:
         if (
             record is None
             or uid > self._revisions[0]
-            or self._metadata.mqtt.is_session_queue(uid)
+            or self._metadata.subscribers.is_session_queue(uid)
             or (uid in self._backoffs and not self._backoffs[uid].is_due(self._health.clock.now_ms))
         ):
             return False

@@ -50,7 +50,7 @@ def _may_federate(metadata: MetadataMachine, record: ExchangeRecord | QueueRecor
         return not record.internal
     if record.settings.is_stream:  # two that pull from each other would copy each message for ever
         return False
-    return not record.exclusive and metadata.mqtt.queue(record.uid) is None
+    return not record.exclusive and metadata.subscribers.queue(record.uid) is None
 
 
 def _spec(

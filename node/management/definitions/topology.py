@@ -296,7 +296,7 @@ class BindingSection(Section):
 
 
 def _is_exported(metadata: MetadataMachine, record: QueueRecord) -> bool:
-    return not record.exclusive and metadata.mqtt.queue(record.uid) is None
+    return not record.exclusive and metadata.subscribers.queue(record.uid) is None
 
 
 def _check_name(entity: Entity, key: str) -> None:

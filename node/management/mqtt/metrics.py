@@ -9,7 +9,9 @@ from node.protocols.mqtt.session.service import MqttService
 
 
 def overview(core: NodeCore, ports: list[str]) -> dict[str, object]:
-    return {"mqtt_enabled": core.metadata.mqtt.shard_count > 0 or any("mqtt" in name for name in ports)}
+    return {
+        "mqtt_enabled": core.metadata.subscribers.shard_count > 0 or any("mqtt" in name for name in ports)
+    }
 
 
 def metrics(core: NodeCore) -> list[Metric]:
@@ -19,7 +21,7 @@ def metrics(core: NodeCore) -> list[Metric]:
     led = [machine.state_of(MqttState).counts() for gid, machine in core.shards.items() if handles[gid].leads]
     connected = sum([each.connected for each in led])
     protocols = [web + name for web in ("", "Web ") for name in PROTOCOLS.values()]
-    kept = core.metadata.mqtt.subscription_count if handles[METADATA_GROUP].leads else 0
+    kept = core.metadata.subscribers.subscription_count if handles[METADATA_GROUP].leads else 0
     return [
         Metric(
             "mqtt_connections",

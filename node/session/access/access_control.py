@@ -4,7 +4,7 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from node.broker.events import EVENT_EXCHANGE, is_event_exchange
 from node.broker.metadata.accounts.permissions import resource_access_error, topic_access_error
@@ -12,7 +12,7 @@ from node.broker.metadata.accounts.topic_patterns import PatternRule
 from node.broker.metadata.records import BindingRecord
 from node.broker.topics.filter_lists import MARK, FilterListRule, is_filter_list
 from node.broker.topics.names import SYSTEM_LEVEL, binding_key_of, has_wildcards, is_reserved, topic_of
-from node.broker.topics.subscriptions import SESSION_QUEUE_PREFIX, SHARE_QUEUE_PREFIX
+from node.broker.topics.subscriptions import QUEUE_PREFIXES, SUBSCRIBE_INSTEAD
 from node.errors import AccessRefused, NotAllowed
 from node.session.access.remote_checks import decided
 from node.session.access.remote_grant import RemoteGrant, RemoteRule
@@ -22,8 +22,6 @@ from node.session.clients.sequencer import Sequencer
 from node.session.interfaces import NodeInterface
 from node.session.pending_requests import Script
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
-
-SUBSCRIPTION_PREFIXES: Final = (SESSION_QUEUE_PREFIX, SHARE_QUEUE_PREFIX)
 
 
 def require_access(script: Sequencer[Any], action: str, kind: str, name: str) -> Script:
@@ -90,12 +88,12 @@ def access_error(
 ) -> AccessRefused | None:
     """The 403 that `check_access` would raise, or None.
 
-    The queue of an MQTT subscription has all that its filters match: topic permissions apply as it delivers. So a
+    The queue of a subscription to topics has all that its filters match: topic permissions apply as it delivers. So a
     user whom they confine may read it only as a subscriber. Whom a list of filters confines has the rights to these
     names for nothing but subscribing.
     """
     error = permission_error(node, identity, vhost, action, kind=kind, name=name)
-    if error is not None or not name.startswith(SUBSCRIPTION_PREFIXES):
+    if error is not None or not name.startswith(QUEUE_PREFIXES):
         return error
     is_read = (kind, action) == ("queue", "read")
     if (is_read and _is_confined(node, identity, vhost, "read")) or _has_filter_list(node, identity, vhost):
@@ -110,7 +108,7 @@ def forwarding_error(
 
     Only the first exchange of a message checks its topic. So either would be a way around the topic permission.
     """
-    if name.startswith(SUBSCRIPTION_PREFIXES) and any(
+    if name.startswith(QUEUE_PREFIXES) and any(
         _is_confined(node, identity, vhost, action) for action in ("write", "read")
     ):
         return _only_for_subscribing(identity, vhost, kind, name)
@@ -124,7 +122,7 @@ def _is_confined(node: NodeInterface, identity: Identity, vhost: str, action: st
 
 def _only_for_subscribing(identity: Identity, vhost: str, kind: str, name: str) -> AccessRefused:
     text = resource_access_error(kind, name, vhost, identity.user).text
-    return AccessRefused(f"{text}: with a topic permission, subscribe over MQTT")
+    return AccessRefused(f"{text}: {SUBSCRIBE_INSTEAD}")
 
 
 def _has_filter_list(node: NodeInterface, identity: Identity, vhost: str) -> bool:
@@ -219,7 +217,7 @@ def key_check(session: Principal) -> Callable[[str, str], bool]:
 
 
 class TopicRule(Protocol):
-    """A stored pattern or a scope of a token, as it applies to MQTT's topics."""
+    """A stored pattern or a scope of a token, as it applies to the topics of subscribers."""
 
     @property
     def allows_all(self) -> bool: ...
@@ -281,7 +279,7 @@ def topic_rights(
 def publish_error(
     node: NodeInterface, identity: Identity, vhost: str, topic: str, client_id: str | None
 ) -> AccessRefused | None:
-    """403 where a client may not publish to an MQTT topic."""
+    """403 where a client may not publish to a topic."""
     if error := permission_error(node, identity, vhost, "write", kind="exchange", name=TOPIC_EXCHANGE):
         return error
     rights = topic_rights(node, identity, vhost, "write", client_id)

@@ -3,7 +3,7 @@
 The scopes of a token are written as for RabbitMQ: `configure:VHOST/NAME`, `write:VHOST/NAME/KEY`, `tag:TAG`. In a
 name or a key, a star stands for any text, and other special characters are URL-encoded. `{vhost}` stands for the
 vhost that is used, and `{sub}` for the text of the claim `sub`. Such a text is never a pattern, whatever is in it.
-In a key, `{client_id}` stands for the id of an MQTT client, unless the token has a claim of that name.
+In a key, `{client_id}` stands for the id that a client has named, unless the token has a claim of that name.
 """
 
 import re

@@ -1,4 +1,4 @@
-"""Reads the routing key of a token's scope by the levels of an MQTT topic.
+"""Reads the routing key of a token's scope by the levels of a topic.
 
 The rules are those of stored patterns: `node.broker.metadata.accounts.topic_levels`.
 """

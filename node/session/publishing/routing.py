@@ -239,7 +239,7 @@ def _keep(session: ClientSession, key: Hashable, messages: Messages, plan: Route
 
 
 def _confinement(session: ClientSession, messages: Messages) -> TopicRights | None:
-    """The publisher's topic permission, if it has one and the messages may reach MQTT's subscribers."""
+    """The publisher's topic permission, if it has one and the messages may reach the subscribers of topics."""
     exchange, vhost = messages.destination.exchange, session.vhost
     if exchange != TOPIC_EXCHANGE or not session.context.topics.concerns(vhost, exchange):
         return None

@@ -1,4 +1,4 @@
-"""Routes through `amq.topic` to MQTT's subscribers, whoever publishes.
+"""Routes through `amq.topic` to the subscribers of topics, whoever publishes.
 
 Their filters are no bindings: they match the true levels of a topic, and they change all the time. So a change evicts
 only the cached plans of the topics that the filter matches, and publishers to other exchanges notice nothing.
@@ -73,9 +73,9 @@ class TopicRoutes:
     # Routing
 
     def concerns(self, vhost: str, exchange: str) -> bool:
-        """Whether a message to this exchange may reach a subscriber. Never in a cluster that has had no MQTT client."""
+        """Whether a message to this exchange may reach a subscriber. Never before the first client of topics."""
         metadata = self._node.metadata
-        if not (self._has_changed or metadata.mqtt.shard_count):
+        if not (self._has_changed or metadata.subscribers.shard_count):
             return False
         return exchange == TOPIC_EXCHANGE or (
             exchange != "" and metadata.topology.may_lead_to(vhost, TOPIC_EXCHANGE)
@@ -111,7 +111,7 @@ class TopicRoutes:
             return Targets(queues)
         node = self._node
         metadata = node.metadata
-        if matched := metadata.mqtt.matching(vhost, topic):
+        if matched := metadata.subscribers.matching(vhost, topic):
             uids = {
                 uid
                 for each in matched

@@ -48,7 +48,7 @@ def share(share_filter, vhost="/"):
 
 
 def subscribers(machine, topic, vhost="/"):
-    return sorted(item for found in machine.mqtt.matching(vhost, topic) for item in found.items())
+    return sorted(item for found in machine.subscribers.matching(vhost, topic) for item in found.items())
 
 
 @pytest.fixture
@@ -57,7 +57,7 @@ def driver():
 
 
 def test_the_first_join_fixes_the_shard_count_and_a_join_ends_with_its_epoch(driver):
-    mqtt = driver.machine.mqtt
+    mqtt = driver.machine.subscribers
     assert driver.error(mqtt_changes.join_mqtt(1, 0)).startswith("406")
     first = driver.one(mqtt_changes.join_mqtt(1, 4))
     driver.run(mqtt_changes.join_mqtt(1, 8), origin=2)
@@ -89,7 +89,9 @@ def test_a_newer_session_replaces_the_queue_and_an_older_one_is_refused(driver):
     new = driver.one(subscribe("c", "new", session=6))
     assert driver.effects[:2] == [SubscriptionsChanged("/", ("old",)), QueueDeleted(old, QueueEnd.REPLACED)]
     assert driver.error(subscribe("c", "late")).startswith("405")
-    assert [(each.uid, each.filters) for each in driver.machine.mqtt.queues()] == [(new.uid, {"new": ONE})]
+    assert [(each.uid, each.filters) for each in driver.machine.subscribers.queues()] == [
+        (new.uid, {"new": ONE})
+    ]
 
 
 def test_a_refused_command_changes_nothing(driver):
@@ -111,7 +113,7 @@ def test_a_refused_command_changes_nothing(driver):
 
 
 def test_a_share_routes_through_its_own_queue_and_counts_its_kept_members(driver):
-    mqtt = driver.machine.mqtt
+    mqtt = driver.machine.subscribers
     member = driver.one(subscribe("c", "$share/g/a/#"))
     driver.run(subscribe("d", "$share/g/a/#"), subscribe("d", "$share/g/a/#", options=Subscription(0)))
     assert (mqtt.kept_members("/", "$share/g/a/#"), mqtt.matching("/", "a/b")) == (2, [])
@@ -148,7 +150,11 @@ def test_a_vhost_takes_its_filters_along_and_comes_back_with_another_uid(driver)
     assert restored(as_rows(driver.machine)).vhosts.name_of(uid) == "v"
     driver.run(changes.delete_vhost(1, "v"))
     assert SubscriptionsChanged("v", ("a",)) in driver.effects
-    assert (vhosts.uid_of("v"), vhosts.name_of(uid), list(driver.machine.mqtt.queues())) == (0, None, [])
+    assert (vhosts.uid_of("v"), vhosts.name_of(uid), list(driver.machine.subscribers.queues())) == (
+        0,
+        None,
+        [],
+    )
     driver.run(changes.add_vhost(1, "v"))
     assert vhosts.uid_of("v") > uid
 
@@ -211,7 +217,7 @@ def some_command(rng, machine):
 
 
 def view(machine):
-    mqtt = machine.mqtt
+    mqtt = machine.subscribers
     return (
         [(each.uid, each.client_id, each.session, list(each.filters.items())) for each in mqtt.queues()],
         [subscribers(machine, topic, vhost) for topic in ("a", "a/b") for vhost in "/v"],
@@ -235,7 +241,7 @@ def test_checkpoints_restore_what_any_history_has_built(seed):
         assert view(other) == view(machine)
         assert subscribers(machine, "a/b") == sorted(
             (queue.uid, options)
-            for queue in machine.mqtt.queues()
+            for queue in machine.subscribers.queues()
             for each, options in queue.filters.items()
             if queue.vhost == "/" and matches(each if queue.session else split_share(each)[1], "a/b")
         )

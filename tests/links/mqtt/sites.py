@@ -145,5 +145,5 @@ def change(broker, *commands):
 def kept_filters(broker):
     """Of each session that has a queue."""
     metadata = broker.core.metadata
-    queues = [metadata.mqtt.queue(each.uid) for each in metadata.topology.queues()]
+    queues = [metadata.subscribers.queue(each.uid) for each in metadata.topology.queues()]
     return [sorted(each.filters) for each in queues if each]

@@ -256,7 +256,7 @@ class MqttRun(Run):
             for core in cores
             for machine in core.shards.values()
             for uid in machine.queue_uids()
-            if core.metadata.mqtt.queue(uid) is not None and sum(machine.counts(uid)[:2])
+            if core.metadata.subscribers.queue(uid) is not None and sum(machine.counts(uid)[:2])
         ]
         return queues + [
             f"n{core.node_id}" for core in cores if core.service(MqttService).counters.backlog_bytes
@@ -298,7 +298,7 @@ def _left(core: NodeCore) -> Iterator[str]:
         "consumers": [
             each for each in core.frontend.context.consumers.by_id.values() if hasattr(each, "is_held")
         ],
-        "filters": metadata.mqtt.subscription_count,
+        "filters": metadata.subscribers.subscription_count,
         "queues": [record.name for record in metadata.topology.queues() if record.name.startswith("mqtt-")],
         "sessions": [
             list(table)

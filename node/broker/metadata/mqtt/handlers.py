@@ -9,7 +9,7 @@ from node.broker.metadata.changes import ChangeKind
 from node.broker.metadata.declare_checks import check_queue_arguments, describe_queue, locked_error
 from node.broker.metadata.effects import QueueEnd
 from node.broker.metadata.mqtt.changes import decode_filters, decode_subscriptions
-from node.broker.metadata.mqtt.state import Mqtt
+from node.broker.metadata.mqtt.state import Subscribers
 from node.broker.metadata.policies.lookup import PolicyLookup
 from node.broker.metadata.records import QueueRecord, Scope
 from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart
@@ -23,10 +23,10 @@ from node.errors import PreconditionFailed, ResourceLocked
 
 
 class MqttCommands(MetadataPart):
-    """Validates each command, and then changes `Mqtt` and the `Topology`. Each that succeeds raises the revision."""
+    """Validates each command, and then changes `Subscribers` and the `Topology`. Each success raises the revision."""
 
     def __init__(
-        self, context: MetadataContext, topology: Topology, limits: ResourceLimits, mqtt: Mqtt
+        self, context: MetadataContext, topology: Topology, limits: ResourceLimits, mqtt: Subscribers
     ) -> None:
         self._context = context
         self._topology = topology

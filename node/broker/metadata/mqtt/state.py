@@ -1,4 +1,4 @@
-"""`metadata.mqtt`: the nodes that serve MQTT, and the filters of kept sessions and shared subscriptions.
+"""`metadata.subscribers`: the nodes that serve MQTT, and the filters of kept sessions and shared subscriptions.
 
 Filters are no bindings. They match by MQTT's levels, and changing them leaves the cached routes of AMQP alone.
 """
@@ -12,10 +12,10 @@ from node.broker.metadata.state.context import MetadataContext, MetadataPart
 from node.broker.metadata.state.topology import Topology
 from node.broker.topics.filter_trie import FilterTrie
 from node.broker.topics.names import split_share
-from node.broker.topics.subscriptions import MqttQueue, Subscription, SubscriptionsChanged
+from node.broker.topics.subscriptions import SubscriberQueue, Subscription, SubscriptionsChanged
 
 
-class Mqtt(MetadataPart):
+class Subscribers(MetadataPart):
     """`MqttCommands` validates changes.
 
     Attributes:
@@ -30,21 +30,21 @@ class Mqtt(MetadataPart):
         self._topology = topology
         self.shard_count = 0
         self.nodes: dict[int, int] = {}
-        self._queues: dict[int, MqttQueue] = {}
+        self._queues: dict[int, SubscriberQueue] = {}
         self._queue_rows: dict[int, int] = {}  # the uid of the row, by that of the queue
         self._filter_rows: dict[tuple[int, str], int] = {}  # the same, by queue and filter
         self._tries: dict[str, FilterTrie[int, Subscription]] = {}  # by vhost; none is empty
         self._members: dict[tuple[str, str], int] = {}  # by vhost and shared filter
         topology.on_drop.append(self._drop_queue)
 
-    def queue(self, uid: int) -> MqttQueue | None:
+    def queue(self, uid: int) -> SubscriberQueue | None:
         return self._queues.get(uid)
 
     def is_session_queue(self, uid: int) -> bool:
         queue = self._queues.get(uid)
         return queue is not None and queue.session != 0
 
-    def queues(self) -> Iterator[MqttQueue]:
+    def queues(self) -> Iterator[SubscriberQueue]:
         return iter(list(self._queues.values()))
 
     @property
@@ -77,21 +77,21 @@ class Mqtt(MetadataPart):
 
     def put_queue(
         self, uid: int, queue_uid: int, client_id: str, session: int, generation: int = 0
-    ) -> MqttQueue:
+    ) -> SubscriberQueue:
         record = self._topology.queue_by_uid(queue_uid)
         assert record is not None, "the queue's own row comes first"
-        queue = self._queues[record.uid] = MqttQueue(record.uid, record.vhost, client_id, session)
+        queue = self._queues[record.uid] = SubscriberQueue(record.uid, record.vhost, client_id, session)
         self._queue_rows[record.uid] = uid
         self.put_generation(queue, generation)
         return queue
 
-    def put_generation(self, queue: MqttQueue, generation: int) -> None:
+    def put_generation(self, queue: SubscriberQueue, generation: int) -> None:
         queue.generation = generation
         row = (queue.uid, queue.client_id, queue.session, generation)
         self._context.rows.put(RowKind.SUBSCRIBER_QUEUE, self._queue_rows[queue.uid], row)
 
     def change_filters(
-        self, meta: Meta, queue: MqttQueue, added: Mapping[str, Subscription], removed: Iterable[str]
+        self, meta: Meta, queue: SubscriberQueue, added: Mapping[str, Subscription], removed: Iterable[str]
     ) -> None:
         """A filter that is both added and removed is added."""
         changed = [
@@ -134,7 +134,9 @@ class Mqtt(MetadataPart):
             self._context.rows.drop(RowKind.SUBSCRIBER_QUEUE, self._queue_rows.pop(uid))
             self._announce(queue, routing)
 
-    def _put_filter(self, uid: int, queue: MqttQueue, topic_filter: str, subscription: Subscription) -> None:
+    def _put_filter(
+        self, uid: int, queue: SubscriberQueue, topic_filter: str, subscription: Subscription
+    ) -> None:
         if matched := _as_matched(queue, topic_filter):
             if queue.vhost not in self._tries:
                 self._tries[queue.vhost] = FilterTrie()
@@ -145,7 +147,7 @@ class Mqtt(MetadataPart):
         self._filter_rows[queue.uid, topic_filter] = uid
         self._context.rows.put(RowKind.SUBSCRIPTION, uid, (queue.uid, topic_filter, subscription.pack()))
 
-    def _drop_filter(self, queue: MqttQueue, topic_filter: str) -> str:
+    def _drop_filter(self, queue: SubscriberQueue, topic_filter: str) -> str:
         """Returns the filter as it was matched."""
         if matched := _as_matched(queue, topic_filter):
             trie = self._tries[queue.vhost]
@@ -163,12 +165,12 @@ class Mqtt(MetadataPart):
         if count:
             self._members[vhost, share_filter] = count
 
-    def _announce(self, queue: MqttQueue, matched: Iterable[str]) -> None:
+    def _announce(self, queue: SubscriberQueue, matched: Iterable[str]) -> None:
         if routing := tuple(filter(None, matched)):
             self._context.effects.append(SubscriptionsChanged(queue.vhost, routing))
 
 
-def _as_matched(queue: MqttQueue, topic_filter: str) -> str:
+def _as_matched(queue: SubscriberQueue, topic_filter: str) -> str:
     """The filter by which messages reach the queue. Empty for a session's share: that has a queue of its own."""
     share_name, matched = split_share(topic_filter)
     return "" if share_name and queue.session else matched

@@ -88,7 +88,7 @@ class MqttService(Service):
         The metadata has fixed the number of shards, so shards that were added later have none of these.
         """
         key = f"{vhost}\0{name}".encode("utf-8", "surrogateescape")
-        return 1 + zlib.crc32(key) % self.node.metadata.mqtt.shard_count
+        return 1 + zlib.crc32(key) % self.node.metadata.subscribers.shard_count
 
     def is_ready(self, group: int) -> bool:
         """Whether a group takes MQTT's commands."""

@@ -76,7 +76,7 @@ def leftovers(fleet: Fleet) -> dict[tuple[int, str], object]:
             "stalled": frontend.context.stalled,
             "local filters": frontend.context.topics.local or service.subscription_count,
             "remote filters": any(frontend.context.topics.remote.values()),
-            "kept filters": core.metadata.mqtt.subscription_count,
+            "kept filters": core.metadata.subscribers.subscription_count,
             "queues": [record.name for record in core.metadata.topology.queues()],
             "sessions": sum(len(shard.state_of(MqttState).sessions.by_uid) for shard in core.shards.values()),
             "wills": [

@@ -118,7 +118,9 @@ class Topics:
         identity = Identity(request.caller.name, request.caller.grant)
         self.uid = request.metadata.vhosts.uid_of(self.vhost)
         self.shard = (
-            self.node.service(MqttService).shard_of(self.vhost) if request.metadata.mqtt.shard_count else 0
+            self.node.service(MqttService).shard_of(self.vhost)
+            if request.metadata.subscribers.shard_count
+            else 0
         )
         self._rights = topic_rights(self.node, identity, self.vhost, action, None)
         self.is_by_filter = self._rights is not None and self._rights.is_by_filter

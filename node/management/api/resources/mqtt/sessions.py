@@ -110,7 +110,7 @@ def _may_access(request: ApiRequest, tag: Tag, session: SessionInfo) -> bool:
 
 
 async def _find(request: ApiRequest, vhost: str, client_id: str) -> list[SessionInfo]:
-    if not request.metadata.mqtt.shard_count:
+    if not request.metadata.subscribers.shard_count:
         return []
     shard = request.node.core.service(MqttService).shard_of(vhost, client_id)
     query = ShardSessions([shard], request.metadata.vhosts.uid_of(vhost), client_id, 1, True)
@@ -134,7 +134,9 @@ async def _read(request: ApiRequest, query: ShardSessions) -> bytes:
 async def _batches(request: ApiRequest, vhost: str, after: str) -> AsyncGenerator[list[SessionInfo], None]:
     """The sessions that the caller may see, merged from all home shards in the order of their client ids."""
     uid, is_visible = request.metadata.vhosts.uid_of(vhost), partial(_may_access, request, Tag.MONITORING)
-    reached = dict.fromkeys(range(1, request.metadata.mqtt.shard_count + 1), after)  # by the shards with more
+    reached = dict.fromkeys(
+        range(1, request.metadata.subscribers.shard_count + 1), after
+    )  # by the shards with more
     waiting: list[SessionInfo] = []
 
     async def read(shard: int) -> None:
@@ -209,7 +211,7 @@ async def _show(request: ApiRequest, sessions: Sequence[SessionInfo]) -> list[Ro
 
 def _show_session(request: ApiRequest, session: SessionInfo, connection: Row) -> Row:
     """`connection` is empty if there is none, or its node does not respond."""
-    queue = request.metadata.mqtt.queue(session.queue_uid)
+    queue = request.metadata.subscribers.queue(session.queue_uid)
     count = len(queue.filters) if queue else connection.get("subscription_count", None if session.node else 0)
     return {
         "vhost": request["vhost"],
@@ -238,7 +240,7 @@ async def _filters(request: ApiRequest, sessions: Sequence[SessionInfo]) -> dict
     found: dict[str, list[tuple[str, int]]] = {}
     budget, clean = FILTERS_MAX, list[SessionInfo]()
     for session in sessions:
-        queue = request.metadata.mqtt.queue(session.queue_uid)
+        queue = request.metadata.subscribers.queue(session.queue_uid)
         if queue is None and session.node:
             clean.append(session)
         elif budget > 0:

@@ -79,7 +79,7 @@ def _wanted(request: ApiRequest) -> Sequence[str]:
 
 def _is_mqtt(request: ApiRequest, record: QueueRecord) -> bool:
     """Not by its name: an import brings the queues of RabbitMQ's sessions, which no session here uses."""
-    return request.metadata.mqtt.queue(record.uid) is not None
+    return request.metadata.subscribers.queue(record.uid) is not None
 
 
 def _is_unused(record: QueueRecord, reader: QueueReader, traffic: ClusterTraffic) -> bool:

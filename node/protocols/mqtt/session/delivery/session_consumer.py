@@ -158,7 +158,7 @@ class SessionConsumer(QueueConsumer):
         return Options(min(header.qos, options.qos), retain_as_published=True, identifier=identifier)
 
     def _share_of(self, uid: int) -> Subscription | None:
-        queue = self.session.node.metadata.mqtt.queue(uid)
+        queue = self.session.node.metadata.subscribers.queue(uid)
         return next(
             (self.shares[name] for name in (queue.filters if queue else ()) if name in self.shares), None
         )

@@ -82,7 +82,7 @@ class Router:
         node = self._context.node
         if not all(node.has_version(group, Behaviour.RELEASE_0_5) for group in plan.groups):
             return plan
-        return plan.if_consumed(node.metadata.mqtt.is_session_queue)
+        return plan.if_consumed(node.metadata.subscribers.is_session_queue)
 
     def cached(self, topic: str, routes_version: int) -> CacheEntry | None:
         return self._plans.known(routes_version).get((topic, self._is_local))

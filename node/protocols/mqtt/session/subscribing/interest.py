@@ -228,7 +228,7 @@ class Interest:
     def _follow_metadata(self) -> None:
         """Drop the tables of joins that have ended, and flood the nodes whose tables are missing."""
         metadata, topics = self._node.metadata, self._topics
-        joined = metadata.mqtt.nodes
+        joined = metadata.subscribers.nodes
         for peer, uid in list(self._tables.items()):
             if uid <= metadata.revision and joined.get(peer) != uid:
                 del self._tables[peer], topics.remote[peer]
@@ -246,5 +246,5 @@ class Interest:
 
     def catch_up(self) -> None:
         """Call this also when the metadata has changed: messages are routed by it before the next tick."""
-        if self._tables or self._node.metadata.mqtt.shard_count:
+        if self._tables or self._node.metadata.subscribers.shard_count:
             self._follow_metadata()

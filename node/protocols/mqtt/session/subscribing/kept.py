@@ -60,7 +60,7 @@ class KeptSubscriptions(Subscriptions):
         """Take over the queue and the filters. The metadata is current."""
         session, metadata = self.session, self.session.node.metadata
         record = metadata.topology.queue(session.vhost, session_queue_name(session.client_id))
-        queue = metadata.mqtt.queue(record.uid) if record is not None else None
+        queue = metadata.subscribers.queue(record.uid) if record is not None else None
         if record is not None and queue is not None and queue.session == session.uid:
             filters = dict(queue.filters)
             if error := (yield from session.decided(partial(queue_error, session, record.name, "read"))):
@@ -115,7 +115,7 @@ class KeptSubscriptions(Subscriptions):
         yield from self.declare_queue()  # see `_void_late`
         assert self._consumer is not None, "it is attached"
         self._consumer.is_held = True
-        known = self.session.node.metadata.mqtt.queue(self.queue_uid)
+        known = self.session.node.metadata.subscribers.queue(self.queue_uid)
         is_new = known is None or any(known.filters.get(key) != value for key, value in added.items())
         if is_new:
             yield from self._pin_qos(self._consumer, self._consumer.removed_qos)
@@ -145,7 +145,7 @@ class KeptSubscriptions(Subscriptions):
         Not so without a queue: a connection writes filters only after it has attached the queue as the session's owner.
         """
         session = self.session
-        known = session.node.metadata.mqtt.queue(self.queue_uid)
+        known = session.node.metadata.subscribers.queue(self.queue_uid)
         if known is not None and (known.generation != session.generation or known.filters.keys() & removed):
             yield from self._commit({}, removed)
             yield from self._await_peers(session.node.metadata.revision)
@@ -189,7 +189,7 @@ class KeptSubscriptions(Subscriptions):
     def _commit(self, added: Mapping[str, Subscription], removed: Sequence[str]) -> Script:
         session, metadata = self.session, self.session.node.metadata
         other = metadata.topology.queue(session.vhost, session_queue_name(session.client_id))
-        is_foreign = other is not None and metadata.mqtt.queue(other.uid) is None
+        is_foreign = other is not None and metadata.subscribers.queue(other.uid) is None
         if other is not None and is_foreign:  # the command would delete that queue
             error = yield from session.decided(partial(queue_error, session, other.name, "configure"))
             if error:

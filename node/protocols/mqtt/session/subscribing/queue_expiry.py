@@ -27,8 +27,10 @@ class QueueExpiry:
         node.barrier(runner.request(METADATA_GROUP))
         yield
         for uid in uids:
-            record, queue = node.metadata.topology.queue_by_uid(uid), node.metadata.mqtt.queue(uid)
+            record, queue = node.metadata.topology.queue_by_uid(uid), node.metadata.subscribers.queue(uid)
             if record is None or queue is None or self._context.moves.is_moving(uid):
                 continue
-            if not any(node.metadata.mqtt.kept_members(record.vhost, share) for share in queue.filters):
+            if not any(
+                node.metadata.subscribers.kept_members(record.vhost, share) for share in queue.filters
+            ):
                 node.submit(record.group, mqtt_commands.expire_queue(uid))

@@ -68,7 +68,7 @@ class Shares:
             record = node.metadata.topology.queue(session.vhost, share_queue_name(share))
             if not service.is_ready(shard):
                 service.await_tick(session.request(METADATA_GROUP))
-            elif record is None or node.metadata.mqtt.queue(record.uid) is None:
+            elif record is None or node.metadata.subscribers.queue(record.uid) is None:
                 request_id, arguments = session.request(METADATA_GROUP), service.queue_arguments
                 command = mqtt_changes.declare_share(
                     request_id, session.vhost, share, group=shard, arguments=arguments
