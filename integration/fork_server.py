@@ -183,6 +183,7 @@ def _report(pid: int, reports: int) -> None:
 
 if __name__ == "__main__":
     import node.app
+    import node.cli.commands.registry
     import node.cli.main
     import node.protocols.amqp10.session.session
     from node.__main__ import main

@@ -44,5 +44,5 @@ def one_parser() -> Iterator[None]:
     """Building the parser is nine tenths of the cost of a command that runs in this process."""
     parser = main._parser()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(main, "_parser", lambda: parser)
+        patch.setattr(main, "_parser", lambda **_: parser)
         yield

@@ -1,4 +1,7 @@
-"""One HTTP request to a node, as `warren status`, `warren dev` and all other commands make it."""
+"""One HTTP request to a node, as `warren status`, `warren dev` and all other commands make it.
+
+urllib3 would resolve the segments `.` and `..` of a path, and a queue may have such a name.
+"""
 
 import contextlib
 import http.client

@@ -14,7 +14,6 @@ import node
 from node.backup.errors import BackupError
 from node.cli.certs import add_certs
 from node.cli.commands.backup import TARGET_HELP, add_backup_choice
-from node.cli.commands.registry import add_commands
 from node.cli.dev.optional_ports import OPTIONAL_PORTS
 from node.cli.http_client import RequestError
 from node.cli.output import printable
@@ -27,13 +26,15 @@ from node.runtime.processes.supervisor import needs_supervisor, supervise
 from node.runtime.rabbitmq_compat.settings import load_settings
 from node.storage.data_directory import StartupError, describe
 from node.system.platforms import platform_error
+from node.system.tls_client import without_system_cas
 
 DEV_NODES_MAX = 9
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command and return its exit code."""
-    parser = _parser()
+    words = sys.argv[1:] if arguments is None else arguments
+    parser = _parser(has_api_commands=not words or words[0] not in ("serve", "dev"))
     if "_ARGCOMPLETE" in os.environ:
         # Imported here: only a shell that completes a line needs it.
         from argcomplete import autocomplete
@@ -62,7 +63,7 @@ def _fail(text: str, code: int) -> int:
     return code
 
 
-def _parser() -> argparse.ArgumentParser:
+def _parser(*, has_api_commands: bool = True) -> argparse.ArgumentParser:
     parser: argparse.ArgumentParser = Parser(
         prog="warren", description="Warren, a clustered AMQP, MQTT and STOMP broker.", allow_abbrev=False
     )
@@ -75,7 +76,10 @@ def _parser() -> argparse.ArgumentParser:
         commands.add_parser("status", help="show members, shards, queues and alarms", allow_abbrev=False)
     )
     add_certs(commands.add_parser("certs", help="create certificates for TLS", allow_abbrev=False))
-    add_commands(parser, commands)
+    if has_api_commands:
+        from node.cli.commands.registry import add_commands  # a node starts sooner without them
+
+        add_commands(parser, commands)
     return parser
 
 
@@ -238,7 +242,8 @@ def _serve(options: argparse.Namespace) -> int:
         return supervise(config)
     gc.disable()  # until `tune_gc`: imports and restored checkpoints make many objects and no garbage
     # Imported here, so that `warren status` and a supervisor do not load gRPC, LMDB and the broker.
-    from node.app import run
+    with without_system_cas():
+        from node.app import run
 
     return run(config, orders)
 

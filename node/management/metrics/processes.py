@@ -2,6 +2,8 @@
 
 A gauge is one series for the node. Counters and histograms get the label `process` instead: their sum would fall
 when one process restarts, and Prometheus would take that for a reset of the whole.
+
+The parser of prometheus_client reads a whole family in one step, which pauses a node with 10,000 queues for 0.3 s.
 """
 
 from collections.abc import AsyncIterator, Callable, Mapping
