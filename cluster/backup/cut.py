@@ -6,7 +6,7 @@ least what was committed at T. If they are equal, the replicas hold exactly what
 after a loss of power at T. That cut is consistent: a command is submitted after its cause in another group was
 committed, so the cause of every entry in the cut is in the cut, too.
 
-On a busy cluster no round succeeds by luck, so the leaders are asked to freeze (freeze.py). The proof needs no freeze.
+On a busy cluster no round succeeds by luck, so the leaders are asked to freeze (manager.py). The proof needs no freeze.
 """
 
 from collections.abc import Callable, Mapping, Sequence

@@ -6,8 +6,6 @@ from dataclasses import dataclass, field
 from cluster.backup import merge
 from cluster.backup.cut import CutSearch
 from cluster.backup.export import Pause
-from cluster.backup.freeze import Freezer
-from cluster.backup.holders import choose_holders
 from cluster.backup.merge import Base
 from cluster.backup.pin_set import AnyPinSet, PinSet, Replicas, low_on_disk
 from cluster.backup.remote import PinSetServer, RemotePinSet
@@ -17,7 +15,7 @@ from cluster.interfaces import LogStore
 from cluster.membership.peer import Peer
 from cluster.repair.entry_repair import EntryRepair
 from cluster.replication import version
-from cluster.replication.envelope import BackupReply, BackupRequest, Freeze
+from cluster.replication.envelope import BackupReply, BackupRequest, Freeze, Health
 from cluster.replication.group import Group, Handle
 from cluster.replication.messenger import Messenger
 from cluster.replication.turn import GroupOutput
@@ -27,6 +25,7 @@ from cluster.types import METADATA_GROUP
 STALLED_MS_MAX = 900_000
 """A backup ends if its client reads nothing for this long. The client may be waiting out an outage of its target."""
 HERE = "this node"
+AILING = Health.LOW_ON_DISK | Health.RECOVERING | Health.DEGRADED
 
 
 class BackupBusy(BackupFailed):
@@ -227,3 +226,74 @@ class BackupManager:
             if peer.up:
                 self._messenger.send(node, freeze)
         self._freezer.receive(self._node, freeze)
+
+
+def choose_holders(
+    node: int, roster: Roster, handles: Mapping[int, Handle], peers: Mapping[int, Peer]
+) -> dict[int, int]:
+    """Which node's replica of each group a backup reads. Any is right; these are likely to be current, and to stay.
+
+    For every group, a node; 0 if there is none now. `node` serves the backup.
+    """
+    return {
+        gid: _holder(node, placement.voters, handles[gid], peers)
+        for gid, placement in enumerate(roster.placements)
+    }
+
+
+def _holder(node: int, wanted: tuple[int, ...], handle: Handle, peers: Mapping[int, Peer]) -> int:
+    if handle.version < version.RELEASE_0_4:  # a shard that was just added
+        return 0
+    local = node if isinstance(handle, Group) else 0
+    if handle.id == METADATA_GROUP or (local and node in wanted):
+        return local
+
+    def unfitness(voter: int) -> tuple[bool, bool, bool]:
+        report = peers[voter].report
+        is_ailing = report is not None and bool(report.health & AILING)
+        return is_ailing, voter not in wanted, voter != handle.leader
+
+    voters = [voter for voter in handle.configuration.voters if voter in peers and peers[voter].up]
+    return min(voters, key=unfitness) if voters and handle.leader else local
+
+
+class Freezer:
+    """The freeze: for a moment, the leaders on this node propose no batches, so that all logs come to rest.
+
+    It only helps a cut to succeed (cut.py). No cut is wrong because a `Freeze` was lost, late or ignored, or because
+    a leader changed. Each freeze ends by itself, so a node that asks for one and dies blocks nobody.
+    """
+
+    def __init__(
+        self, groups: Mapping[int, Group], clock: Clock, dispatch: Callable[[Group, GroupOutput], None]
+    ) -> None:
+        self._groups = groups
+        self._clock = clock
+        self._dispatch = dispatch
+        self._requesters: dict[int, None] = {}  # the nodes that wait for this freeze
+        self._until_ms = 0
+
+    def receive(self, node: int, freeze: Freeze) -> None:
+        """Begin or end the freeze for a node. A second request joins the first one, and does not prolong it."""
+        if freeze.duration_ms:
+            if not self._requesters:
+                self._until_ms = self._clock.now_ms + freeze.duration_ms
+                for group in self._groups.values():
+                    group.intake.freeze()
+            self._requesters[node] = None
+        elif node in self._requesters:
+            del self._requesters[node]
+            if not self._requesters:
+                self._thaw()
+
+    def tick(self) -> None:
+        if self._requesters and self._clock.now_ms >= self._until_ms:
+            self._requesters.clear()
+            self._thaw()
+
+    def _thaw(self) -> None:
+        for group in self._groups.values():
+            output = GroupOutput()
+            if group.intake.thaw(output):
+                group.touch()
+            self._dispatch(group, output)

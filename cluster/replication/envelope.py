@@ -226,7 +226,7 @@ FREEZE_MS_MAX = 1_600
 
 
 class Freeze(NamedTuple):
-    """The receiver's leaders should propose no batches for this long; 0: they may go on (backup/freeze.py)."""
+    """The receiver's leaders should propose no batches for this long; 0: they may go on (backup/manager.py)."""
 
     duration_ms: int
 

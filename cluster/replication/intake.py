@@ -3,7 +3,7 @@
 A batch that is not proposed at once is one of four:
 
     deferred  a background batch waits for another batch, or for the next tick
-    frozen    all batches wait for the end of a freeze (cluster/backup/freeze.py)
+    frozen    all batches wait for the end of a freeze (cluster/backup/manager.py)
     queued    the log has no capacity: batches wait in the order of their arrival, so small ones starve no large one
     refused   the queue is full too: the batch is dropped, and requested again once its node has none queued
 

@@ -3,11 +3,10 @@
 import asyncio
 from functools import lru_cache
 from time import perf_counter
-from typing import Protocol, cast
+from typing import Final, Protocol, cast
 
 from node.auth.client_address import is_loopback
 from node.config.addresses import Address
-from node.net.byte_counter import ByteCounter
 from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY
 from node.net.remains import remains_of
 from node.session.clients.client import Row, SessionFactory
@@ -28,6 +27,9 @@ GRACE_S = 3.0
 amqp091-go takes an end that comes before its own close for a broken connection."""
 LINGER_S = 5.0
 """After a close, the client has so much time to read the output and to close its side. Then the socket is aborted."""
+POLL_S: Final = 5.0
+"""With frequent polling, the rate is the average over one to two such intervals."""
+AGE_S_MIN: Final = 1.0
 
 
 @lru_cache(maxsize=256)
@@ -281,3 +283,25 @@ class ClientSocket(asyncio.Protocol):
         self._is_ending = True
         if self._transport is None:
             self._listener.closed(self.conn)
+
+
+class ByteCounter:
+    """One direction of a socket: `total` bytes in `count` reads or writes, and their rate."""
+
+    __slots__ = ("_newer", "_older", "count", "total")
+
+    def __init__(self, start: tuple[float, int]) -> None:
+        """`start` is the time in seconds, and 0. Both directions share it, to save memory."""
+        self.total = self.count = 0
+        self._older = self._newer = start
+
+    def add(self, size_bytes: int) -> None:
+        self.total += size_bytes
+        self.count += 1
+
+    def rate(self, now_s: float) -> float:
+        """Bytes a second since an earlier call; at the first call, since the socket was opened."""
+        if now_s - self._newer[0] >= POLL_S:
+            self._older, self._newer = self._newer, (now_s, self.total)
+        since_s, before = self._older
+        return (self.total - before) / max(now_s - since_s, AGE_S_MIN)

@@ -1,9 +1,10 @@
 """Writes deltas of the WAL into LMDB: during a replay, and on the flusher's thread, but never on the event loop."""
 
+from array import array
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import accumulate, chain, takewhile
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from cluster.types import Configuration
 from node.storage.checksum import Buffer
@@ -12,7 +13,6 @@ from node.storage.errors import lacks_space
 from node.storage.journal.record import PORTION_BYTES, RowLocation
 from node.storage.live_sizes import LiveSizes
 from node.storage.lmdb import schema
-from node.storage.trims import Trims, batched
 
 TRIMS_MAX = 512
 """About so many rows are deleted in one transaction; each piece of a large entry counts. Deleting a cold one reads the
@@ -23,6 +23,26 @@ FINAL_BATCHES_MAX = 4
 TRANSACTION_BYTES_MAX = 1 << 20
 """LMDB syncs a transaction at its end, and meanwhile an append to the journal waits at the disk. With 8 MiB it waited
 5 to 7 ms, on a disk that writes 1 GiB a second."""
+
+
+class Trims(NamedTuple):
+    """Rows of one table that wait to be deleted. After a large deletion they are millions, so each takes 8 bytes.
+
+    `is_live`: they are beside the log.
+    """
+
+    is_live: bool
+    group: int
+    packed: bytes
+
+    @property
+    def indexes(self) -> Sequence[int]:
+        return array("Q", self.packed)
+
+
+def batched(group: int, indexes: Sequence[int], count_max: int, *, is_live: bool) -> Iterator[Trims]:
+    for at in range(0, len(indexes), count_max):
+        yield Trims(is_live, group, array("Q", indexes[at : at + count_max]).tobytes())
 
 
 class FlushTarget(Protocol):

@@ -15,7 +15,7 @@ from node.backup.catalog import Catalog
 from node.backup.errors import BackupError, Dropped
 from node.backup.take import CUTS_MAX
 from node.backup.targets.address import open_target
-from node.cli import backup_source
+from node.cli import backups as backup_commands
 from tests.backup.fake_cluster import FakeCluster, Notes, stored_entries
 
 
@@ -62,11 +62,11 @@ def test_only_a_stream_that_has_waited_counts_as_dropped(
     monkeypatch: pytest.MonkeyPatch, wait_s: int, kind: type
 ) -> None:
     now_s = 0
-    monkeypatch.setattr(backup_source, "time", SimpleNamespace(monotonic=lambda: now_s))
+    monkeypatch.setattr(backup_commands, "time", SimpleNamespace(monotonic=lambda: now_s))
     response = contextlib.nullcontext(io.BytesIO(encode(Header.of([]))))
     api: Any = SimpleNamespace(stream=lambda *_, **__: response, target=SimpleNamespace(where="n1"))
     records: Iterator[Record]
-    with backup_source.ApiSource(api, Notes()).cut(None, {}) as records:
+    with backup_commands.ApiSource(api, Notes()).cut(None, {}) as records:
         next(records)
         now_s += wait_s
         with pytest.raises(BackupError, match="broke off") as raised:

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from node.protocols.amqp091.wire import methods as m
-from node.runtime.memory_holders import holding_most
 from node.runtime.out_of_memory import HOLD_S_MIN, NOTE, STABLE_S, OutOfMemory
+from node.runtime.resource_alarms import holding_most
 from node.session.flow_control.memory_guard import UNMEASURED, Room
 from tests.links.pair import Network
 from tests.management.advice import advice_of

@@ -13,9 +13,9 @@ from node.config.settings import Config, ConfigError, load
 from node.runtime.processes.channel import ORDERS_VARIABLE, Orders, read_orders
 from node.runtime.processes.child import RESTARTS_MAX, STABLE_S, Child
 from node.runtime.processes.directories import directory_of, is_member, retire, stored_processes
-from node.runtime.processes.ports import claim_ports
 from node.runtime.processes.shares import check_shares, further_process, share_of
 from node.runtime.processes.siblings import process_config
+from node.runtime.processes.supervisor import claim_ports
 from node.storage.data_directory import StartupError
 from node.storage.roster_file import StoredRoster, write_roster
 from tests.rosters import roster_of, with_active

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from node.auth.oauth.rich_authorization import scopes_of_details
+from node.session.access.token_scopes import ACTIONS, matches, read_wildcard
 
 USER_CLAIMS: Final = ("sub", "client_id")
 KEYCLOAK_SCOPES: Final = "authorization.permissions.scopes"
@@ -15,6 +15,7 @@ USUAL_SCOPE_CLAIMS: Final = (
 """Where providers put roles. They count only if the operator names them: they may be meant for another service."""
 SHOWN_SCOPES_MAX: Final = 10
 SHOWN_CHARS_MAX: Final = 80
+_TAGS: Final = ("administrator", "monitoring", "management", "policymaker")
 
 
 @dataclass(slots=True, frozen=True, kw_only=True)
@@ -91,3 +92,40 @@ def _strings(value: object) -> list[str]:
     if isinstance(value, str):
         return value.split()
     return [each for each in value if isinstance(each, str)] if isinstance(value, list) else []
+
+
+def scopes_of_details(details: object, *, server_id: str, server_type: str) -> list[str]:
+    """Turns the claim `authorization_details` (Rich Authorization Requests, RFC 9396) into scopes, as RabbitMQ does.
+
+    An entry has `actions` and `locations`, such as `cluster:ID/vhost:NAME/queue:NAME/routing-key:KEY`. Only entries of
+    `server_type` count, and only locations in the cluster `server_id`.
+    """
+    scopes: list[str] = []
+    for entry in details if isinstance(details, list) else []:
+        if not isinstance(entry, dict) or entry.get("type") != server_type:
+            continue
+        resources = [
+            resource for each in _listed(entry.get("locations")) if (resource := _resource(each, server_id))
+        ]
+        actions = _listed(entry.get("actions")) if resources else []
+        scopes += [f"{server_id}.tag:{tag}" for tag in _TAGS if tag in actions]
+        scopes += [
+            f"{server_id}.{action}:{each}" for action in ACTIONS if action in actions for each in resources
+        ]
+    return scopes
+
+
+def _resource(location: str, server_id: str) -> str | None:
+    """`VHOST/NAME/KEY` of a location; None: it is in another cluster, or names a queue and another exchange."""
+    pairs = [[word for word in part.split(":") if word] for part in location.split("/")]
+    parts = {pair[0]: pair[1] for pair in pairs if len(pair) > 1}
+    if "cluster" not in parts or not matches(read_wildcard(parts["cluster"]), server_id):
+        return None
+    name = parts.get("queue", parts.get("exchange", "*"))
+    if parts.get("exchange", name) != name:
+        return None
+    return f"{parts.get('vhost', '*')}/{name}/{parts.get('routing-key', '*')}"
+
+
+def _listed(value: object) -> list[str]:
+    return [each for each in (value if isinstance(value, list) else [value]) if isinstance(each, str)]

@@ -1,16 +1,19 @@
 """Where the keys for tokens come from: a file, or an address of the OAuth 2 server. Reading them blocks a thread."""
 
 import asyncio
+import contextlib
 import json
 import ssl
+import urllib.request
+from base64 import b64encode
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
+from urllib.parse import unquote, urlsplit
 
 import aiohttp
 
 from cluster.backoff import Backoff
 from node.auth.oauth.keys import Key, KeysError, read_keys
-from node.auth.oauth.proxy import proxy_for
 from node.config.pem import as_file, clean_pem, read_pem
 from node.config.textfile import TextError
 from node.limits import HANDSHAKE_TIMEOUT_MS
@@ -168,3 +171,35 @@ def _read(data: bytes, where: str) -> list[Key]:
         return read_keys(clean_pem(data, "it"))
     except (KeysError, TextError) as error:
         raise KeysError(f"cannot use {where}: {error}") from None
+
+
+class Proxy(NamedTuple):
+    """The login is in `headers`, so that `url` may be logged."""
+
+    url: str
+    headers: dict[str, str]
+
+
+def proxy_for(url: str) -> Proxy | None:
+    """The proxy through which the OAuth 2 server is reached, as HTTPS_PROXY and NO_PROXY name it.
+
+    aiohttp's option trust_env would also send the passwords of `~/.netrc`, and takes no proxy without a scheme.
+
+    None if `url` is reached directly. The rules are botocore's, for S3. Raises ValueError.
+    """
+    server = urlsplit(url)
+    address = urllib.request.getproxies().get(server.scheme)
+    if not address or urllib.request.proxy_bypass(server.netloc.rpartition("@")[2]):
+        return None
+    with contextlib.suppress(ValueError):  # its text may quote the password
+        return _parse(address if "://" in address else f"http://{address}")
+    raise ValueError(f"{server.scheme.upper()}_PROXY is not http://[user:password@]host:port")
+
+
+def _parse(address: str) -> Proxy:
+    proxy = urlsplit(address)
+    if proxy.scheme not in ("http", "https") or not proxy.hostname or proxy.port == 0:
+        raise ValueError(address)
+    login = f"{unquote(proxy.username or '')}:{unquote(proxy.password or '')}".encode()
+    headers = {"Proxy-Authorization": f"Basic {b64encode(login).decode()}"} if proxy.username else {}
+    return Proxy(f"{proxy.scheme}://{proxy.netloc.rpartition('@')[2]}", headers)

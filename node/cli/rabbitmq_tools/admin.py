@@ -2,12 +2,14 @@
 
 import base64
 import configparser
+import json
 import sys
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from node.cli.http_client import Target
-from node.cli.rabbitmq_tools.admin_output import show
+from node.cli.output import find, printable
 from node.cli.rabbitmq_tools.api import Api, Failure, Refused, local_target, parse_json, split_options
 from node.system.local_secret import USER
 
@@ -17,6 +19,7 @@ SHORT = {
 }  # fmt: skip
 SWITCHES = {"quiet", "sort_reverse", "ssl", "non_interactive"}
 JSON_FIELDS = ("arguments", "definition", "priority", "value", "properties")
+FIRST = ("vhost", "name", "type", "source", "destination", "destination_type", "routing_key")
 
 
 class Kind(NamedTuple):
@@ -183,3 +186,51 @@ def _body(noun: str, fields: dict[str, str]) -> dict[str, Any]:
     if noun == "publish" and "payload" not in body:
         body |= {"payload": base64.b64encode(sys.stdin.buffer.read()).decode(), "payload_encoding": "base64"}
     return body
+
+
+def show(answer: Any, columns: list[str], options: Mapping[str, str]) -> str | None:
+    """Print the items, or return the line that says that there are none. Without `columns`, all plain fields."""
+    items, form = answer if isinstance(answer, list) else [answer], options.get("format", "table")
+    if form in ("raw_json", "pretty_json"):
+        print(json.dumps(items, indent=2 if form == "pretty_json" else None, sort_keys=True))
+        return None
+    if not items:
+        return "No items"
+    if not columns:
+        plain = {
+            key
+            for item in items
+            for key, value in item.items()
+            if not isinstance(value, dict) or key in ("definition", "value")
+        }
+        columns = [key for key in FIRST if key in plain] + sorted(plain.difference(FIRST))
+    rows = [[printable(_cell(find(item, column))) for column in columns] for item in items]
+    if form == "table":
+        _print_table(columns, rows)
+    elif form == "tsv":
+        print("\n".join("\t".join(row) for row in (rows if "quiet" in options else [columns, *rows])))
+    elif form == "bash":
+        print(" ".join(printable(item.get("name", "")) for item in items))
+    else:
+        raise Failure(
+            f"this is Warren, whose formats are table, tsv, bash, raw_json and pretty_json, not {form}"
+        )
+    return None
+
+
+def _print_table(columns: list[str], rows: list[list[str]]) -> None:
+    widths = [max(map(len, cells)) for cells in zip(columns, *rows, strict=True)]
+    rule = "+".join(["", *("-" * (width + 2) for width in widths), ""])
+
+    def line(cells: list[str], align: str) -> str:
+        return "|".join(
+            ["", *(f" {cell:{align}{width}} " for cell, width in zip(cells, widths, strict=True)), ""]
+        )
+
+    print("\n".join([rule, line(columns, "^"), rule, *(line(row, "<") for row in rows), rule]))
+
+
+def _cell(value: object) -> str:
+    if isinstance(value, list) and all(isinstance(each, str) for each in value):
+        return " ".join(value)
+    return json.dumps(value) if isinstance(value, dict | list) else "" if value is None else str(value)

@@ -4,22 +4,25 @@ It takes no part in the cluster. It holds the lock and the pid file of the node'
 processes report. If it is killed, the kernel kills them.
 """
 
+import errno
 import logging
 import os
 import secrets
 import select
 import signal
+import socket
 import time
 from types import FrameType
 
 from cluster.roster import Departure
 from node.config.addresses import Address, Member
 from node.config.settings import Config
+from node.net.sockets import listen
 from node.runtime.processes.channel import Report, Reports, receive, send
 from node.runtime.processes.child import Child
 from node.runtime.processes.directories import directory_of, empty_trash, is_member, retire, stored_processes
-from node.runtime.processes.ports import claim_ports
-from node.runtime.processes.shares import check_shares
+from node.runtime.processes.shares import address_of, check_shares
+from node.runtime.protocols import configured_ports
 from node.storage.data_directory import StartupError, claim, describe
 from node.storage.roster_file import read_roster
 from node.system import logs
@@ -215,3 +218,36 @@ class Supervisor:
 
 def _how(code: int) -> str:
     return f"by signal {-code}" if code else "by itself"
+
+
+def claim_ports(config: Config, processes: list[int]) -> list[socket.socket]:
+    """The supervisor's check that the ports of a node are free, and its claim to those that the processes share.
+
+    Returns the claims, which hold while they are open. Raises StartupError.
+    """
+    claims = []
+    for port, address in configured_ports(config):
+        # Without SO_REUSEPORT, so that any listener is in the way.
+        for probe in listen(address, port.setting):
+            with probe:
+                claims.append(_claim(Address(*probe.getsockname()[:2]), port.setting))
+    for process in processes:
+        purpose = "cluster" if process == 1 else f"cluster, process {process}; see cluster_port_step"
+        for probe in listen(address_of(config, config.cluster, process), purpose):
+            probe.close()
+    return claims
+
+
+def _claim(address: Address, purpose: str) -> socket.socket:
+    """Two nodes that do not listen yet would both pass the probe, and then get half of each other's clients.
+
+    An abstract socket is a lock with the scope of a port: the network namespace.
+    """
+    claim = socket.socket(socket.AF_UNIX)
+    try:
+        claim.bind(f"\0warren/{address}")
+    except OSError as error:
+        claim.close()
+        if error.errno == errno.EADDRINUSE:
+            raise StartupError(f"cannot listen on {address} ({purpose}): {describe(error)}") from error
+    return claim
