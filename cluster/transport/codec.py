@@ -35,7 +35,7 @@ from cluster.replication.envelope import (
     SnapshotPartReply,
 )
 from cluster.transport.frames import join, split
-from cluster.transport.released import notes
+from cluster.transport.legacy import notes
 from cluster.types import Configuration, Entry, SnapshotMeta
 from cluster.wire import peer_pb2 as pb
 

@@ -20,7 +20,7 @@ from cluster.replication.envelope import (
     RepairReply,
     SnapshotPart,
 )
-from cluster.transport.released import notes
+from cluster.transport.legacy import notes
 
 LANE_BYTES_MAX = 64 << 20
 """Bytes that may wait for one peer. Further envelopes are dropped: Raft and the command pipelines send them again."""

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from typing import Any, Final, NamedTuple, TypeVar
 
 from cluster.roster import node_name_of
-from cluster.transport.released.queries import from_released, to_released
+from cluster.transport.legacy.queries import from_released, to_released
 from cluster.types import Query
 from node.system.cooperative import yield_if_due
 

@@ -21,7 +21,7 @@ from cluster.replication.envelope import (
     SnapshotPartReply,
 )
 from cluster.roster import Roster
-from cluster.transport.released import notes
+from cluster.transport.legacy import notes
 
 LINES_KEPT = 40
 

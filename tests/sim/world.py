@@ -15,7 +15,7 @@ from typing import Any, Protocol
 from cluster.interfaces import DamagedRow
 from cluster.replication.envelope import Envelope, RelayFrame, SnapshotPart
 from cluster.replication.version import FIRST, NewerVersion, incompatibility
-from cluster.transport.released import notes
+from cluster.transport.legacy import notes
 from tests.sim.disk import Disk
 from tests.sim.trace import LINES_KEPT, Line
 

@@ -14,7 +14,7 @@ from cluster.replication.envelope import Batch, Envelope
 from cluster.transport.codec import from_bytes, to_bytes
 from cluster.transport.frames import join, split
 from cluster.transport.hello import BULK, CONTROL, PeerIdentity, hello_frame
-from cluster.transport.released import notes
+from cluster.transport.legacy import notes
 from cluster.wire import peer_pb2 as pb
 from tests.cluster.transport.caller import SECRET, proved_call
 from tests.cluster.transport.test_codec import PEER_MESSAGES, full_envelope

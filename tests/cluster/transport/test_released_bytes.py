@@ -32,7 +32,7 @@ from cluster.replication.envelope import (
     UsageReport,
 )
 from cluster.transport.codec import from_bytes, to_bytes
-from cluster.transport.released import notes
+from cluster.transport.legacy import notes
 from cluster.types import Configuration, Entry, SnapshotMeta
 from node.relay import payload
 
