@@ -4,6 +4,7 @@ Sender, boot, source and target are not encoded: they follow from the stream. Th
 a shortcut through `_round_codec.pyx`, if that was built.
 """
 
+from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Any
 
@@ -16,12 +17,17 @@ from cluster.replication.envelope import (
     Beat,
     Envelope,
     Expect,
+    Flows,
+    FlowSubscription,
     Freeze,
     Health,
     HealthReport,
     Invalidate,
     InvalidateReply,
+    MemoryReport,
     PeerMessage,
+    RecordsReply,
+    RecordsRequest,
     RelayFrame,
     RelayRequest,
     RelayStatus,
@@ -33,6 +39,8 @@ from cluster.replication.envelope import (
     SnapshotOffer,
     SnapshotPart,
     SnapshotPartReply,
+    StoredBytes,
+    UsageReport,
 )
 from cluster.transport.frames import join, split
 from cluster.transport.legacy import notes
@@ -187,7 +195,16 @@ _NAMES: dict[type, str] = {
     BackupReply: "backup_reply",
     Invalidate: "invalidate",
     InvalidateReply: "invalidate_reply",
+    RecordsRequest: "records_request",
+    RecordsReply: "records_reply",
+    Flows: "flows",
+    FlowSubscription: "flow_subscription",
+    StoredBytes: "stored_bytes",
+    UsageReport: "usage_report",
+    MemoryReport: "memory_report",
 }
+_ROW_WIDTHS = {"spans": 4, "flows": 4, "shards": 3}
+"""The fields that are rows of numbers."""
 _TYPES: dict[str, Any] = {name: kind for kind, name in _NAMES.items()}
 
 
@@ -202,6 +219,10 @@ def _write_peer_message(out: pb.PeerMessage, message: PeerMessage, data: list[by
     for name, value in zip(message._fields, message, strict=True):
         if name == "payload":
             data.append(value)
+        elif name == "by_vhost":
+            proto.by_vhost.update(value)
+        elif name in _ROW_WIDTHS:
+            getattr(proto, name).extend([pb.Numbers(values=row) for row in value])
         elif not isinstance(value, tuple):
             setattr(proto, name, value)
         elif name == "entries":
@@ -230,6 +251,12 @@ def _read_peer_message(proto: pb.PeerMessage, next_payload: NextPayload) -> Peer
             values.append(_read_entries(value, next_payload))
         elif name == "meta":
             values.append(_read_meta(value))
+        elif name == "by_vhost":
+            values.append(Counter(dict(value)))
+        elif name in _ROW_WIDTHS:
+            if any(len(row.values) != _ROW_WIDTHS[name] for row in value):
+                raise ValueError(f"a malformed row of {name}")
+            values.append(tuple([tuple(row.values) for row in value]))
         else:
             values.append(tuple([(row.key, row.value) for row in value] if name == "rows" else value))
     message: PeerMessage = _TYPES[content]._make(values)

@@ -199,7 +199,7 @@ class Shortage(_message.Message):
     def __init__(self, node: _Optional[int] = ..., health: _Optional[int] = ...) -> None: ...
 
 class PeerMessage(_message.Message):
-    __slots__ = ("offer", "accept", "part", "part_reply", "checksum_report", "repair_request", "repair_reply", "resync_vote", "roster_proposal", "freeze", "relay_status", "relay_request", "relay_frame", "relay_note", "backup_request", "backup_reply", "invalidate", "invalidate_reply")
+    __slots__ = ("offer", "accept", "part", "part_reply", "checksum_report", "repair_request", "repair_reply", "resync_vote", "roster_proposal", "freeze", "relay_status", "relay_request", "relay_frame", "relay_note", "backup_request", "backup_reply", "invalidate", "invalidate_reply", "records_request", "records_reply", "flows", "flow_subscription", "stored_bytes", "usage_report", "memory_report")
     OFFER_FIELD_NUMBER: _ClassVar[int]
     ACCEPT_FIELD_NUMBER: _ClassVar[int]
     PART_FIELD_NUMBER: _ClassVar[int]
@@ -218,6 +218,13 @@ class PeerMessage(_message.Message):
     BACKUP_REPLY_FIELD_NUMBER: _ClassVar[int]
     INVALIDATE_FIELD_NUMBER: _ClassVar[int]
     INVALIDATE_REPLY_FIELD_NUMBER: _ClassVar[int]
+    RECORDS_REQUEST_FIELD_NUMBER: _ClassVar[int]
+    RECORDS_REPLY_FIELD_NUMBER: _ClassVar[int]
+    FLOWS_FIELD_NUMBER: _ClassVar[int]
+    FLOW_SUBSCRIPTION_FIELD_NUMBER: _ClassVar[int]
+    STORED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    USAGE_REPORT_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_REPORT_FIELD_NUMBER: _ClassVar[int]
     offer: SnapshotOffer
     accept: SnapshotAccept
     part: SnapshotPart
@@ -236,7 +243,14 @@ class PeerMessage(_message.Message):
     backup_reply: BackupReply
     invalidate: Invalidate
     invalidate_reply: InvalidateReply
-    def __init__(self, offer: _Optional[_Union[SnapshotOffer, _Mapping]] = ..., accept: _Optional[_Union[SnapshotAccept, _Mapping]] = ..., part: _Optional[_Union[SnapshotPart, _Mapping]] = ..., part_reply: _Optional[_Union[SnapshotPartReply, _Mapping]] = ..., checksum_report: _Optional[_Union[ChecksumReport, _Mapping]] = ..., repair_request: _Optional[_Union[RepairRequest, _Mapping]] = ..., repair_reply: _Optional[_Union[RepairReply, _Mapping]] = ..., resync_vote: _Optional[_Union[ResyncVote, _Mapping]] = ..., roster_proposal: _Optional[_Union[RosterProposal, _Mapping]] = ..., freeze: _Optional[_Union[Freeze, _Mapping]] = ..., relay_status: _Optional[_Union[RelayStatus, _Mapping]] = ..., relay_request: _Optional[_Union[RelayRequest, _Mapping]] = ..., relay_frame: _Optional[_Union[RelayFrame, _Mapping]] = ..., relay_note: _Optional[_Union[RelayNote, _Mapping]] = ..., backup_request: _Optional[_Union[BackupRequest, _Mapping]] = ..., backup_reply: _Optional[_Union[BackupReply, _Mapping]] = ..., invalidate: _Optional[_Union[Invalidate, _Mapping]] = ..., invalidate_reply: _Optional[_Union[InvalidateReply, _Mapping]] = ...) -> None: ...
+    records_request: RecordsRequest
+    records_reply: RecordsReply
+    flows: Flows
+    flow_subscription: FlowSubscription
+    stored_bytes: StoredBytes
+    usage_report: UsageReport
+    memory_report: MemoryReport
+    def __init__(self, offer: _Optional[_Union[SnapshotOffer, _Mapping]] = ..., accept: _Optional[_Union[SnapshotAccept, _Mapping]] = ..., part: _Optional[_Union[SnapshotPart, _Mapping]] = ..., part_reply: _Optional[_Union[SnapshotPartReply, _Mapping]] = ..., checksum_report: _Optional[_Union[ChecksumReport, _Mapping]] = ..., repair_request: _Optional[_Union[RepairRequest, _Mapping]] = ..., repair_reply: _Optional[_Union[RepairReply, _Mapping]] = ..., resync_vote: _Optional[_Union[ResyncVote, _Mapping]] = ..., roster_proposal: _Optional[_Union[RosterProposal, _Mapping]] = ..., freeze: _Optional[_Union[Freeze, _Mapping]] = ..., relay_status: _Optional[_Union[RelayStatus, _Mapping]] = ..., relay_request: _Optional[_Union[RelayRequest, _Mapping]] = ..., relay_frame: _Optional[_Union[RelayFrame, _Mapping]] = ..., relay_note: _Optional[_Union[RelayNote, _Mapping]] = ..., backup_request: _Optional[_Union[BackupRequest, _Mapping]] = ..., backup_reply: _Optional[_Union[BackupReply, _Mapping]] = ..., invalidate: _Optional[_Union[Invalidate, _Mapping]] = ..., invalidate_reply: _Optional[_Union[InvalidateReply, _Mapping]] = ..., records_request: _Optional[_Union[RecordsRequest, _Mapping]] = ..., records_reply: _Optional[_Union[RecordsReply, _Mapping]] = ..., flows: _Optional[_Union[Flows, _Mapping]] = ..., flow_subscription: _Optional[_Union[FlowSubscription, _Mapping]] = ..., stored_bytes: _Optional[_Union[StoredBytes, _Mapping]] = ..., usage_report: _Optional[_Union[UsageReport, _Mapping]] = ..., memory_report: _Optional[_Union[MemoryReport, _Mapping]] = ...) -> None: ...
 
 class RelayStatus(_message.Message):
     __slots__ = ("group", "meta", "revision", "epoch", "sent")
@@ -283,6 +297,75 @@ class RelayNote(_message.Message):
     GROUP_FIELD_NUMBER: _ClassVar[int]
     group: int
     def __init__(self, group: _Optional[int] = ...) -> None: ...
+
+class RecordsRequest(_message.Message):
+    __slots__ = ("group", "spans")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    SPANS_FIELD_NUMBER: _ClassVar[int]
+    group: int
+    spans: _containers.RepeatedCompositeFieldContainer[Numbers]
+    def __init__(self, group: _Optional[int] = ..., spans: _Optional[_Iterable[_Union[Numbers, _Mapping]]] = ...) -> None: ...
+
+class RecordsReply(_message.Message):
+    __slots__ = ("group", "repairing")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    REPAIRING_FIELD_NUMBER: _ClassVar[int]
+    group: int
+    repairing: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, group: _Optional[int] = ..., repairing: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class Flows(_message.Message):
+    __slots__ = ("group", "flows")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    FLOWS_FIELD_NUMBER: _ClassVar[int]
+    group: int
+    flows: _containers.RepeatedCompositeFieldContainer[Numbers]
+    def __init__(self, group: _Optional[int] = ..., flows: _Optional[_Iterable[_Union[Numbers, _Mapping]]] = ...) -> None: ...
+
+class FlowSubscription(_message.Message):
+    __slots__ = ("group", "uids")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    UIDS_FIELD_NUMBER: _ClassVar[int]
+    group: int
+    uids: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, group: _Optional[int] = ..., uids: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class StoredBytes(_message.Message):
+    __slots__ = ("group", "by_vhost")
+    class ByVhostEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    BY_VHOST_FIELD_NUMBER: _ClassVar[int]
+    group: int
+    by_vhost: _containers.ScalarMap[str, int]
+    def __init__(self, group: _Optional[int] = ..., by_vhost: _Optional[_Mapping[str, int]] = ...) -> None: ...
+
+class UsageReport(_message.Message):
+    __slots__ = ("free_bytes", "shards")
+    FREE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    SHARDS_FIELD_NUMBER: _ClassVar[int]
+    free_bytes: int
+    shards: _containers.RepeatedCompositeFieldContainer[Numbers]
+    def __init__(self, free_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[Numbers, _Mapping]]] = ...) -> None: ...
+
+class MemoryReport(_message.Message):
+    __slots__ = ("free_bytes", "reserve_bytes")
+    FREE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    RESERVE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    free_bytes: int
+    reserve_bytes: int
+    def __init__(self, free_bytes: _Optional[int] = ..., reserve_bytes: _Optional[int] = ...) -> None: ...
+
+class Numbers(_message.Message):
+    __slots__ = ("values",)
+    VALUES_FIELD_NUMBER: _ClassVar[int]
+    values: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, values: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Freeze(_message.Message):
     __slots__ = ("duration_ms",)

@@ -4,6 +4,8 @@ from collections import Counter
 from dataclasses import fields
 from typing import get_args
 
+import pytest
+
 from cluster.raft import rpc
 from cluster.replication.checksums import ChecksumReport
 from cluster.replication.envelope import (
@@ -39,6 +41,7 @@ from cluster.replication.envelope import (
     UsageReport,
 )
 from cluster.transport.codec import from_bytes, to_bytes
+from cluster.transport.legacy import notes
 from cluster.transport.send_queue import BULKY, merge, split_by_lane
 from cluster.types import Configuration, Entry, SnapshotMeta
 
@@ -149,3 +152,18 @@ def test_splitting_and_merging_lose_nothing() -> None:
     whole.peer_messages = [*large, *[message for message in PEER_MESSAGES if type(message) not in BULKY]]
     assert split.bulk == whole
     assert split_by_lane(Envelope(1, 77, 78)).bulk is None
+
+
+def test_replacements_of_the_notes_are_read(monkeypatch) -> None:
+    """The next release may send them."""
+    sent = [each for each in PEER_MESSAGES if type(each) in notes.NUMBERS]
+    sent.append(StoredBytes(4, Counter({"/": 1 << 40, "\u00e4": 1})))
+    envelope = Envelope(1, 77, 78, peer_messages=sent)
+    as_notes = to_bytes(envelope)
+    monkeypatch.setattr(notes, "NUMBERS", {})
+    assert to_bytes(envelope) != as_notes
+    assert from_bytes(to_bytes(envelope), sender=1, boot=77, receiver=2).peer_messages == sent
+    with pytest.raises(ValueError, match="a malformed row of flows"):
+        from_bytes(
+            to_bytes(Envelope(1, 77, 78, peer_messages=[Flows(4, ((5,),))])), sender=1, boot=77, receiver=2
+        )
