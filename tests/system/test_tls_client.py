@@ -85,6 +85,13 @@ def shake_hands(client: ssl.SSLContext, server: ssl.SSLContext, name: str = NAME
     ends[0].do_handshake()
 
 
+@pytest.mark.parametrize("client", list(CLIENTS)[:-1])
+def test_ca_is_read_as_windows_saves_it(client: str, tmp_path: Path) -> None:
+    server, ca = make_server(tmp_path), tmp_path / "ca.pem"
+    ca.write_text(ca.read_text(), encoding="utf-16", newline="\r\n")
+    shake_hands(CLIENTS[client](ca), server)
+
+
 @pytest.mark.parametrize("client", CLIENTS)
 def test_plain_ca_is_taken_and_the_server_is_verified(
     client: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

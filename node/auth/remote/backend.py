@@ -1,11 +1,14 @@
 """What a node needs of a server that decides logins and permissions."""
 
 import ssl
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
+from node.config.pem import as_file, read_pem
 from node.config.settings import ConfigError
+from node.config.textfile import TextError
 from node.session.access.remote_grant import Question
 from node.system.tls_client import verifying_context
 
@@ -69,15 +72,17 @@ def client_context(
     """It always verifies the server and its name. `prefix` is that of the settings. Raises ConfigError."""
     setting = "ca_file"
     try:
-        context = verifying_context(ca)
+        with as_file(read_pem(ca)) if ca else nullcontext() as path:
+            context = verifying_context(path)
         if certificate is not None:
             setting = "certificate_file"
-            context.load_cert_chain(certificate, key, password="")  # without one, OpenSSL would prompt
+            with as_file(b"\n".join([read_pem(each) for each in (certificate, key) if each])) as path:
+                context.load_cert_chain(path, password="")  # without one, OpenSSL would prompt
     except ssl.SSLError:
         needs = (
             "certificates" if setting == "ca_file" else "a certificate whose key is there without a password"
         )
         raise ConfigError(f"{prefix}_{setting}: must have {needs}, in PEM") from None
-    except OSError as error:
-        raise ConfigError(f"{prefix}_{setting}: cannot be read: {error.strerror}") from None
+    except TextError as error:
+        raise ConfigError(f"{prefix}_{setting}: {error}") from None
     return context

@@ -128,7 +128,7 @@ def test_stored_users_stay_if_both_servers_lack_their_keys(container: Container)
 
 
 def test_mistake_in_warrens_own_setting_stops_the_start(container: Container) -> None:
-    with pytest.raises(ConfigError, match="ldap_ca_file: cannot be read"):
+    with pytest.raises(ConfigError, match="ldap_ca_file: cannot read "):
         container.load(
             f"{LDAP}auth_backends.1 = ldap",
             RABBITMQ_ENABLED_PLUGINS=PLUGINS,
