@@ -18,6 +18,7 @@ from node.errors import AmqpError
 from tests.multiplying.work import play, rows_of, worst_lines
 from tests.multiplying.work_scenes import METADATA_SCENES, SHARD_SCENES, Scene
 from tests.multiplying.work_table import BLOCKS, METADATA_ROWS, NONE, SHARD_ROWS, Growth
+from tests.sweeps import sweep
 
 SLACK = 1.25
 SLACK_LINES = 100
@@ -72,7 +73,25 @@ def test_command_of_each_row_is_applied_and_accepted_in_some_scene() -> None:
     assert [row.name for row in (*SHARD_ROWS, *METADATA_ROWS) if id(row) not in accepted] == []
 
 
-@pytest.mark.parametrize("scene", [*SHARD_SCENES, *METADATA_SCENES], ids=lambda scene: scene.name)
+SCENES = [*SHARD_SCENES, *METADATA_SCENES]
+SAMPLE = (
+    "plain",
+    "ordered",
+    "stream",
+    "retaining",
+    "dead letters",
+    "consumers",
+    "MQTT sessions",
+    "bindings",
+    "links",
+)
+
+
+@pytest.mark.parametrize(
+    "scene",
+    sweep(SCENES, sample=[each for each in SCENES if each.name in SAMPLE]),
+    ids=lambda scene: scene.name,
+)
 def test_worst_turn_grows_no_more_than_its_row_says(scene: Scene) -> None:
     few, many = scene.build(scene.small), scene.build(10 * scene.small)
     lines, excessive = [], []
