@@ -403,7 +403,7 @@ class NodeCore:
             if not self.host.has_work():
                 break
         self._leader_tasks.run()
-        if self.metadata.moves.active or self.frontend.moves.has_work:
+        if self.metadata.moves.active or self.frontend.moves.has_work or self.frontend.moves.ended.waits:
             self.move_policy.watch()
             self.frontend.moves.step()
             self.mover.step()

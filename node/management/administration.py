@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import time
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Generator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -31,7 +31,7 @@ from node.management.links import await_stopped
 from node.management.queries import Queries
 from node.session.access.token_scopes import Identity
 from node.session.flow_control import charges
-from node.session.pending_requests import NoReply, Runner, Script
+from node.session.pending_requests import Args, NoReply, Runner, Script, T
 from node.session.topology.queue_creation import arguments_command, create_command
 from node.system.cooperative import yield_if_due, yield_to_loop
 
@@ -183,9 +183,7 @@ class Administration:
     async def _admit(self, charge: charges.Charge, note: str = "") -> None:
         """Raises ResourceError if the memory guard refuses the charge."""
         guard = self._core.frontend.context.memory
-        taken: asyncio.Future[object] = asyncio.get_running_loop().create_future()
-        guard.when_due(charge, lambda: taken.set_result(guard.take(None, charge)))
-        if refusal := await asyncio.shield(taken):
+        if refusal := await self.run(guard.admit, charge):
             raise ResourceError(f"{refusal}{note}")
 
     async def change_queue(
@@ -273,14 +271,12 @@ class Administration:
 
     async def await_metadata(self, timeout_s: float = METADATA_WAIT_S_MAX) -> bool:
         """Wait until this node has its lease, and follows the metadata closely. False: the time is over."""
-        current, sync = asyncio.Event(), self._core.frontend.metadata_sync
-        sync.wait(current, current.set)
-        if not current.is_set():
-            self._wake()
-            with suppress(TimeoutError):
-                await asyncio.wait_for(current.wait(), timeout_s)
-            sync.cancel(current)
-        return current.is_set()
+        try:
+            async with asyncio.timeout(timeout_s):
+                await self.run(self._core.frontend.metadata_sync.await_current)
+        except TimeoutError:
+            return False
+        return True
 
     async def read_barrier(self) -> bool:
         """Like `catch_up`, but it writes nothing, and returns False soon if no quorum responds."""
@@ -350,7 +346,7 @@ class Administration:
     async def await_moves(self, uids: Collection[int]) -> None:
         """Wait while one of these queues moves between shards. Look its record up afterwards."""
         while self._core.frontend.moves.is_any_moving(uids):
-            await self._ask(METADATA_GROUP, self._core.frontend.moves.wait)
+            await self.run(lambda runner: runner.wait(self._core.frontend.moves.ended, has_deadline=True))
 
     async def query_queue(self, record: QueueRecord) -> object:
         """Wait until this node has applied all earlier operations on a queue; returns the queue's state."""
@@ -365,18 +361,32 @@ class Administration:
         self, group: int, send: Callable[[int], None], user: str = INTERNAL_USER
     ) -> asyncio.Future[object]:
         """The reply to the request whose id `send` gets. Events name `user` as their actor."""
-        reply: asyncio.Future[object] = asyncio.get_running_loop().create_future()
-        self._core.frontend.context.requests.run(_pass_reply, group, send, reply, user=user)
-        self._wake()
+
+        def ask(runner: Runner) -> Generator[None, Any, object]:
+            send(runner.request(group, has_deadline=True))
+            return (yield)
+
+        return self.run(ask, user=user)
+
+    def run(
+        self,
+        script: Callable[[Runner, *Args], Generator[None, Any, T]],
+        *args: *Args,
+        user: str = INTERNAL_USER,
+    ) -> asyncio.Future[T]:
+        """The result of a script, which starts at once. Cancelling the future closes it."""
+        reply: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+        requests = self._core.frontend.context.requests
+        started = requests.run(lambda runner: _pass_result(script(runner, *args), reply), user=user)
+        if not reply.done():
+            reply.add_done_callback(lambda _: started.close())
+            self._wake()
         return reply
 
 
-def _pass_reply(
-    runner: Runner, group: int, send: Callable[[int], None], reply: asyncio.Future[object]
-) -> Script:
-    send(runner.request(group, has_deadline=True))
+def _pass_result(script: Generator[None, Any, T], reply: asyncio.Future[T]) -> Script:
     try:
-        value = yield
+        value = yield from script
     except NoReply as error:
         if not reply.cancelled():
             reply.set_exception(UnansweredError(NO_QUORUM if error.is_expired else CUT_OFF))

@@ -76,7 +76,7 @@ class SessionContext:
     __slots__ = (
         "_plans", "_token_plans", "channel_counts", "closes", "consumers", "counters", "dirty", "events",
         "input_budget", "lag_control", "local_transient", "locator", "memory", "metadata_sync", "moves", "node",
-        "options", "output_budget", "outputs", "pressure", "queue_creator", "readers", "repair_waits", "requests",
+        "options", "output_budget", "outputs", "pressure", "queue_creator", "readers", "requests",
         "stalled", "successions", "taps", "throttles", "tickets", "timers", "topics", "windows",
     )  # fmt: skip
 
@@ -94,7 +94,7 @@ class SessionContext:
         self.readers = Readers()
         self.counters = NodeCounters(node.now_ms(), self._flush_counts)
         self.outputs: list[Output] = []
-        self.requests = PendingRequests(node, options.request_timeout_ms)
+        self.requests = PendingRequests(node, self.timers, options.request_timeout_ms)
         self.pressure = BackPressure(
             options.connection_bytes_max, options.node_bytes_max, sessions, self.outputs
         )
@@ -107,13 +107,12 @@ class SessionContext:
         )
         self.lag_control = LagControl(self.pressure, node.now_ms())
         self.locator = Locator(node)
-        self.repair_waits: list[int] = []  # request ids of basic.get that wait for an entry or the budget
         self.dirty: dict[int, ClientConnection] = {}  # connections with something to send
         self.stalled: dict[int, ClientConnection] = {}  # connections whose deliveries go on in the next turn
         self.output_budget = OutputBudget(options.budget_bytes_max, self.stalled, self.outputs, self.timers)
         self.consumers = Consumers(node, self.locator, self.output_budget, self.stalled)
         self.windows = Windows(self.consumers, self.memory)
-        self.successions = Successions(self.consumers, self.requests, options.request_timeout_ms)
+        self.successions = Successions(self.consumers, options.request_timeout_ms)
         self.moves = MovingQueues(node, self.requests, self.consumers)
         self.queue_creator = QueueCreator(node)
         self.topics = TopicRoutes(node, self._clear_plans)

@@ -237,9 +237,8 @@ class Frontend:
         self._context.memory.tick()
         self._context.windows.tick()
         self._context.consumers.tick()
-        self._context.successions.tick()
         self._context.locator.tick()
-        self._resume_gets()
+        self._context.requests.readable.fire()
         self._context.timers.tick()
         self._revocation.tick()
         self._context.events.tick()
@@ -441,14 +440,9 @@ class Frontend:
             consumer.writer.cancelled(consumer)
 
     def on_records(self) -> None:
-        """Resume the deliveries that wait for `NodeInterface.fetch_records`."""
+        """Resume the deliveries and the scripts that wait for `NodeInterface.fetch_records`."""
         self._context.consumers.resume_awaiting()
-        self._resume_gets()
-
-    def _resume_gets(self) -> None:
-        retries, self._context.repair_waits = self._context.repair_waits, []
-        for request_id in retries:
-            self._context.requests.answer(request_id, None)
+        self._context.requests.readable.fire()
 
     def on_lease(self) -> None:
         """Resume what has waited for the lease on the metadata, which is valid now."""

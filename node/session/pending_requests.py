@@ -1,29 +1,38 @@
-"""Requests to groups that have no reply yet, and the scripts that wait for them.
+"""Scripts, and what they wait for: the reply to a request, a `Signal`, or some time.
 
 Each command that needs a reply carries a request id, and the reply names it. A request completes at most once. A
 late reply is dropped: after the deadline, or if nobody waits any more.
 
-Whatever waits for a reply is a script. The `Sequencer` runs those of a client's requests, one after the other.
+Whatever waits is a script. The `Sequencer` runs those of a client's requests, one after the other.
 `PendingRequests.run` starts any other, of a client or of the node itself.
 """
 
-from collections import deque
+from abc import ABC, abstractmethod
+from collections import OrderedDict, deque
 from collections.abc import Callable, Generator
 from contextlib import suppress
-from typing import Any, Protocol, TypeVarTuple
+from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, TypeVarTuple
 
+from cluster.types import METADATA_GROUP
 from node.broker.events import INTERNAL_USER
+from node.limits import NEVER_MS
 from node.session.clients.connection import ClientConnection
+from node.session.clients.timers import Timers
 from node.session.interfaces import NodeInterface
 
 Script = Generator[None, Any, None]
 """A script submits a command, yields, and gets the value of the reply. It yields once for each open request."""
 
+SHELL: Final = -1
+"""In place of a group: the request is an output for the shell."""
+
 Args = TypeVarTuple("Args")
+Fields = ParamSpec("Fields")
+T = TypeVar("T")
 
 
 class NoReply(Exception):
-    """Raised at a script's `yield`: the deadline has passed (`is_expired`), or this node's epoch in the group ended."""
+    """Raised at a script's `yield`: the deadline has passed (`is_expired`), or it was abandoned; see `Waiter`."""
 
     def __init__(self, *, is_expired: bool) -> None:
         self.is_expired = is_expired
@@ -42,17 +51,145 @@ class Waiter(Protocol):
         """The deadline has passed. No reply will come."""
 
     def abandoned(self) -> None:
-        """The group will never reply. For this reason the connection is about to be closed."""
+        """This node's epoch in the group has ended, and the connection is about to be closed. Or that has ended."""
 
 
-class Runner:
+class Signal:
+    """Something that scripts wait for, by `AnyRunner.wait`. It keeps no state: who comes late waits for the next time.
+
+    Attributes:
+        waits: oldest first. A script that ends while it waits leaves them.
+    """
+
+    __slots__ = ("waits",)
+
+    def __init__(self) -> None:
+        self.waits: OrderedDict[_Wait, None] = OrderedDict()
+
+    def fire(self) -> None:
+        """Resume the scripts that wait now, oldest first."""
+        if self.waits:
+            for wait in list(self.waits):
+                wait.fire()
+
+    def fire_first(self) -> None:
+        """Resume only the script that has waited longest, if there is any."""
+        if self.waits:
+            next(iter(self.waits)).fire()
+
+
+class _Wait:
+    """One call of `AnyRunner.wait`. It may have ended by the time that its signal or its timer gets to it."""
+
+    __slots__ = ("_has_deadline", "_runner", "_signal", "timer_due_ms")
+
+    def __init__(self, runner: "AnyRunner", signal: Signal, *, has_deadline: bool) -> None:
+        self._runner = runner
+        self._signal = signal
+        self._has_deadline = has_deadline
+        self.timer_due_ms = NEVER_MS
+
+    def fire(self) -> None:
+        if self._signal.waits.pop(self, False) is None:
+            self._runner.answered(None)
+
+    def on_timer(self, now_ms: int) -> None:  # noqa: ARG002
+        if not self._has_deadline:
+            self.fire()
+        elif self._signal.waits.pop(self, False) is None:
+            self._runner.expired()
+
+    def abandon(self) -> None:
+        if self in self._signal.waits:
+            self._runner.abandoned()
+
+
+class AnyRunner(ABC):
+    """The `Waiter` of a script. The script waits by `yield from` on one of these methods."""
+
+    __slots__ = ("requests", "session")
+
+    requests: "PendingRequests"
+    session: ClientConnection | None
+
+    @abstractmethod
+    def request(self, group: int, *, has_deadline: bool = ...) -> int:
+        """Open a request to `group`, and return its id. The script must submit the command next."""
+
+    @abstractmethod
+    def answered(self, value: object) -> None: ...
+
+    @abstractmethod
+    def expired(self) -> None: ...
+
+    @abstractmethod
+    def abandoned(self) -> None: ...
+
+    def ask(
+        self,
+        group: int,
+        command: Callable[Concatenate[int, Fields], tuple[bytes, ...]],
+        /,
+        *args: Fields.args,
+        **kwargs: Fields.kwargs,
+    ) -> Generator[None, Any, Any]:
+        """Submit `command(request_id, ...)` to a group, and return the reply."""
+        self.requests.node.submit(group, command(self.request(group), *args, **kwargs))
+        return (yield)
+
+    def barrier(self) -> Script:
+        """A read barrier: wait until the local metadata has all that was committed before now."""
+        self.requests.node.barrier(self.request(METADATA_GROUP))
+        yield
+
+    def wait(self, signal: Signal, wait_ms_max: int = NEVER_MS, *, has_deadline: bool = False) -> Script:
+        """Wait until a signal fires, or the time is over. With `has_deadline` the script expires as at a request."""
+        requests, wait = self.requests, _Wait(self, signal, has_deadline=has_deadline)
+        owner = self.session.id if self.session is not None else 0
+        signal.waits[wait] = requests.waits.setdefault(owner, {})[wait] = None
+        requests.timers.after(requests.timeout_ms if has_deadline else wait_ms_max, wait)
+        try:
+            yield
+        finally:
+            requests.timers.drop(wait)
+            signal.waits.pop(wait, None)
+            del requests.waits[owner][wait]
+            if not requests.waits[owner]:
+                del requests.waits[owner]
+
+    def sleep(self, time_ms: int) -> Script:
+        """It ends with a tick, so a script that sleeps for 0 ms goes on with the next one."""
+        return self.wait(Signal(), time_ms)
+
+    def shield(
+        self, script: "Callable[[Runner, *Args], Generator[None, Any, T]]", *args: *Args
+    ) -> Generator[None, Any, T]:
+        """Return the result of a script that runs to its end even if this one is given up meanwhile."""
+        ended, results = Signal(), list[T]()
+
+        def run(runner: Runner) -> Script:
+            try:
+                results.append((yield from script(runner, *args)))
+            except NoReply:
+                if ended.waits:
+                    self.abandoned()
+            else:
+                ended.fire()
+
+        self.requests.run(run, session=self.session)
+        if not results:
+            yield from self.wait(ended)
+        return results[0]
+
+
+class Runner(AnyRunner):
     """Runs one script beside all others. An uncaught `NoReply` ends the script, and its later replies are dropped.
 
     Attributes:
         user: whom events name as the actor of its commands, if it has no session.
     """
 
-    __slots__ = ("_requests", "script", "session", "user")
+    __slots__ = ("script", "user")
 
     def __init__(
         self,
@@ -62,14 +199,13 @@ class Runner:
         session: ClientConnection | None,
         user: str,
     ) -> None:
-        self._requests = requests
+        self.requests = requests
         self.script = script(self, *args)
         self.session = session
         self.user = user
 
     def request(self, group: int, *, has_deadline: bool = False) -> int:
-        """Open a request to `group`, and return its id. The script must submit the command next."""
-        return self._requests.issue(self, group, has_deadline=has_deadline)
+        return self.requests.issue(self, group, has_deadline=has_deadline)
 
     def answered(self, value: object) -> None:
         try:  # noqa: SIM105 - `suppress` costs three calls
@@ -87,19 +223,27 @@ class Runner:
 
 
 class PendingRequests:
-    """The open requests of one node, by id. `timeout_ms` applies to those that have a deadline."""
+    """The open requests of one node, by id. `timeout_ms` applies to those that have a deadline.
 
-    __slots__ = ("_deadlines", "_node", "_open", "_timeout_ms")
+    Attributes:
+        waits: for a signal or a time, by the id of their session; 0: those of the node itself.
+        readable: a read that has raised `RepairPending` may succeed now. It fires with each tick, too.
+    """
 
-    def __init__(self, node: NodeInterface, timeout_ms: int) -> None:
-        self._node = node
-        self._timeout_ms = timeout_ms
+    __slots__ = ("_deadlines", "_open", "node", "readable", "timeout_ms", "timers", "waits")
+
+    def __init__(self, node: NodeInterface, timers: Timers, timeout_ms: int) -> None:
+        self.node = node
+        self.timers = timers
+        self.timeout_ms = timeout_ms
+        self.waits: dict[int, dict[_Wait, None]] = {}
+        self.readable = Signal()
         self._open: dict[int, tuple[Waiter, int]] = {}
         # All requests have the same timeout, and the clock is monotonic. So this stays sorted.
         self._deadlines: deque[tuple[int, int]] = deque()
 
     def __len__(self) -> int:
-        return len(self._open)
+        return len(self._open) + sum(map(len, self.waits.values()))
 
     def run(
         self,
@@ -107,16 +251,27 @@ class PendingRequests:
         *args: *Args,
         session: ClientConnection | None = None,
         user: str = INTERNAL_USER,
-    ) -> None:
-        """Start a script, which runs until it needs a reply. `session` is closed if a group never gives one."""
-        next(Runner(self, script, args, session, user).script, None)
+    ) -> Script:
+        """Start a script, and return it. `session` is closed if a group never replies; see also `abandon_waits`."""
+        started = Runner(self, script, args, session, user).script
+        next(started, None)
+        return started
+
+    def abandon_waits(self, session: ClientConnection) -> None:
+        """A connection has ended, and so do its scripts that wait for a signal or sleep.
+
+        Those of a `Sequencer` go on until that drops them: what a client has sent still takes effect.
+        """
+        if session.id in self.waits:
+            for wait in list(self.waits[session.id]):
+                wait.abandon()
 
     def issue(self, waiter: Waiter, group: int, *, has_deadline: bool, mark: int = 0) -> int:
         """Open a request to `group`, and return its id. It has the bits of `mark`."""
-        request_id = self._node.next_id() | mark
+        request_id = self.node.next_id() | mark
         self._open[request_id] = (waiter, group)
         if has_deadline:
-            self._deadlines.append((self._node.now_ms() + self._timeout_ms, request_id))
+            self._deadlines.append((self.node.now_ms() + self.timeout_ms, request_id))
         return request_id
 
     def answer(self, request_id: int, value: object) -> None:
@@ -135,7 +290,7 @@ class PendingRequests:
         self._open.pop(request_id, None)
 
     def expire(self) -> None:
-        now_ms = self._node.now_ms()
+        now_ms = self.node.now_ms()
         deadlines = self._deadlines
         while deadlines and (deadlines[0][0] <= now_ms or deadlines[0][1] not in self._open):
             entry = self._open.pop(deadlines.popleft()[1], None)

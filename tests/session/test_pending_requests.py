@@ -1,7 +1,13 @@
 """Scripts that run beside the requests of clients."""
 
-from node.session.pending_requests import NoReply, Runner, Script
+from cluster.cluster_time import TICK_MS
+from node.session.pending_requests import NoReply, Runner, Script, Signal
 from tests.node.single_node import SHARD, SingleNode
+from tests.session.loopback import Loopback
+from tests.session.ready import watched
+from tests.sim.cluster import SimCluster
+from tests.sim.limits import Limits
+from tests.sim.scenarios.test_partitions import wait
 
 METADATA = 0
 
@@ -49,3 +55,84 @@ def test_script_learns_of_its_deadline() -> None:
     asker.node.core.flush(asker.node.now_ms + asker.frontend.context.options.request_timeout_ms)
     asker.frontend.tick()
     assert asker.seen == ["expired"]
+
+
+def _wait_for(runner: Runner, signal: Signal, seen: list[object], name: str, times: int = 1) -> Script:
+    for _ in range(times):
+        yield from runner.wait(signal)
+        seen.append(name)
+
+
+def test_signal_resumes_those_who_wait_when_it_fires_oldest_first() -> None:
+    requests, signal, seen = Loopback().frontend.context.requests, Signal(), list[object]()
+    for name in "abc":
+        requests.run(_wait_for, signal, seen, name, 2)
+    signal.fire_first()
+    signal.fire()
+    assert (seen, len(requests)) == (["a", "b", "c", "a"], 2)
+
+
+def test_script_that_an_earlier_one_closes_is_not_resumed() -> None:
+    requests, signal, seen = Loopback().frontend.context.requests, Signal(), list[object]()
+
+    def close_the_next(runner: Runner) -> Script:
+        yield from runner.wait(signal)
+        later.close()
+
+    requests.run(close_the_next)
+    later = requests.run(_wait_for, signal, seen, "closed")
+    signal.fire()
+    assert (seen, len(requests)) == ([], 0)
+
+
+def test_signal_and_timer_resume_a_script_once() -> None:
+    broker, signal, seen = Loopback(), Signal(), list[object]()
+
+    def wait_and_sleep(runner: Runner) -> Script:
+        yield from runner.wait(signal, 100)
+        yield from runner.sleep(1000)
+        seen.append(broker.now_ms())
+
+    start_ms = broker.now_ms()
+    broker.frontend.context.requests.run(wait_and_sleep)
+    signal.fire()
+    for _ in range(20):
+        broker.tick(100)
+    assert seen == [start_ms + 1000]
+
+
+def test_script_of_a_client_that_has_gone_leaves_its_signal() -> None:
+    broker, signal, seen = Loopback(), Signal(), list[object]()
+    client = watched(broker)
+    (session,) = broker.frontend.sessions()
+    session.requests.run(_wait_for, signal, seen, "gone", session=session)
+    broker.lose(client)
+    assert (list(signal.waits), seen, broker.frontend.open_requests) == ([], [], 0)
+
+
+def test_script_of_a_channel_that_has_ended_leaves_its_signal() -> None:
+    broker, signal = Loopback(), Signal()
+    watched(broker)
+    (session,) = broker.frontend.sessions()
+    (channel,) = session.channels.values()
+    channel.run(channel.wait(signal))
+    assert len(signal.waits) == 1
+    channel.end()
+    assert (list(signal.waits), broker.frontend.open_requests) == ([], 0)
+
+
+def test_node_rests_while_a_script_sleeps_and_still_wakes_it() -> None:
+    cluster, woken_ms = SimCluster(1, 1, 1, Limits()), list[int]()
+    core = cluster.cores[1]
+
+    def sleep(runner: Runner) -> Script:
+        yield from runner.sleep(8_000)
+        woken_ms.append(core.now_ms() - start_ms)
+
+    wait(cluster, 1_000)
+    start_ms = core.now_ms()
+    core.frontend.context.requests.run(sleep)
+    wait(cluster, 7_000)
+    assert core.host.rest.is_possible()
+    wait(cluster, 2_000)
+    assert 8_000 <= woken_ms[0] <= 8_000 + 2 * TICK_MS

@@ -14,13 +14,13 @@ from cluster.types import METADATA_GROUP
 from node.errors import AccessRefused, AmqpError, ResourceError
 from node.session.access import connection_limits, revocation
 from node.session.access.access_control import vhost_error
-from node.session.access.remote_checks import AnyRunner, decided
+from node.session.access.remote_checks import decided
 from node.session.access.token_scopes import Grant, Identity, TryLater, is_token
 from node.session.clients import client_events
 from node.session.clients.client import ClientSession
 from node.session.flow_control.charges import Charge
 from node.session.interfaces import NOT_LOOPBACK, CheckLogin, LoginRefused
-from node.session.pending_requests import Script
+from node.session.pending_requests import AnyRunner, Script
 
 
 class Credentials(NamedTuple):
@@ -138,15 +138,16 @@ def _take(session: ClientSession, charge: Charge) -> None:
 
 def _await_current(script: AnyRunner, session: ClientSession) -> Script:
     """Wait until the metadata of this node is current; see metadata_sync.py."""
-    if not session.context.metadata_sync.need():
-        session.context.metadata_sync.wait(session, lambda: script.answered(None))
-        yield from _wait(script, session)
+    session.waiting_login = script
+    yield from session.context.metadata_sync.await_current(script)
+    session.waiting_login = None
 
 
 def _await_latest(script: AnyRunner, session: ClientSession) -> Script:
     """Before a refusal: the user, its password or its vhost may just have been set through another node."""
-    session.context.metadata_sync.before_refusal.wait(session, lambda: script.answered(None))
-    yield from _wait(script, session)
+    session.waiting_login = script
+    yield from session.context.metadata_sync.await_latest(script)
+    session.waiting_login = None
 
 
 def _decide_vhost(

@@ -3,15 +3,12 @@
 from collections.abc import Callable, Generator
 from typing import Any, Final, TypeVar
 
-from cluster.types import METADATA_GROUP
 from node.session.access.remote_grant import Question, RemoteGrant
 from node.session.clients.client import ClientSession
-from node.session.clients.sequencer import Sequencer
 from node.session.interfaces import CheckAccess
-from node.session.pending_requests import Runner
+from node.session.pending_requests import SHELL, AnyRunner
 
 T = TypeVar("T")
-AnyRunner = Runner | Sequencer[Any]
 
 VALID_MS_MIN: Final = 1000
 """However old an answer is when it comes, it holds so long."""
@@ -30,7 +27,7 @@ def decided(script: AnyRunner, session: ClientSession, check: Callable[[], T]) -
         result, wanted = grant.attempt(check)
         if not wanted:
             return result
-        request_id = script.request(METADATA_GROUP, has_deadline=False)
+        request_id = script.request(SHELL, has_deadline=False)
         session.context.outputs.append(CheckAccess(session.conn, request_id, grant.principal, wanted))
         new, valid_ms = yield
         answers |= new

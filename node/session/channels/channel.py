@@ -400,19 +400,20 @@ class ClientChannel(Sequencer[ChannelEvent]):
             runs = runs[done:]
             self._deferred_bytes = charged_bytes(runs)
             if session.grant is None or is_decided(session, partial(try_permissions, session, runs[:1])):
-                wait = self._await_move if is_current else session.node.barrier
                 # There is no deadline: a slow cluster is no reason to drop or to return a message.
-                wait(self.request(METADATA_GROUP, has_deadline=False))
-                yield
+                if is_current:
+                    yield from self._await_move()
+                else:
+                    session.node.barrier(self.request(METADATA_GROUP, has_deadline=False))
+                    yield
                 is_current = True
             else:
                 yield from decided(self, session, partial(try_permissions, session, runs))
             self._deferred_bytes, self._awaits_move = 0, False
             done = publish(self, runs, first_seq, self.numbering, self.outcomes, is_current=is_current)
 
-    def _await_move(self, request_id: int) -> None:
+    def _await_move(self) -> Script:
         """The queue must drain to move. So acks overtake the publishes that wait for it, but never a request."""
-        self.session.context.moves.wait(request_id)
         self._awaits_move = self.transaction is None
         waiting = list(self._waiting)
         self._waiting.clear()
@@ -421,6 +422,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
                 self._waiting.append(event)
             else:
                 self.session.release(EVENT_BYTES)
+        yield from self.wait(self.session.context.moves.ended)
 
     def _overtakes(self, event: ChannelEvent) -> bool:
         if self._awaits_move and type(event) is Settle:

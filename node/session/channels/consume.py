@@ -221,9 +221,7 @@ def _attach_in_turn(
             channel.attaching = None
             if value is not Rejection.PRECEDED:
                 return value
-            if not newcomer.is_vouched_for:
-                successions.pause(newcomer, channel.request(group, has_deadline=False))
-                yield
+            yield from successions.pause(channel, newcomer)
             record = yield from find_queue(channel, name)  # it may have moved meanwhile
             consumer.group, consumer.uid = record.group, record.uid
 
@@ -267,18 +265,14 @@ def cancel(channel: ClientChannel, tag: str) -> Script:
     """End a consumer, if there is one. What the client holds, it may still settle."""
     consumer = channel.consumers.get(tag)
     if consumer is not None:
-        submit, group = channel.session.node.submit, consumer.group
         # As in RabbitMQ, the client still gets the messages that came to the queue before its cancel.
         # Close the window, so that new messages go to other consumers.
         # The window of a single active consumer stays open, because the next consumer is not active yet.
         closing = () if channel.holders[consumer.id].is_single_active else consumer.closing()
-        submit(group, closing + commands.sync_point(channel.request(group)))
-        yield
+        yield from channel.ask(consumer.group, lambda request_id: closing + commands.sync_point(request_id))
         channel.remove_consumer(consumer)
-        group = consumer.group  # the queue may have moved
         record = auto_delete_record(channel.session, consumer.uid)
-        submit(group, consumer.detaching(channel.request(group)))
-        yield
+        yield from channel.ask(consumer.group, consumer.detaching)  # the queue may have moved
         if record is not None:
             yield from forget_if_ended(channel, channel.session.node, record)
         channel.evict_holders()
@@ -316,8 +310,7 @@ def get(channel: ClientChannel, name: str, *, no_ack: bool) -> Generator[None, A
             result = None
         except RepairPending:
             getter.fetch(result)
-            session.context.repair_waits.append(channel.request(getter.group, has_deadline=False))
-            yield
+            yield from channel.wait(session.requests.readable)
         except InternalError as error:
             channel.fail_to_write(result.slice, error)
             return None
@@ -326,7 +319,7 @@ def get(channel: ClientChannel, name: str, *, no_ack: bool) -> Generator[None, A
                 _sent(channel.holders[getter.id], getter, result, no_ack=no_ack)
                 return getter.id, result, data, offset
             del data
-            yield from _await_output_budget(channel, getter.group)
+            yield from _await_output_budget(channel)
 
 
 def _getter_of(channel: ClientChannel, record: QueueRecord) -> Getter:
@@ -362,11 +355,9 @@ def _is_spared(channel: ClientChannel, data: bytes, offset: int) -> bool:
     )
 
 
-def _await_output_budget(channel: ClientChannel, group: int) -> Script:
-    context = channel.session.context
-    while not (channel.is_silenced or context.output_budget.may_send(channel.session)):
-        context.repair_waits.append(channel.request(group, has_deadline=False))
-        yield
+def _await_output_budget(channel: ClientChannel) -> Script:
+    while not (channel.is_silenced or channel.session.context.output_budget.may_send(channel.session)):
+        yield from channel.wait(channel.requests.readable)
 
 
 def _check_get(channel: ClientChannel, record: QueueRecord) -> None:

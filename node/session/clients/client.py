@@ -254,7 +254,7 @@ class ClientSession(ClientConnection):
         self.context.throttles.remove(self)
         self.context.input_budget.remove(self)
         self.context.output_budget.remove(self)
-        self.context.metadata_sync.cancel(self)
+        self.context.metadata_sync.linger()
         self.context.readers.remove(self)
         if self._token_timer is not None:
             self.context.timers.drop(self._token_timer)
@@ -262,6 +262,7 @@ class ClientSession(ClientConnection):
         if isinstance(self.grant, RemoteGrant):
             self.context.timers.drop(self.grant)
             self.grant.on_expiry = None
+        self.requests.abandon_waits(self)
         login, self.waiting_login = self.waiting_login, None
         if login is not None:
             login.abandoned()

@@ -4,25 +4,30 @@ A request that needs a reply from a group runs as a script, which refuses it by 
 waits, all later events of the client wait behind it.
 """
 
-from abc import ABC, abstractmethod
+from abc import abstractmethod
 from collections import deque
 from typing import Generic, TypeVar
 
 from node.errors import AmqpError
 from node.session.clients.client import ClientSession
 from node.session.flow_control.accounting import EVENT_BYTES
-from node.session.pending_requests import Script
+from node.session.pending_requests import AnyRunner, Script
 
 Event = TypeVar("Event")
 
 
-class Sequencer(ABC, Generic[Event]):
+class Sequencer(AnyRunner, Generic[Event]):
     """Executes a client's events one after the other. It is the `Waiter` for the requests of the running script."""
 
-    __slots__ = ("_request_id", "_script", "_waiting", "session")
+    __slots__ = ("_request_id", "_script", "_waiting")
+
+    session: ClientSession
+    has_deadlines = True
+    """False: its requests wait for as long as the connection lasts."""
 
     def __init__(self, session: ClientSession) -> None:
         self.session = session
+        self.requests = session.requests
         self._script: Script | None = None
         self._request_id = 0
         self._waiting: deque[Event] = deque()
@@ -62,12 +67,9 @@ class Sequencer(ABC, Generic[Event]):
         self._step(None)
 
     def request(self, group: int, *, has_deadline: bool = True) -> int:
-        """Open a request to `group`, and return its id. The running script must submit the command next.
-
-        Batched acks for the group are submitted first, because the reply may depend on them.
-        """
+        """Batched acks for the group are submitted first, because the reply may depend on them."""
         self.session.context.consumers.submit_settlements(group)
-        self._request_id = self.session.requests.issue(self, group, has_deadline=has_deadline)
+        self._request_id = self.requests.issue(self, group, has_deadline=has_deadline and self.has_deadlines)
         return self._request_id
 
     def answered(self, value: object) -> None:
@@ -82,7 +84,7 @@ class Sequencer(ABC, Generic[Event]):
         """The request of the running script has timed out."""
 
     def abandoned(self) -> None:
-        """Do nothing: no reply will come, but the connection is about to end anyway."""
+        """Do nothing: the end of the connection decides what becomes of the script."""
 
     def drop_all(self) -> list[Event]:
         """Give up the running script and the waiting events. Returns these events."""
@@ -105,5 +107,5 @@ class Sequencer(ABC, Generic[Event]):
             self.fail(error)
 
     def _drop_script(self) -> None:
-        self.session.requests.drop(self._request_id)
-        self._script = None
+        self.requests.drop(self._request_id)
+        self._script = None  # the last reference: this closes the script, and so ends its wait for a signal

@@ -10,35 +10,33 @@ The group keeps no state for this. The newcomer's node repeats its attach, and s
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from cluster.backoff import Backoff
 from node.broker.effects import Challenged, Vouched
 from node.broker.queues import commands
 from node.broker.version import Behaviour
 from node.session.delivery.consumer import Consumers
-from node.session.pending_requests import PendingRequests
+from node.session.pending_requests import AnyRunner, Script, Signal
 
 PAUSES = Backoff(20, 500)
 
 
 @dataclass(slots=True)
 class Newcomer:
-    """A consumer that is about to attach. `request_id`: that resumes it at `due_ms`; 0: it does not pause."""
+    """A consumer that is about to attach."""
 
     since_ms: int
     is_vouched_for: bool = False
-    request_id: int = 0
-    due_ms: int = 0
+    vouched: Signal = field(default_factory=Signal)
 
 
 class Successions:
     """Both sides, on one node. `wait_ms_max` bounds the wait for a node that lives, and gets nothing committed."""
 
-    def __init__(self, consumers: Consumers, requests: PendingRequests, wait_ms_max: int) -> None:
+    def __init__(self, consumers: Consumers, wait_ms_max: int) -> None:
         self._consumers = consumers
         self._node = consumers.node
-        self._requests = requests
         self._wait_ms_max = wait_ms_max
         self._newcomers: dict[int, Newcomer] = {}  # by consumer id
 
@@ -65,26 +63,15 @@ class Successions:
             group, Behaviour.RELEASE_0_5
         )
 
-    def pause(self, newcomer: Newcomer, request_id: int) -> None:
-        """Answer a request when the next attach is due. Each pause is about as long as all before it."""
-        now_ms = self._node.now_ms()
-        newcomer.request_id = request_id
-        newcomer.due_ms = now_ms + PAUSES.bound(now_ms - newcomer.since_ms)
+    def pause(self, script: AnyRunner, newcomer: Newcomer) -> Script:
+        """Wait until the next attach is due. Each pause is about as long as all before it."""
+        if not newcomer.is_vouched_for:
+            yield from script.wait(newcomer.vouched, PAUSES.bound(self._node.now_ms() - newcomer.since_ms))
 
     def _vouched(self, effect: Vouched) -> None:
         if (newcomer := self._newcomers.get(effect.newcomer)) is not None:
             newcomer.is_vouched_for = True
-            self._resume(newcomer)
-
-    def tick(self) -> None:
-        now_ms = self._node.now_ms()
-        for newcomer in [each for each in self._newcomers.values() if each.due_ms <= now_ms]:
-            self._resume(newcomer)
-
-    def _resume(self, newcomer: Newcomer) -> None:
-        request_id, newcomer.request_id = newcomer.request_id, 0
-        if request_id:
-            self._requests.answer(request_id, None)
+            newcomer.vouched.fire()
 
     # The predecessor's node
 

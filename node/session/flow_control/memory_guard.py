@@ -14,19 +14,19 @@ Messages in queues are not charged. They are on disk, and back-pressure bounds t
 """
 
 from collections import deque
-from collections.abc import Callable, Generator, Hashable
+from collections.abc import Generator, Hashable
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import islice
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple
 
 from cluster.cluster_time import TICK_MS
 from cluster.membership.failure_detector import REPORT_MS_MAX
-from cluster.types import METADATA_GROUP
 from node.errors import ResourceError
 from node.session.clients.connection import ClientConnection
 from node.session.flow_control.backpressure import BackPressure
 from node.session.flow_control.charges import Charge, Need
-from node.session.pending_requests import PendingRequests
+from node.session.pending_requests import AnyRunner, NoReply, PendingRequests, Runner, Script, Signal
 
 UNMEASURED_TICKS: Final = 2 * REPORT_MS_MAX // TICK_MS
 """From a charge until a peer has applied it, measured its memory, and reported that."""
@@ -77,11 +77,11 @@ class _Account:
         "held",
         "is_low",
         "left",
+        "measured",
         "nodes",
         "reserved_bytes",
         "room",
         "unmeasured_bytes",
-        "waiting",
     )
 
     def __init__(self) -> None:
@@ -93,7 +93,7 @@ class _Account:
         self.reserved_bytes = 0
         self.held: dict[ClientConnection, _Share] = {}  # of `reserved_bytes`
         self.left: dict[Hashable, int] = {}  # the rest of them, which outlasts its connections
-        self.waiting: deque[Callable[[], None]] = deque()
+        self.measured = Signal()  # it resumes one script after the other, while there is room
 
     @property
     def is_spent(self) -> bool:
@@ -146,17 +146,8 @@ class _Account:
         if any(self._ticks):
             self._ticks.append(0)
             self.unmeasured_bytes -= self._ticks.popleft()
-        while self.waiting and not self.is_spent:
-            self.waiting.popleft()()
-
-
-class Requester(Protocol):
-    """A `Sequencer`, which depends on this module."""
-
-    @property
-    def session(self) -> ClientConnection: ...
-
-    def request(self, group: int, *, has_deadline: bool) -> int: ...
+        while self.measured.waits and not self.is_spent:
+            self.measured.fire_first()
 
 
 class MemoryGuard:
@@ -209,30 +200,27 @@ class MemoryGuard:
             return ""
         return f"low on memory: no new {charge.what} until the memory alarm ends; {REMEDY}"
 
-    def admit(self, script: Requester, charge: Charge) -> Generator[None, Any, str]:
+    def admit(self, script: AnyRunner, charge: Charge) -> Generator[None, Any, str]:
         """Charge the running request of a script, after those that wait for a measurement already."""
         if self._must_wait(charge):
-            request_id = script.request(METADATA_GROUP, has_deadline=False)
-            self.when_due(charge, lambda: self._requests.answer(request_id, None))
-            yield
+            yield from script.wait(self._account(charge).measured)
         return self.take(script.session, charge)
 
     def pace(self, session: ClientConnection, charge: Charge) -> None:
         """Charge what a publisher has sent already. If that was too much, its socket is not read for a while."""
         self._account(charge).spend(charge.size_bytes)
         if self._must_wait(charge):
-            self.when_due(charge, self._pressure.pause_for_a_while(session))
+            self._requests.run(self._pause, session, charge, session=session)
+
+    def _pause(self, runner: Runner, session: ClientConnection, charge: Charge) -> Script:
+        end_pause = self._pressure.pause_for_a_while(session)
+        with suppress(NoReply):
+            yield from runner.wait(self._account(charge).measured)
+        end_pause()
 
     def _must_wait(self, charge: Charge) -> bool:
         account = self._account(charge)
-        return not account.is_low and (account.is_spent or bool(account.waiting))
-
-    def when_due(self, charge: Charge, then: Callable[[], None]) -> None:
-        """Call `then` when it is the turn of this charge: now, or in a later tick."""
-        if self._must_wait(charge):
-            self._account(charge).waiting.append(then)
-        else:
-            then()
+        return not account.is_low and (account.is_spent or bool(account.measured.waits))
 
     def release(self, session: ClientConnection, charge: Charge) -> None:
         """The connection has given up what it was charged for."""

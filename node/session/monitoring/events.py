@@ -139,13 +139,16 @@ class EventPublisher:
             if is_set != self._alarms[source]:
                 self._alarms[source] = is_set
                 headers = {"node": self._node.node_name, "source": source}
-                self._publish_when_current(Event("alarm.set" if is_set else "alarm.cleared", headers))
+                self._requests.run(
+                    self._publish_when_current, Event("alarm.set" if is_set else "alarm.cleared", headers)
+                )
 
-    def _publish_when_current(self, event: Event) -> None:
+    def _publish_when_current(self, runner: Runner, event: Event) -> Script:
         """A node without clients may not know of the newest bindings, or of deleted queues."""
         if self._node.metadata.topology.has_event_bindings:
             time_ms = self._node.now_ms()
-            self._metadata_sync.wait(object(), lambda: self.publish(event, time_ms))
+            yield from self._metadata_sync.await_current(runner)
+            self.publish(event, time_ms)
 
     def tick(self) -> None:
         """Continue with the backlog, and report dropped events."""

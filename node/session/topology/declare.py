@@ -10,7 +10,7 @@ Every node keeps the whole topology in memory. So what is new is charged to the 
 
 from collections.abc import Callable, Generator
 from functools import partial
-from typing import Any
+from typing import Any, Concatenate
 
 from cluster.types import METADATA_GROUP, transient_group_of
 from node.broker.argument_tables import encode_table
@@ -34,10 +34,9 @@ from node.session.access.remote_checks import decided
 from node.session.access.token_scopes import Identity
 from node.session.clients.sequencer import Sequencer
 from node.session.flow_control import charges
-from node.session.pending_requests import Script
+from node.session.pending_requests import Fields, Script
 from node.session.topology import direct_reply
 from node.session.topology.lookup import (
-    await_metadata,
     await_move,
     find_queue,
     generate_name,
@@ -70,8 +69,9 @@ def declare_exchange(
     yield from _check_memory(
         script, charge, lambda: session.node.metadata.topology.exchange(session.vhost, name)
     )
-    command = changes.declare_exchange(
-        script.request(METADATA_GROUP),
+    yield from _change(
+        script,
+        changes.declare_exchange,
         session.vhost,
         name,
         kind,
@@ -80,7 +80,6 @@ def declare_exchange(
         internal=internal,
         arguments=arguments,
     )
-    yield from _change(script, command)
 
 
 def check_exchange(script: Sequencer[Any], name: str) -> Script:
@@ -89,7 +88,7 @@ def check_exchange(script: Sequencer[Any], name: str) -> Script:
     _check_not_default(name)
     yield from require_any_access(script, "exchange", name)
     if session.node.metadata.topology.exchange(session.vhost, name) is None:
-        yield from await_metadata(script)
+        yield from script.barrier()
         if isinstance(error := session.node.metadata.topology.find_exchange(session.vhost, name), AmqpError):
             raise error
 
@@ -98,8 +97,7 @@ def delete_exchange(script: Sequencer[Any], name: str, *, if_unused: bool) -> Sc
     """It succeeds also if there is no such exchange."""
     session = script.session
     yield from require_access(script, "configure", "exchange", name)
-    request_id = script.request(METADATA_GROUP)
-    yield from _change(script, changes.delete_exchange(request_id, session.vhost, name, if_unused=if_unused))
+    yield from _change(script, changes.delete_exchange, session.vhost, name, if_unused=if_unused)
 
 
 def declare_queue(
@@ -126,8 +124,9 @@ def declare_queue(
     session.may_own = session.may_own or exclusive
     is_stream = arguments.get("x-queue-type") == "stream"
     while True:  # the deadline of the requests limits how long this can go on
-        command = changes.declare_queue(
-            script.request(METADATA_GROUP),
+        declared: QueueDeclared = yield from _change(
+            script,
+            changes.declare_queue,
             session.vhost,
             name,
             durable=durable,
@@ -140,7 +139,6 @@ def declare_queue(
             session=session.id,
             server_named=is_server_named,
         )
-        declared: QueueDeclared = yield from _change(script, command)
         if (state := (yield from _state_of(script, declared))) is not None:
             session.context.counters.churn.queue_declared += 1
             return declared.record.name, state
@@ -153,12 +151,12 @@ def inspect_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, Que
     if not name.startswith(direct_reply.QUEUE):
         yield from require_any_access(script, "queue", name)
         # Another node may have deleted the queue, and this node has not applied that yet. It would create it again.
-        yield from await_metadata(script)
+        yield from script.barrier()
         record = yield from find_queue(script, name)
         session.context.queue_creator.renew(record)
         state = yield from query_state(script, record.group, record.uid)
         if state is None:  # it has ended in its group. After the 404, no message may be routed to it
-            yield from _change(script, changes.delete_queue(script.request(METADATA_GROUP), record.uid))
+            yield from _change(script, changes.delete_queue, record.uid)
     elif name != direct_reply.QUEUE:
         target = direct_reply.target(session.node, name)
         if target is None or (yield from query_state(script, *target)) is None:
@@ -179,14 +177,12 @@ def delete_queue(
     except NotFound as error:
         error.drop_traceback()
         return 0
-    request_id = script.request(record.group)
-    session.node.submit(
-        record.group, commands.delete_queue(request_id, record.uid, if_unused=if_unused, if_empty=if_empty)
+    value = yield from script.ask(
+        record.group, commands.delete_queue, record.uid, if_unused=if_unused, if_empty=if_empty
     )
-    value = yield
     if not isinstance(value, int) and value is not Rejection.NO_QUEUE:
         raise rejection_error(session, value, name)
-    yield from _change(script, changes.delete_queue(script.request(METADATA_GROUP), record.uid))
+    yield from _change(script, changes.delete_queue, record.uid)
     return value if isinstance(value, int) else 0
 
 
@@ -195,8 +191,7 @@ def purge_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, int]:
     session = script.session
     yield from require_access(script, "read", "queue", name)
     record = yield from find_queue(script, name)
-    session.node.submit(record.group, commands.purge(script.request(record.group), record.uid))
-    value: int | Rejection = yield
+    value: int | Rejection = yield from script.ask(record.group, commands.purge, record.uid)
     if isinstance(value, Rejection):
         raise rejection_error(session, value, name)
     return value
@@ -212,9 +207,11 @@ def bind(script: Sequencer[Any], binding: BindingRecord) -> Script:
     yield from _check_memory(
         script, charge, lambda: session.node.metadata.topology.has_binding(vhost, source, key)
     )
-    fields = (script.request(METADATA_GROUP), vhost, destination, source, routing_key, arguments)
-    command = changes.bind_exchange(*fields) if to_exchange else changes.bind_queue(*fields, session.id)
-    yield from _change(script, command)
+    fields = (vhost, destination, source, routing_key, arguments)
+    if to_exchange:
+        yield from _change(script, changes.bind_exchange, *fields)
+    else:
+        yield from _change(script, changes.bind_queue, *fields, session.id)
 
 
 def unbind(script: Sequencer[Any], binding: BindingRecord) -> Script:
@@ -222,9 +219,11 @@ def unbind(script: Sequencer[Any], binding: BindingRecord) -> Script:
     session = script.session
     vhost, source, destination, to_exchange, routing_key, arguments = binding
     yield from check_binding(script, binding)
-    fields = (script.request(METADATA_GROUP), vhost, destination, source, routing_key, arguments)
-    command = changes.unbind_exchange(*fields) if to_exchange else changes.unbind_queue(*fields, session.id)
-    yield from _change(script, command)
+    fields = (vhost, destination, source, routing_key, arguments)
+    if to_exchange:
+        yield from _change(script, changes.unbind_exchange, *fields)
+    else:
+        yield from _change(script, changes.unbind_queue, *fields, session.id)
 
 
 def _check_not_default(exchange: str) -> None:
@@ -261,7 +260,7 @@ def _check_memory(script: Sequencer[Any], charge: charges.Charge, find: Callable
     """Raise 506 if `find` finds nothing, and there is no memory for it. Consumers declare again what exists."""
     if find() or not (refusal := (yield from script.session.context.memory.admit(script, charge))):
         return
-    yield from await_metadata(script)  # another node may have declared it a moment ago
+    yield from script.barrier()  # another node may have declared it a moment ago
     if not find():
         raise ResourceError(refusal)
 
@@ -285,14 +284,19 @@ def _state_of(script: Sequencer[Any], declared: QueueDeclared) -> Generator[None
     context.queue_creator.renew(record)
     state = yield from query_state(script, record.group, record.uid)
     if state is None:
-        yield from _change(script, changes.delete_queue(script.request(METADATA_GROUP), record.uid))
+        yield from _change(script, changes.delete_queue, record.uid)
     return state
 
 
-def _change(script: Sequencer[Any], command: tuple[bytes, ...]) -> Generator[None, Any, Any]:
+def _change(
+    script: Sequencer[Any],
+    command: Callable[Concatenate[int, Fields], commands.Parts],
+    /,
+    *args: Fields.args,
+    **kwargs: Fields.kwargs,
+) -> Generator[None, Any, Any]:
     """Submit a command to the metadata group and wait for the answer. Raises the error if the group refuses it."""
-    script.session.node.submit(METADATA_GROUP, command)
-    value = yield
+    value = yield from script.ask(METADATA_GROUP, command, *args, **kwargs)
     if isinstance(value, AmqpError):
         raise value
     return value

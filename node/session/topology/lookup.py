@@ -1,4 +1,4 @@
-"""Steps that the scripts of requests share: names, the current metadata, and the way to a queue."""
+"""Steps that the scripts of requests share: names, and the way to a queue."""
 
 from base64 import urlsafe_b64encode
 from collections.abc import Generator
@@ -14,7 +14,7 @@ from node.errors import AccessRefused, AmqpError, InternalError, NotFound, Preco
 from node.session.clients.client import ClientSession
 from node.session.clients.sequencer import Sequencer
 from node.session.interfaces import NodeInterface
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import AnyRunner, Script
 
 RANDOM_BYTES = 17
 """Random bytes in a server-generated name. As URL-safe base64, the first 22 characters hold 132 bits of them."""
@@ -25,18 +25,11 @@ def generate_name(session: ClientSession, prefix: str) -> str:
     return prefix + urlsafe_b64encode(session.node.random_bytes(RANDOM_BYTES)).decode("ascii")[:22]
 
 
-def await_metadata(script: Sequencer[Any]) -> Generator[None, Any, None]:
-    """A read barrier: wait until the local metadata has all that was committed before now."""
-    script.session.node.barrier(script.request(METADATA_GROUP))
-    yield
-
-
 def await_move(script: Sequencer[Any], record: QueueRecord) -> Generator[None, Any, QueueRecord]:
     """Wait while a queue moves between shards. Returns its present record, or its last if it was deleted."""
     session = script.session
     while session.context.moves.is_moving(record.uid):
-        session.context.moves.wait(script.request(METADATA_GROUP))
-        yield
+        yield from script.wait(session.context.moves.ended, has_deadline=True)
     return session.node.metadata.topology.queue_by_uid(record.uid) or record
 
 
@@ -46,7 +39,7 @@ def query_state(script: Sequencer[Any], group: int, uid: int) -> Generator[None,
     node.query_queue(group, uid, script.request(group))
     value = yield
     while value is Rejection.MOVED:
-        yield from await_metadata(script)
+        yield from script.barrier()
         record = node.metadata.topology.queue_by_uid(uid)
         if record is None:
             return None
@@ -62,15 +55,14 @@ def auto_delete_record(session: ClientSession, uid: int) -> QueueRecord | None:
     return record if record is not None and record.auto_delete else None
 
 
-def forget_if_ended(script: Sequencer[Any] | Runner, node: NodeInterface, record: QueueRecord) -> Script:
+def forget_if_ended(script: AnyRunner, node: NodeInterface, record: QueueRecord) -> Script:
     """If a consumer has just ended its auto-delete queue, wait until no node routes to that any more.
 
     Otherwise a client could know that the queue is gone, and still lose a message to it that should be unroutable.
     """
     node.query_queue(record.group, record.uid, script.request(record.group))
     if (yield) is Rejection.NO_QUEUE:
-        node.submit(METADATA_GROUP, changes.delete_queue(script.request(METADATA_GROUP), record.uid))
-        yield
+        yield from script.ask(METADATA_GROUP, changes.delete_queue, record.uid)
 
 
 def find_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, QueueRecord]:
@@ -82,7 +74,7 @@ def find_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, QueueR
     owner = Owner(session.node.node_id, session.id)
     result = session.node.metadata.topology.find_queue(session.vhost, name, owner)
     if isinstance(result, AmqpError):
-        yield from await_metadata(script)
+        yield from script.barrier()
         result = session.node.metadata.topology.find_queue(session.vhost, name, owner)
         if isinstance(result, AmqpError):
             raise result

@@ -9,26 +9,27 @@ While nodes of an older release take part, a lease proves nothing. So a login th
 another barrier first.
 """
 
-from collections.abc import Callable, Hashable, Mapping
+from collections.abc import Mapping
+from contextlib import suppress
 
-from cluster.types import METADATA_GROUP
 from node.limits import NEVER_MS
 from node.session.clients.connection import ClientConnection
 from node.session.clients.timers import Timers
 from node.session.interfaces import NodeInterface
-from node.session.pending_requests import PendingRequests, Runner, Script
-from node.session.topology.shared_barrier import SharedBarrier
+from node.session.pending_requests import AnyRunner, NoReply, PendingRequests, Runner, Script, Signal
 
 LINGER_MS = 10_000
 """After the last client has left, the node stays subscribed to the metadata for so long: another may come soon."""
+WAIT_MS_MAX = 1000
+"""Without a majority no barrier passes. After this time, `await_latest` goes on with what the node knows."""
 
 
 class MetadataSync:
     """Knows whether the metadata of this node is current and stays so. Clients wait here until it is."""
 
     __slots__ = (
-        "_awaits_barrier", "_is_current", "_needed_ms", "_node", "_requests", "_sessions", "_timers", "_waiting",
-        "before_refusal", "timer_due_ms",
+        "_awaits_barrier", "_became_current", "_is_current", "_is_sharing", "_needed_ms", "_next_passed", "_node",
+        "_requests", "_sessions", "_timers", "timer_due_ms",
     )  # fmt: skip
 
     def __init__(
@@ -46,15 +47,33 @@ class MetadataSync:
         self.timer_due_ms = NEVER_MS
         self._needed_ms = 0
         self._awaits_barrier = False
-        self._waiting: dict[Hashable, Callable[[], None]] = {}
-        self.before_refusal = SharedBarrier(node, requests, timers)
+        self._became_current = Signal()
+        self._is_sharing = False  # a barrier of `await_latest` is in flight
+        self._next_passed = Signal()
 
-    def wait(self, key: Hashable, action: Callable[[], None]) -> None:
-        """Call `action` now or as soon as the metadata is current, unless `cancel(key)` is called before."""
-        if self.need():
-            action()
-        else:
-            self._waiting[key] = action
+    def await_current(self, script: AnyRunner) -> Script:
+        if not self.need():
+            yield from script.wait(self._became_current)
+
+    def await_latest(self, script: AnyRunner) -> Script:
+        """Wait until all is applied that is committed now, but only for a while.
+
+        Anybody can cause a refused login, and a barrier takes a round of the cluster. So only one is in flight. Who
+        comes meanwhile waits for the next one, since the one in flight may be older than the change that it needs.
+        """
+        passed = self._next_passed
+        if not self._is_sharing:
+            self._requests.run(self._share_barrier)
+        yield from script.wait(passed, WAIT_MS_MAX)
+
+    def _share_barrier(self, runner: Runner) -> Script:
+        passed, self._next_passed, self._is_sharing = self._next_passed, Signal(), True
+        with suppress(NoReply):
+            yield from runner.barrier()
+        self._is_sharing = False
+        if self._next_passed.waits:
+            self._requests.run(self._share_barrier)
+        passed.fire()
 
     def need(self) -> bool:
         """Whether the metadata is current. Call this before you route: if it is not current, it soon will be."""
@@ -66,13 +85,11 @@ class MetadataSync:
     def release(self) -> None:
         """Resume those who wait, if the lease is valid and the barrier has passed."""
         if self._is_current and self._node.lease.is_valid:
-            waiting, self._waiting = self._waiting, {}
-            for action in waiting.values():
-                action()
+            self._became_current.fire()
 
     def on_timer(self, now_ms: int) -> None:
         """Unsubscribe if nobody has needed the metadata for `LINGER_MS`. Connected clients need it all the time."""
-        if self._sessions or self._waiting:
+        if self._sessions or self._became_current.waits:
             self._needed_ms = now_ms
         if now_ms - self._needed_ms < LINGER_MS:
             self._timers.at(self._needed_ms + LINGER_MS, self)
@@ -80,15 +97,14 @@ class MetadataSync:
             self._is_current = False
             self._node.subscribe_metadata(is_needed=False)
 
-    def cancel(self, key: Hashable) -> None:
-        self._waiting.pop(key, None)
-        self.before_refusal.cancel(key)
+    def linger(self) -> None:
+        """A client has left, so `LINGER_MS` begins anew."""
         self._needed_ms = self._node.now_ms()
 
     def restart(self) -> None:
         """Request a new barrier: the node was cut off for long, so an old one will never pass."""
         self._awaits_barrier = self._is_current = False
-        if self._waiting:
+        if self._became_current.waits:
             self._request_barrier()
 
     def _request_barrier(self) -> None:
@@ -98,8 +114,7 @@ class MetadataSync:
     def _become_current(self, runner: Runner) -> Script:
         self._awaits_barrier = True
         self._node.subscribe_metadata(is_needed=True)
-        self._node.barrier(runner.request(METADATA_GROUP))
-        yield
+        yield from runner.barrier()
         self._awaits_barrier, self._is_current = False, True
         self._timers.after(LINGER_MS, self)
         self.release()

@@ -14,12 +14,12 @@ from node.broker.queues import commands
 from node.broker.queues.moves import commands as moving
 from node.session.delivery.consumer import ClientConsumer, Consumers
 from node.session.interfaces import NodeInterface
-from node.session.pending_requests import NoReply, PendingRequests, Runner, Script
+from node.session.pending_requests import NoReply, PendingRequests, Runner, Script, Signal
 from node.session.publishing.bundle import Bundle
 
 
 class QueueMoving(Exception):
-    """A route leads to a queue that moves. Route the message again after `MovingQueues.wait`."""
+    """A route leads to a queue that moves. Route the message again after `MovingQueues.ended`."""
 
 
 class Progress(Enum):
@@ -45,17 +45,18 @@ class MovingQueues:
 
     Attributes:
         transactions: the bundles of each open transaction. They have their routes, so their queues cannot move.
-        has_work: `step` is due even if the metadata has no active move.
+        ended: some move has ended. A script that has waited for it looks its queues up again.
+        has_work: `step` is due even if the metadata has no active move. It is also due while scripts wait.
     """
 
-    __slots__ = ("_consumers", "_local", "_node", "_requests", "_waiting", "has_work", "transactions")
+    __slots__ = ("_consumers", "_local", "_node", "_requests", "ended", "has_work", "transactions")
 
     def __init__(self, node: NodeInterface, requests: PendingRequests, consumers: Consumers) -> None:
         self._node = node
         self._requests = requests
         self._consumers = consumers
         self._local: dict[int, _LocalMove] = {}
-        self._waiting: list[int] = []
+        self.ended = Signal()
         self.transactions: dict[object, list[Bundle]] = {}
         self.has_work = False
 
@@ -65,11 +66,6 @@ class MovingQueues:
     def is_any_moving(self, uids: Iterable[int]) -> bool:
         return bool(self._local or self._node.metadata.moves.active) and any(map(self.is_moving, uids))
 
-    def wait(self, request_id: int) -> None:
-        """Answer a request when some move has ended. The caller then looks its queues up again."""
-        self._waiting.append(request_id)
-        self.has_work = True
-
     def step(self) -> None:
         for uid, move in self._node.metadata.moves.active.items():
             if uid not in self._local:
@@ -78,10 +74,8 @@ class MovingQueues:
         for uid in ended:
             del self._local[uid]
         if ended or not self._local:
-            waiting, self._waiting = self._waiting, []
-            for request_id in waiting:
-                self._requests.answer(request_id, None)
-        self.has_work = bool(self._local or self._waiting)
+            self.ended.fire()
+        self.has_work = bool(self._local)
 
     def _advance(self, uid: int, local: _LocalMove) -> bool:
         """Take the next step. Returns whether the queue may be used again."""
@@ -150,8 +144,7 @@ class MovingQueues:
         """If the command is lost with its epoch, a later step repeats it."""
         local.is_waiting = True
         self._consumers.submit_settlements(group)
-        self._node.submit(group, command(runner.request(group)))
         with suppress(NoReply):
-            yield
+            yield from runner.ask(group, command)
             local.progress = goal
         local.is_waiting = False

@@ -3,6 +3,8 @@
 from itertools import count
 from types import SimpleNamespace
 
+from node.session.clients.closes import Closes
+from node.session.clients.timers import Timers
 from node.session.forwarding.outbox_sender import BatchScript, OutboxSender, Outcome
 from node.session.pending_requests import PendingRequests, Runner
 
@@ -15,7 +17,7 @@ class Scene:
     def __init__(self) -> None:
         self.now_ms = 0
         node = SimpleNamespace(now_ms=lambda: self.now_ms, next_id=count(1).__next__)
-        self.requests = PendingRequests(node, 1_000)
+        self.requests = PendingRequests(node, Timers(node, Closes()), 1_000)
         self.reports: list[int] = []
         context = SimpleNamespace(node=node, requests=self.requests)
         self.sender = OutboxSender(context, 7, self.reports.append, PAUSE_MS)

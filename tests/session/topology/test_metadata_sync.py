@@ -5,8 +5,7 @@ import pytest
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.protocols.amqp091.wire import methods as m
-from node.session.topology.metadata_sync import LINGER_MS
-from node.session.topology.shared_barrier import WAIT_MS_MAX
+from node.session.topology.metadata_sync import LINGER_MS, WAIT_MS_MAX
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import ready, ready_count, watched

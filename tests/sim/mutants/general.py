@@ -432,7 +432,12 @@ def cancel_forgets_who_waits(patch: Patch) -> None:
 
 def connections_open_at_once(patch: Patch) -> None:
     """A restarted node takes clients before it knows what was bound while it was away."""
-    patch.setattr(MetadataSync, "wait", lambda _, _who, action: action())
+
+    def go_on(sync, _script):
+        sync.need()
+        yield from ()
+
+    patch.setattr(MetadataSync, "await_current", go_on)
 
 
 MUTANTS: list[tuple[Mutant, int]] = [

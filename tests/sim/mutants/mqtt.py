@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster.types import METADATA_GROUP, transient_group_of
+from cluster.types import transient_group_of
 from node.broker.queues import commands
 from node.broker.queues.commands import CommandKind
 from node.broker.queues.mqtt import commands as mqtt_commands
@@ -138,9 +138,7 @@ def suback_comes_before_the_peers_know(patch: Patch) -> None:
         init(service, *arguments)
         node = service.node
         own = transient_group_of(node.node_id)
-        service.interest.await_peers = lambda request_id, _revision=0: node.submit(
-            own, commands.sync_point(request_id)
-        )
+        service.interest.await_peers = lambda script, _revision=0: script.ask(own, commands.sync_point)
 
     patch.setattr(MqttService, "__init__", init_without_peers)
 
@@ -155,8 +153,7 @@ def a_retained_message_is_routed_before_it_is_stored(patch: Patch) -> None:
         batch.has_retained = False
         yield from publish(self, batch)
         if retained:
-            session.service.await_tick(session.request(METADATA_GROUP))
-            yield
+            yield from session.script.sleep(0)
             command = store_command(session.service, 0, session.vhost, retained)
             session.node.submit(session.service.shard_of(session.vhost), command)
 

@@ -116,7 +116,7 @@ class MqttClient(ClientSession):
 
     def request(self, group: int) -> int:
         """Open a request of the running script."""
-        return self.script.request(group, has_deadline=False)
+        return self.script.request(group)
 
     def decided(self, check: Callable[[], T]) -> Generator[None, Any, T]:
         """The result of a check of permissions. The running script waits if a server decides them."""

@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
-from cluster.types import METADATA_GROUP
+from cluster.cluster_time import TICK_MS
 from node.broker.effects import Rejection, SessionOpened
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.pages import decode_sessions
@@ -81,10 +81,7 @@ def take_session(session: MqttClient, packet: Connect) -> Generator[None, Any, S
 def await_will(session: MqttClient) -> Script:
     """The will of the last owner must come before what the client publishes now."""
     uid = session.node.metadata.vhosts.uid_of(session.vhost)
-    session.node.submit(
-        session.home, mqtt_commands.await_will(session.request(session.home), uid, session.client_id)
-    )
-    yield
+    yield from session.script.ask(session.home, mqtt_commands.await_will, uid, session.client_id)
 
 
 def _check_will(session: MqttClient, vhost: str, packet: Connect) -> Generator[None, Any, Connect]:
@@ -116,8 +113,7 @@ def _would_retain_more(session: MqttClient, vhost: str, will: Will) -> Generator
         return False
     scan = RetainedScan(session.service, vhost, [(will.header.topic, Subscription(0))])
     while not scan.is_done:
-        scan.request(session.request(scan.shard))
-        if any(scan.take((yield))):
+        if any((yield from scan.read_page(session.script))):
             return False
     return True
 
@@ -140,21 +136,17 @@ def _await_shards(session: MqttClient, vhost: str) -> Script:
     ):
         if node.now_ms() > deadline_ms:
             raise Refusal(Reason.SERVER_BUSY, NOT_UPGRADED)
-        service.await_tick(session.request(METADATA_GROUP))
-        yield
+        yield from session.script.wait(service.joined, TICK_MS)
     session.home = service.shard_of(vhost, session.client_id)
 
 
 def _replace_session(session: MqttClient, vhost: str, packet: Connect) -> Generator[None, Any, object]:
     """Another user has the client id. Returns the reply to a second attempt, or the same refusal."""
-    node = session.node
-    uid = node.metadata.vhosts.uid_of(vhost)
-    node.submit(
-        session.home, mqtt_commands.find_session(session.request(session.home), uid, session.client_id)
+    script, uid = session.script, session.node.metadata.vhosts.uid_of(vhost)
+    found = decode_sessions(
+        (yield from script.ask(session.home, mqtt_commands.find_session, uid, session.client_id))
     )
-    found = decode_sessions((yield))
-    node.barrier(session.request(METADATA_GROUP))  # its user may be newer than this node's metadata
-    yield
+    yield from script.barrier()  # its user may be newer than this node's metadata
     old = next((each for each in found if each.user != session.user), None)
     if old is not None and session.is_link and not packet.clean_start:
         # A bridge, whose client id no user chooses. Its session outlasts a change of the user whose rights it has.
@@ -169,9 +161,9 @@ def _replace_session(session: MqttClient, vhost: str, packet: Connect) -> Genera
 def _open_in_turn(
     session: MqttClient, vhost: str, packet: Connect, replaces: int, owner: str
 ) -> Generator[None, Any, object]:
-    def attempt(in_turn: bool) -> None:
+    def attempt(in_turn: bool) -> Generator[None, Any, object]:
         script = partial(_open_session, replaces=replaces, owner=owner, in_turn=in_turn)
-        session.requests.run(script, session, vhost, packet, session=session)
+        return session.script.shield(script, session, vhost, packet)
 
     return takeover.open_in_turn(session, vhost, attempt)
 
@@ -185,12 +177,13 @@ def _open_session(
     replaces: int,
     owner: str,
     in_turn: bool,
-) -> Script:
-    """A script of its own, which resumes the client's: if the client is gone by then, its session must still close."""
+) -> Generator[None, Any, object]:
+    """A script of its own: if the client is gone by then, its session must still close."""
     will, session.has_will = packet.will, True
     stored_user = session.user if session.grant is None else None
-    command = mqtt_commands.open_session(
-        runner.request(session.home),
+    reply = yield from runner.ask(
+        session.home,
+        mqtt_commands.open_session,
         session.id,
         session.node.metadata.vhosts.uid_of(vhost),
         session.client_id,
@@ -203,15 +196,12 @@ def _open_session(
         in_turn=in_turn,
         hung_up_accepted_ms=max(takeover.accepted_ms(session), 1) if session.has_hung_up else 0,
     )
-    session.node.submit(session.home, command)
-    reply = yield
     if isinstance(reply, SessionOpened):
         session.uid, session.generation = reply.session, reply.generation
         session.service.sessions[session.id] = session
     if session.ended:
         end_connection(session, 0)
-    else:
-        session.script.answered(reply)
+    return reply
 
 
 def end_connection(session: MqttClient, first_unsent: int) -> None:

@@ -4,7 +4,8 @@ A retained message is stored before it is routed, and a subscription is known ev
 are read. So a new subscriber gets the newest value of each topic in one of these two ways.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
+from typing import Any
 
 from node.broker.queues.commands import Parts
 from node.broker.queues.mqtt import commands as mqtt_commands
@@ -14,6 +15,7 @@ from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import pack_records, unpack_records
 from node.protocols.mqtt.session.delivery.options import MESSAGE_BYTES, Options
 from node.protocols.mqtt.session.service import MqttService
+from node.session.pending_requests import AnyRunner
 
 
 def store_command(
@@ -72,17 +74,16 @@ class RetainedScan:
     def is_done(self) -> bool:
         return self._position is None
 
-    def request(self, request_id: int) -> None:
-        """Ask for the next page. Pass the reply to `take`."""
+    def read_page(
+        self, script: AnyRunner
+    ) -> Generator[None, Any, Iterator[tuple[Header, list[bytes], Options]]]:
         position = self._position
         assert position is not None, "it is not done"
-        self._service.retained_reads.submit(
-            request_id,
+        page = yield from self._service.retained_reads.read(
+            script,
             self.shard,
-            lambda own: mqtt_commands.read_retained(own, self._vhost, self._filters, position),
+            lambda request_id: mqtt_commands.read_retained(request_id, self._vhost, self._filters, position),
         )
-
-    def take(self, page: object) -> Iterator[tuple[Header, list[bytes], Options]]:
         assert isinstance(page, bytes), page
         runs, self._position = decode_retained_page(page)
         return (

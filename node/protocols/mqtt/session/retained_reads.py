@@ -1,12 +1,10 @@
 """Bounds the reads of retained messages that a node has in flight."""
 
-from collections import deque
-from collections.abc import Callable
-from typing import Final
+from collections.abc import Callable, Generator
+from typing import Any, Final
 
 from node.broker.queues.commands import Parts
-from node.session.context import SessionContext
-from node.session.pending_requests import NoReply, Runner, Script
+from node.session.pending_requests import AnyRunner, NoReply, Runner, Signal
 
 READS_MAX: Final = 256
 """Of one node, in flight. A log entry answers only so much, and the reads beyond that have to be repeated."""
@@ -15,29 +13,30 @@ READS_MAX: Final = 256
 class RetainedReads:
     """Lets the reads of a node take turns, when very many clients subscribe at once."""
 
-    def __init__(self, context: SessionContext) -> None:
-        self._context = context
-        self._waiting: deque[tuple[int, int, Callable[[int], Parts]]] = deque()
+    def __init__(self) -> None:
         self._in_flight = 0
+        self._answered = Signal()
 
-    def submit(self, request_id: int, shard: int, command: Callable[[int], Parts]) -> None:
-        self._waiting.append((request_id, shard, command))
-        self._submit_next()
+    def read(
+        self, script: AnyRunner, shard: int, command: Callable[[int], Parts]
+    ) -> Generator[None, Any, object]:
+        if self._in_flight >= READS_MAX:
+            yield from script.wait(self._answered)
+        return (yield from script.shield(self._read, shard, command))
 
-    def _submit_next(self) -> None:
-        requests = self._context.requests
-        while self._waiting and self._in_flight < READS_MAX:
-            request_id, shard, command = self._waiting.popleft()
-            if requests.waiter(request_id) is not None:
-                requests.run(self._read, request_id, shard, command)
-
-    def _read(self, runner: Runner, request_id: int, shard: int, command: Callable[[int], Parts]) -> Script:
+    def _read(
+        self, runner: Runner, shard: int, command: Callable[[int], Parts]
+    ) -> Generator[None, Any, object]:
+        """A read counts until its reply, also if its client has gone."""
         self._in_flight += 1
-        self._context.node.submit(shard, command(runner.request(shard)))
         try:
-            page = yield
+            page = yield from runner.ask(shard, command)
         except NoReply:
-            page = None  # nobody gets it: `request_id` was open in the same shard
+            self._end_read()
+            raise
+        self._end_read()
+        return page
+
+    def _end_read(self) -> None:
         self._in_flight -= 1
-        self._context.requests.answer(request_id, page)
-        self._submit_next()
+        self._answered.fire_first()

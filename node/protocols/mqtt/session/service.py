@@ -19,7 +19,7 @@ from node.protocols.mqtt.session.subscribing.queue_expiry import QueueExpiry
 from node.protocols.mqtt.session.system_metrics import SystemMetrics
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.frontend import Frontend
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Runner, Script, Signal
 from node.session.service import Service
 
 SESSION_DELETED: Final = "an operator has deleted the session"
@@ -52,7 +52,9 @@ class MqttService(Service):
 
     Attributes:
         sessions: those that have asked their home shard for a session, by `ClientSession.id`.
-        lines: by vhost, user and client id, the connections that want one session: the request that resumes each.
+        lines: by vhost, user and client id, the connections that want one session: the signal that resumes each.
+        joined: `has_joined` has become true.
+        next_turn: a script that waits for it lets other clients go first.
         subscription_count: of the clean sessions of this node.
     """
 
@@ -62,17 +64,16 @@ class MqttService(Service):
         self.node = context.node
         self.counters = MqttCounters()
         self.sessions: dict[int, SessionOwner] = {}
-        self.lines: dict[tuple[str, str, str], dict[int, int]] = {}
+        self.lines: dict[tuple[str, str, str], dict[int, Signal]] = {}
         self.subscription_count = 0
         self.interest = Interest(context)
         self.fan_out = FanOut(context, self.counters)
-        self.retained_reads = RetainedReads(context)
+        self.retained_reads = RetainedReads()
         self.queue_expiry = QueueExpiry(context)
         self.system_metrics = SystemMetrics(context, self.sessions.values())
         self.queue_arguments = {"x-max-length": options.session_messages_max}
         self._is_joining = False
-        self._waiting: list[int] = []  # requests that the next tick answers
-        self._next_turn: list[int] = []
+        self.joined, self.next_turn = Signal(), Signal()
         frontend.effect_handlers |= {
             Announced: self.interest.receive,
             AskedToLeave: self._on_asked_to_leave,
@@ -103,43 +104,25 @@ class MqttService(Service):
 
     def _join(self, runner: Runner) -> Script:
         self._is_joining = True
-        self.node.submit(
-            METADATA_GROUP, mqtt_changes.join_mqtt(runner.request(METADATA_GROUP), self.node.shard_count)
-        )
-        uid = yield
+        uid = yield from runner.ask(METADATA_GROUP, mqtt_changes.join_mqtt, self.node.shard_count)
         assert isinstance(uid, int), uid
         self._is_joining = False
         self.interest.begin(uid)
-        self._wake()
-
-    def await_tick(self, request_id: int) -> None:
-        self._waiting.append(request_id)
-
-    def await_turn(self, request_id: int) -> None:
-        self._next_turn.append(request_id)
-
-    def _wake(self) -> None:
-        waiting, self._waiting = self._waiting, []
-        for request_id in waiting:
-            self.context.requests.answer(request_id, None)
+        self.joined.fire()
 
     # For the node
 
     def tick(self) -> None:
         self.interest.tick()
         self.queue_expiry.tick()
-        if self._waiting:
-            self._wake()
 
     def has_pending_work(self) -> bool:
         may_fan_out = self.fan_out.pending and self.node.lease.is_valid
-        return bool(may_fan_out or self.interest.has_changes or self._next_turn)
+        return bool(may_fan_out or self.interest.has_changes or self.next_turn.waits)
 
     def step(self) -> None:
-        if self._next_turn:
-            waiting, self._next_turn = self._next_turn, []
-            for request_id in waiting:
-                self.context.requests.answer(request_id, None)
+        if self.next_turn.waits:
+            self.next_turn.fire()
         if self.fan_out.sent or self.fan_out.pending:
             self.fan_out.step()
         if self.interest.has_changes:

@@ -63,6 +63,7 @@ class Requests(Sequencer[Request]):
 
     __slots__ = ()
     session: "MqttSession"
+    has_deadlines = False
 
     def _dispatch(self, event: Request) -> None:
         if isinstance(event, Batch):
@@ -271,8 +272,7 @@ class MqttSession(MqttClient):
     def _resume(self, opened: SessionOpened) -> Script:
         if opened.next_number > 1:
             self.publishing.resume(opened.next_number, dict(opened.received))
-        self.node.barrier(self.request(METADATA_GROUP))
-        yield
+        yield from self.script.barrier()
         yield from self._kept.resume(opened)
 
     def _accept(self, packet: Connect, opened: SessionOpened) -> Script:
@@ -328,7 +328,7 @@ class MqttSession(MqttClient):
             self.node.submit(self.home, commands.vouch(asked.origin, asked.newcomer))
         elif not self._is_asked_to_leave:
             self._is_asked_to_leave = True
-            self.requests.run(takeover.step_down, self, self._give_up, session=self)
+            self.requests.run(takeover.step_down, self, self._give_up)  # it outlasts the connection
 
     def _give_up(self) -> None:
         self.end()

@@ -10,12 +10,11 @@ from collections.abc import Callable, Generator
 from typing import Any, Final
 
 from cluster.cluster_time import TICK_MS
-from cluster.types import METADATA_GROUP
 from node.broker.effects import AskedToLeave, Rejection
 from node.limits import RELEASE_TIMEOUT_MS
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.refusal import taken_over
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Runner, Script, Signal
 
 QUICK_ATTEMPTS: Final = 3
 """Without a pause. An owner whose client has said DISCONNECT needs no more rounds than that."""
@@ -24,23 +23,24 @@ TALK_MS_MAX: Final = 500
 BLOCKED_MS_MAX: Final = 3_000
 """One that back-pressure keeps from being read gets so long. Some devices wait only 4 s for CONNACK."""
 
+Attempt = Callable[[bool], Generator[None, Any, object]]
+
 
 # The newcomer
 
 
-def open_in_turn(
-    session: MqttClient, vhost: str, attempt: Callable[[bool], None]
-) -> Generator[None, Any, object]:
+def open_in_turn(session: MqttClient, vhost: str, attempt: Attempt) -> Generator[None, Any, object]:
     """Returns the reply to the last `attempt(in_turn)`. It is `PRECEDED` only if the owner stays; see `stays_for`.
 
     A device that connects anew for each message may have several connections waiting. Those of a node keep their order.
     """
     lines, key = session.service.lines, (vhost, session.user, session.client_id)
     line = lines.setdefault(key, {})
-    line[session.id] = request_id = session.request(METADATA_GROUP) if line else 0
+    line[session.id] = is_first = Signal()
     try:
-        if request_id:
-            yield
+        if len(line) > 1:
+            yield from session.script.wait(is_first)
+            yield from session.script.wait(session.service.next_turn)
         return (yield from _repeat(session, attempt))
     finally:
         was_first = next(iter(line)) == session.id
@@ -48,20 +48,19 @@ def open_in_turn(
         if not line:
             del lines[key]
         elif was_first:
-            session.service.await_turn(next(iter(line.values())))
+            next(iter(line.values())).fire()
 
 
-def _repeat(session: MqttClient, attempt: Callable[[bool], None]) -> Generator[None, Any, object]:
+def _repeat(session: MqttClient, attempt: Attempt) -> Generator[None, Any, object]:
     successions, attempts = session.context.successions, 0
     with successions.arriving(session.id) as newcomer:
         while not newcomer.is_vouched_for:
-            attempt(successions.must_wait(newcomer, session.home))
-            if (reply := (yield)) is not Rejection.PRECEDED:
+            reply = yield from attempt(successions.must_wait(newcomer, session.home))
+            if reply is not Rejection.PRECEDED:
                 return reply
             attempts += 1
-            if attempts >= QUICK_ATTEMPTS and not newcomer.is_vouched_for:
-                successions.pause(newcomer, session.request(METADATA_GROUP))
-                yield
+            if attempts >= QUICK_ATTEMPTS:
+                yield from successions.pause(session.script, newcomer)
     return Rejection.PRECEDED
 
 
@@ -88,8 +87,7 @@ def step_down(runner: Runner, session: MqttClient, give_up: Callable[[], None]) 
     asked_ms = read_ms = heard_ms = node.now_ms()  # since when the socket is read, and since when it is quiet
     while session.uid:
         read_count = session.read_count
-        session.service.await_tick(runner.request(METADATA_GROUP))
-        yield
+        yield from runner.sleep(0)
         now_ms = node.now_ms()
         if session.mqtt.reading_paused or session.has_input:
             read_ms = heard_ms = now_ms

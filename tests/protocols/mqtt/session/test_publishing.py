@@ -8,6 +8,7 @@ from node.protocols.amqp091.wire.methods import BasicReturn, ExchangeBind
 from node.protocols.mqtt.session.publishing import publisher
 from node.protocols.mqtt.session.retained import RetainedScan
 from node.protocols.mqtt.session.service import MqttService
+from node.session.pending_requests import Signal
 from node.session.publishing.receipt import Receipt
 from tests.amqp_client import Received
 from tests.protocols.mqtt import client as wire
@@ -328,13 +329,18 @@ def test_retained_qos_2_waits_for_the_confirms_of_its_own_topic_only(
 def test_retained_value_is_not_newer_than_the_messages_that_wait_behind_it(
     fleet: Fleet, monkeypatch: pytest.MonkeyPatch, first: bytes, retained: list[bytes]
 ) -> None:
-    device, reads = fleet.connect(), []
+    device, resumed, read_page = fleet.connect(), Signal(), RetainedScan.read_page
+
+    def read_late(scan, script):
+        yield from script.wait(resumed)
+        return (yield from read_page(scan, script))
+
     device.publish("t", b"0", retain=True)
     with monkeypatch.context() as patch:
-        patch.setattr(RetainedScan, "request", lambda *read: reads.append(read))
+        patch.setattr(RetainedScan, "read_page", read_late)
         new = fleet.subscriber("t", node=2)
     for payload in (first, b"2"):
         device.publish("t", payload, retain=True)
-    RetainedScan.request(*reads[0])
+    resumed.fire()
     got = [(each.payload, each.retain) for each in new.send(wire.PINGREQ) if each.kind == "PUBLISH"]
     assert got == [*[(each, True) for each in retained], (first, False), (b"2", False)]

@@ -8,6 +8,7 @@ import pytest
 from cluster.types import METADATA_GROUP
 from node.limits import RELEASE_TIMEOUT_MS
 from node.protocols.mqtt.session.service import MqttService
+from node.session.pending_requests import Signal
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.client import Will
 from tests.protocols.mqtt.session.fleet import KEPT, Device, Fleet, kinds
@@ -160,15 +161,17 @@ def test_inherited_retained_copy_does_not_follow_a_newer_value(
     writer.publish("t/value", b"old", qos=qos, packet_id=2, retain=True)
     reader.subscribe(("u", 1))
     reads = fleet.cores[2].service(MqttService).retained_reads
-    requests, submit = fleet.cores[2].frontend.context.requests, reads.submit
+    read = reads.read
 
-    def read_and_be_overtaken(runner, request_id, shard, command):
-        submit(runner.request(shard), shard, command)
-        page = yield
+    def read_and_be_overtaken(script, shard, command):
+        page = yield from read(script, shard, command)
         writer.socket.send(wire.publish("t/value", b"new", qos=qos, packet_id=3, retain=True))
-        fleet.world.after(60, lambda: requests.answer(request_id, page))
+        late = Signal()
+        fleet.world.after(60, late.fire)
+        yield from script.wait(late)
+        return page
 
-    reads.submit = lambda *read: requests.run(read_and_be_overtaken, *read)
+    reads.read = read_and_be_overtaken
     reader.send(wire.subscribe(2, ("t/#", qos)))
     fleet.wait(300)
     fleet.kill(2) if is_killed else reader.drop()

@@ -12,7 +12,6 @@ from node.protocols.amqp10.session.arguments import to_map
 from node.protocols.amqp10.session.management.bodies import Handling, read_fields, read_name
 from node.session.clients.sequencer import Sequencer
 from node.session.topology import declare
-from node.session.topology.lookup import await_metadata
 
 
 def post(script: Sequencer[Any], body: Any) -> Handling:
@@ -57,7 +56,7 @@ def _parse(vhost: str, parameters: list[str]) -> tuple[BindingRecord, str]:
 def _with_any_arguments(
     script: Sequencer[Any], named: BindingRecord
 ) -> Generator[None, Any, list[BindingRecord]]:
-    yield from await_metadata(script)
+    yield from script.barrier()
     wanted = (named.to_exchange, named.destination, named.routing_key)
     keys = script.session.node.metadata.topology.bindings_from(named.vhost, named.source)
     return [named._replace(arguments=decode_table(key[3])) for key in keys if key[:3] == wanted]

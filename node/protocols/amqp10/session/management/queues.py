@@ -14,7 +14,7 @@ from node.protocols.amqp10.wire.types import Array, Uint, Ulong
 from node.session.clients.client import ClientSession
 from node.session.clients.sequencer import Sequencer
 from node.session.topology import declare, direct_reply
-from node.session.topology.lookup import await_metadata, rejection_error
+from node.session.topology.lookup import rejection_error
 
 
 def get(script: Sequencer[Any], _body: Any, segment: str) -> Handling:
@@ -30,7 +30,7 @@ def put(script: Sequencer[Any], body: Any, segment: str) -> Handling:
         raise invalid_field("a queue needs a name")
     if name.startswith(RESERVED_PREFIX):
         raise AccessRefused(f"the name '{name}' has the reserved prefix '{RESERVED_PREFIX}'")
-    yield from await_metadata(script)
+    yield from script.barrier()
     before = session.node.metadata.topology.queue(session.vhost, name)
     _, state = yield from declare.declare_queue(script, name, **fields)
     record = _record(session, name)

@@ -4,7 +4,6 @@ from contextlib import suppress
 from http import HTTPStatus
 from typing import Any
 
-from cluster.types import METADATA_GROUP
 from node.errors import AccessRefused, PreconditionFailed
 from node.protocols.amqp10.session.addresses import invalid_field
 from node.protocols.amqp10.session.management.bodies import Handling
@@ -23,20 +22,16 @@ def put(script: Sequencer[Any], body: Any) -> Handling:
     if session.waiting_login is not None:
         raise PreconditionFailed("the token before this one is not checked yet")
     if isinstance(session.grant, Grant) and not session.ended:
-        request_id = script.request(METADATA_GROUP, has_deadline=False)
-        session.requests.run(_renew, session, body.decode("latin-1"), request_id, session=session)
-        yield
+        yield from script.shield(_renew, session, body.decode("latin-1"))
     if session.ended:
         return HTTPStatus.SERVICE_UNAVAILABLE, "the connection is closing"
     return HTTPStatus.NO_CONTENT, None
 
 
-def _renew(runner: Runner, session: ClientSession, token: str, request_id: int) -> Script:
+def _renew(runner: Runner, session: ClientSession, token: str) -> Script:
     """A script of the connection, because the link may end before the token is checked."""
     try:
         with suppress(NoReply):  # the client has gone, and its link must go on to its end
             yield from login.renew_token(runner, session, token)
     except login.LoginFailed:
         session.fail(AccessRefused("the new token was refused"))
-    else:
-        session.requests.answer(request_id, None)

@@ -127,11 +127,10 @@ class Backlog:
 
     def _read_page(self, runner: Runner, scan: RetainedScan) -> Script:
         scan.is_waiting = True
-        scan.request(runner.request(scan.shard))
-        page = yield
+        page = yield from scan.read_page(runner)
         scan.is_waiting = False
         if not self.session.ended:
-            self._prepend(list(self._retained_in(scan.take(page))))
+            self._prepend(list(self._retained_in(page)))
             self.flush()
             if self._is_crowded() and self._is_full():
                 self._give_up()

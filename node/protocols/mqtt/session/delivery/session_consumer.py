@@ -122,8 +122,7 @@ class SessionConsumer(QueueConsumer):
         session, stored = self.session, dict[str, int | None].fromkeys(topics)
         scan = RetainedScan(session.service, session.vhost, [(topic, Subscription(0)) for topic in stored])
         while not scan.is_done:
-            scan.request(runner.request(scan.shard))
-            for header, payloads, _ in scan.take((yield)):
+            for header, payloads, _ in (yield from scan.read_page(runner)):
                 stored[header.topic] = zlib.crc32(payloads[-1])
         self._stored, self._is_reading = stored, False
         self.flush()

@@ -3,7 +3,6 @@
 from collections.abc import Callable
 from typing import Final
 
-from cluster.types import METADATA_GROUP
 from node.broker.effects import Slice
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
@@ -95,11 +94,7 @@ class ShareConsumer(QueueConsumer):
         return has_sent
 
     def _return_after(self, runner: Runner, pause_ms: int) -> Script:
-        node = self.session.node
-        return_ms = node.now_ms() + pause_ms
-        while self.writer is not None and node.now_ms() < return_ms:
-            self.session.service.await_tick(runner.request(METADATA_GROUP))
-            yield
+        yield from runner.sleep(pause_ms)
         self._return_withheld()
 
     def _return_withheld(self) -> None:

@@ -37,7 +37,7 @@ from node.protocols.mqtt.session.subscribing.kept import KeptSubscriptions
 from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.access.remote_grant import RemoteGrant
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Runner, Script, Signal
 from node.session.publishing.bundler import Bundler
 from node.session.publishing.route_cache import RoutePlan
 from node.session.topology.moving_queues import QueueMoving
@@ -65,8 +65,8 @@ class Publishing:
     """
 
     __slots__ = (
-        "_acks", "_allowed", "_bundler", "_groups", "_is_storing", "_kept", "_next_number", "_received", "_router",
-        "_wake_id", "_watermark", "free_rate", "in_flight", "is_superseded", "session", "traffic", "unnoted_count",
+        "_acks", "_allowed", "_bundler", "_confirmed", "_groups", "_is_storing", "_kept", "_next_number", "_received",
+        "_router", "_watermark", "free_rate", "in_flight", "is_superseded", "session", "traffic", "unnoted_count",
     )  # fmt: skip
 
     reply_to = ""
@@ -89,7 +89,7 @@ class Publishing:
         self._received: dict[int, int] = {}  # the numbers of the packet ids that wait for PUBREL
         self._next_number = 1
         self._watermark: LowWatermark | None = None  # from a kept session's first message at QoS 2 on
-        self._wake_id = 0  # of the request by which the script waits for the groups
+        self._confirmed: Signal | None = None  # while the script waits until nothing is in flight
 
     def resume(self, next_number: int, received: dict[int, int]) -> None:
         self._next_number, self._received = next_number, received
@@ -174,8 +174,7 @@ class Publishing:
         if refusal is not None:
             raise refusal
         if batch.is_full:
-            self.session.service.await_turn(self.session.request(METADATA_GROUP))
-            yield
+            yield from self.session.script.wait(self.session.service.next_turn)
 
     # The steps
 
@@ -253,8 +252,7 @@ class Publishing:
         session, watermark = self.session, self._watermark
         assert watermark is not None, "it has cut the stages"
         if self.in_flight:
-            self._wake_id = session.request(METADATA_GROUP)
-            yield
+            yield from self._await_confirms()
         if watermark.has_refusal or self.is_superseded:  # they come again, on the next connection
             batch.runs = [run for run in batch.runs if run.header.qos != EXACTLY_ONCE]
         elif packet_ids := list(watermark.repeatable):
@@ -325,17 +323,21 @@ class Publishing:
             while wait := self._try_route(batch, run, low, is_current=is_current):
                 self._submit()
                 if wait is Wait.CONFIRMS:
-                    self._wake_id = session.request(METADATA_GROUP)
+                    yield from self._await_confirms()
+                elif wait is Wait.MOVE:
+                    yield from session.script.wait(context.moves.ended)
                 else:
-                    begin = context.moves.wait if wait is Wait.MOVE else session.node.barrier
-                    begin(session.request(METADATA_GROUP))
-                yield
-                is_current = is_current or wait is Wait.BARRIER
+                    yield from session.script.barrier()
+                    is_current = True
             if size_bytes - batch.size_bytes > SUBMITTED_BYTES_MAX:
                 self._submit()
-                size_bytes, self._wake_id = batch.size_bytes, session.request(METADATA_GROUP)
-                yield
+                size_bytes = batch.size_bytes
+                yield from self._await_confirms()
         self._submit()
+
+    def _await_confirms(self) -> Script:
+        self._confirmed = Signal()
+        yield from self.session.script.wait(self._confirmed)
 
     def _try_route(self, batch: Batch, run: Run, low: int, *, is_current: bool) -> Wait | None:
         """Returns what the run must wait for; None: it is routed."""
@@ -459,9 +461,9 @@ class Publishing:
         self.in_flight -= 1
         if self._watermark is not None and not self.in_flight:
             self._watermark.all_answered()
-        if self._wake_id and not self.in_flight:
-            request_id, self._wake_id = self._wake_id, 0
-            self.session.requests.answer(request_id, None)
+        if self._confirmed is not None and not self.in_flight:
+            confirmed, self._confirmed = self._confirmed, None
+            confirmed.fire()
 
     def release_at_once(self, packet_ids: list[int]) -> bool:
         """Take PUBREL ahead of the requests that wait, if none of those can concern these ids or exceed the limit."""

@@ -20,7 +20,7 @@ from node.broker.topics.filter_trie import FilterTrie
 from node.broker.version import Behaviour
 from node.protocols.mqtt.session.pages import pages
 from node.session.context import SessionContext
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import AnyRunner, Runner, Script, Signal
 
 PAGE_FILTERS_MAX: Final = 2_000
 PAGE_SIZE_MAX: Final = 256 << 10
@@ -57,12 +57,12 @@ def _paged(changes: list[Change]) -> Iterator[list[Change]]:
 class _Round:
     """The changes of one turn, and the SUBACKs that wait for them."""
 
-    __slots__ = ("awaited", "changes", "request_ids", "revision")
+    __slots__ = ("arrived", "awaited", "changes", "revision")
 
     def __init__(self) -> None:
         self.changes: dict[tuple[str, str], bool] = {}
         self.revision = 0
-        self.request_ids: list[int] = []
+        self.arrived = Signal()
         self.awaited: dict[int, None] = {}
 
 
@@ -89,7 +89,7 @@ class Interest:
         self._outdated: dict[
             int, int
         ] = {}  # the boot epochs of the peers that have the table, and miss changes
-        self._arrived_ids: list[int] = []  # requests whose changes all followers have
+        self._rejoined = Signal()
         self._is_rejoining = False
 
     # Sending
@@ -100,7 +100,7 @@ class Interest:
             self.forget(peer)
         self._outdated, self._is_rejoining = {}, False
         self._follow_peers()
-        self._answer_arrived()
+        self._rejoined.fire()
 
     def change(self, vhost: str, topic_filter: str, *, is_wanted: bool) -> None:
         """The first clean session of this node has subscribed to a filter, or the last has left it."""
@@ -108,12 +108,18 @@ class Interest:
         self._round.changes[vhost, topic_filter] = is_wanted
         self.has_changes = True
 
-    def await_peers(self, request_id: int, revision: int = 0) -> None:
-        """Answer a request once the peers route by all changes so far, and by this revision of the metadata."""
-        self._round.request_ids.append(request_id)
+    def await_peers(self, script: AnyRunner, revision: int = 0) -> Script:
+        """Wait until the peers route by all changes so far, and by this revision of the metadata."""
         if not self._has_leases:
             self._round.revision = max(self._round.revision, revision)
         self.has_changes = True
+        yield from script.wait(self._round.arrived)
+        while self._is_rejoining or (self._outdated and self._has_leases):
+            if not self._is_rejoining:
+                self._requests.run(self._rejoin)
+            yield from script.wait(self._rejoined)
+        self._node.await_peers(script.request(METADATA_GROUP), self.join_uid)
+        yield
 
     @property
     def _has_leases(self) -> bool:
@@ -146,24 +152,12 @@ class Interest:
         sent.awaited.pop(peer, None)
         if not sent.awaited and sent in self._in_flight:
             del self._in_flight[sent]
-            self._arrived_ids += sent.request_ids
-            self._answer_arrived()
-
-    def _answer_arrived(self) -> None:
-        if self._is_rejoining or not self._arrived_ids:
-            return
-        if self._outdated and self._has_leases:
-            self._requests.run(self._rejoin)
-            return
-        request_ids, self._arrived_ids = self._arrived_ids, []
-        for request_id in request_ids:
-            self._node.await_peers(request_id, self.join_uid)
+            sent.arrived.fire()
 
     def _rejoin(self, runner: Runner) -> Script:
         """If no reply comes, the node's epoch has ended, and `begin` is called for that."""
         self._is_rejoining = True
-        self._node.submit(METADATA_GROUP, join_mqtt(runner.request(METADATA_GROUP), self._node.shard_count))
-        self.begin((yield))
+        self.begin((yield from runner.ask(METADATA_GROUP, join_mqtt, self._node.shard_count)))
 
     def _follow_peers(self) -> None:
         reachable = self._node.reachable_peers() if self.join_uid else {}

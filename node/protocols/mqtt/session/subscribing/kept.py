@@ -2,8 +2,9 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final
 
+from cluster.cluster_time import TICK_MS
 from cluster.interfaces import RepairPending
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection, SessionOpened
@@ -14,7 +15,6 @@ from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.topics.subscriptions import Subscription, session_queue_name
 from node.errors import AmqpError, ResourceLocked
 from node.protocols.mqtt.records import pack_records
-from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.delivery.session_consumer import SessionConsumer
@@ -27,17 +27,6 @@ from node.session.flow_control import charges
 from node.session.pending_requests import Script
 
 QUEUE_DELETED: Final = "the queue of the session is deleted"
-
-
-class _PendingRead(NamedTuple):
-    """A request that waits for messages of another node. They must be read when they arrive: the cache may be full."""
-
-    session: MqttClient
-    request_id: int
-
-    def flush(self) -> bool:
-        self.session.requests.answer(self.request_id, None)
-        return False
 
 
 class KeptSubscriptions(Subscriptions):
@@ -156,8 +145,7 @@ class KeptSubscriptions(Subscriptions):
         if consumer.first_unsent <= self._pinned_below and removed_qos == consumer.removed_qos:
             return
         if consumer.first_new_id > self._pinned_below:  # the inherited deliveries may be on their way
-            session.node.submit(session.home, commands.sync_point(session.request(session.home)))
-            yield
+            yield from session.script.ask(session.home, commands.sync_point)
         while True:
             try:
                 consumer.pin_in_flight()
@@ -165,14 +153,12 @@ class KeptSubscriptions(Subscriptions):
             except RepairPending:
                 if session.ended:
                     raise taken_over() from None
-            request_id = session.request(session.home)
-            session.context.consumers.awaiting[request_id] = _PendingRead(session, request_id)
-            yield
-        session.context.consumers.submit_settlements(session.home)
-        request_id = session.request(session.home)
-        command = mqtt_commands.pin_qos(request_id, session.id, session.uid, consumer.pinned_qos, removed_qos)
-        session.node.submit(session.home, command)
-        if (yield) is Rejection.TAKEN_OVER:
+            # Messages of another node must be read when they arrive: the cache may be full.
+            yield from session.script.wait(session.requests.readable)
+        reply = yield from session.script.ask(
+            session.home, mqtt_commands.pin_qos, session.id, session.uid, consumer.pinned_qos, removed_qos
+        )
+        if reply is Rejection.TAKEN_OVER:
             raise taken_over()
         self._pinned_below, consumer.removed_qos = consumer.first_unsent, removed_qos
 
@@ -194,8 +180,9 @@ class KeptSubscriptions(Subscriptions):
             error = yield from session.decided(partial(queue_error, session, other.name, "configure"))
             if error:
                 raise refusal_of(session, error)
-        command = mqtt_changes.subscribe(
-            session.request(METADATA_GROUP),
+        record = yield from session.script.ask(
+            METADATA_GROUP,
+            mqtt_changes.subscribe,
             session.vhost,
             session.client_id,
             session.uid,
@@ -205,8 +192,6 @@ class KeptSubscriptions(Subscriptions):
             added=added,
             removed=removed,
         )
-        session.node.submit(METADATA_GROUP, command)
-        record = yield
         if isinstance(record, AmqpError):
             raise (
                 taken_over()
@@ -224,12 +209,10 @@ class KeptSubscriptions(Subscriptions):
         self.queue_uid = record.uid
         consumer = self._consumer = SessionConsumer(self.outbound, record, self._on_cancel)
         session.context.queue_creator.ensure(record)
-        request_id = session.request(session.home)
-        command = mqtt_commands.attach_session(
-            request_id, session.id, session.uid, record.uid, consumer.id, window=consumer.capped_window
-        )
-        session.node.submit(session.home, command)
-        reply = yield
+        reply = yield from session.script.ask(
+            session.home, mqtt_commands.attach_session, session.id, session.uid, record.uid, consumer.id,
+            window=consumer.capped_window,
+        )  # fmt: skip
         if reply is Rejection.EXCLUSIVE_USE:
             raise Refusal(Reason.SERVER_BUSY, f"queue '{record.name}' has an exclusive consumer: cancel it")
         if isinstance(reply, Rejection):
@@ -250,8 +233,7 @@ class KeptSubscriptions(Subscriptions):
         session = self.session
         assert self._consumer is not None, "there is a filter"
         if self._may_have_old_values:
-            session.node.submit(session.home, commands.sync_point(session.request(session.home)))
-            yield
+            yield from session.script.ask(session.home, commands.sync_point)
         read_after = session.node.applied_index(session.home)
         while not scan.is_done:
             # During an alarm, the client must take one page before the next is stored.
@@ -259,11 +241,9 @@ class KeptSubscriptions(Subscriptions):
                 if session.ended:
                     return
                 self.begin()
-                session.service.await_tick(session.request(METADATA_GROUP))
-                yield
-            scan.request(session.request(scan.shard))
+                yield from session.script.sleep(TICK_MS)
             packed, count = list[bytes](), 0
-            for header, payloads, options in scan.take((yield)):
+            for header, payloads, options in (yield from scan.read_page(session.script)):
                 if not self.outbound.readable.allows(header.topic):
                     continue
                 assert isinstance(options.identifier, int), "of one subscription"
@@ -273,10 +253,7 @@ class KeptSubscriptions(Subscriptions):
             if count:
                 self._consumer.expect_copies(count, read_after)
                 targets = commands.targets([self.queue_uid])
-                session.node.submit(
-                    session.home, commands.enqueue(session.request(session.home), targets, count, packed)
-                )
-                yield
+                yield from session.script.ask(session.home, commands.enqueue, targets, count, packed)
 
     def consumers(self) -> Iterator[QueueConsumer]:
         if self._consumer is not None:

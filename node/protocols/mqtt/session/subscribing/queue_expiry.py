@@ -1,6 +1,5 @@
 """Ends the queues that nobody uses: of a shared subscription without members, or of a session that has ended."""
 
-from cluster.types import METADATA_GROUP
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.session.context import SessionContext
 from node.session.pending_requests import Runner, Script
@@ -24,8 +23,7 @@ class QueueExpiry:
 
     def _expire(self, runner: Runner, uids: list[int]) -> Script:
         node = self._context.node
-        node.barrier(runner.request(METADATA_GROUP))
-        yield
+        yield from runner.barrier()
         for uid in uids:
             record, queue = node.metadata.topology.queue_by_uid(uid), node.metadata.subscribers.queue(uid)
             if record is None or queue is None or self._context.moves.is_moving(uid):

@@ -3,6 +3,7 @@
 from collections.abc import Generator
 from typing import Any
 
+from cluster.cluster_time import TICK_MS
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection
 from node.broker.metadata.mqtt import changes as mqtt_changes
@@ -44,20 +45,16 @@ class Shares:
             consumer = ShareConsumer(self._outbound, record, self._on_cancel, subscription, self.groups)
             self.by_filter[share] = consumer
             session.context.queue_creator.ensure(record)
-            request_id = session.request(record.group)
-            command = commands.attach(
-                request_id, session.id, consumer.id, record.uid,
+            rejection = yield from session.script.ask(
+                record.group, commands.attach, session.id, consumer.id, record.uid,
                 prefetch=consumer.capped_window, no_ack=False, exclusive=False, priority=0,
             )  # fmt: skip
-            session.node.submit(record.group, command)
-            if (rejection := (yield)) is not None:
+            if rejection is not None:
                 self.by_filter.pop(share).end()
                 if rejection is not Rejection.NO_QUEUE:
                     raise Refusal(Reason.QUOTA_EXCEEDED, f"queue '{record.name}' has an exclusive consumer")
-                session.service.await_tick(session.request(METADATA_GROUP))  # its leader deletes it meanwhile
-                yield
-        session.service.interest.await_peers(session.request(METADATA_GROUP), session.node.metadata.revision)
-        yield
+                yield from session.script.sleep(TICK_MS)  # its leader deletes it meanwhile
+        yield from session.service.interest.await_peers(session.script, session.node.metadata.revision)
         session.node.await_peers(session.request(METADATA_GROUP), session.node.metadata.revision)  # the share
         yield
 
@@ -67,19 +64,18 @@ class Shares:
         while True:
             record = node.metadata.topology.queue(session.vhost, share_queue_name(share))
             if not service.is_ready(shard):
-                service.await_tick(session.request(METADATA_GROUP))
+                yield from session.script.sleep(TICK_MS)
             elif record is None or node.metadata.subscribers.queue(record.uid) is None:
-                request_id, arguments = session.request(METADATA_GROUP), service.queue_arguments
-                command = mqtt_changes.declare_share(
-                    request_id, session.vhost, share, group=shard, arguments=arguments
-                )
-                node.submit(METADATA_GROUP, command)
+                error = yield from session.script.ask(
+                    METADATA_GROUP, mqtt_changes.declare_share, session.vhost, share,
+                    group=shard, arguments=service.queue_arguments,
+                )  # fmt: skip
+                if isinstance(error, AmqpError):
+                    raise Refusal(Reason.QUOTA_EXCEEDED, error.text)
             elif session.context.moves.is_moving(record.uid):
-                session.context.moves.wait(session.request(METADATA_GROUP))
+                yield from session.script.wait(session.context.moves.ended)
             else:
                 return record
-            if isinstance(error := (yield), AmqpError):
-                raise Refusal(Reason.QUOTA_EXCEEDED, error.text)
 
     def leave(self, share: str) -> Script:
         """What the client holds, it may still acknowledge."""
@@ -87,8 +83,7 @@ class Shares:
         if consumer is not None:
             consumer.end()
             session.context.memory.release(session, charges.CONSUMER.times(1, len(share)))
-            session.node.submit(consumer.group, consumer.detaching(session.request(consumer.group)))
-            yield
+            yield from session.script.ask(consumer.group, consumer.detaching)
             session.service.queue_expiry.suspect(consumer.uid)
 
     def _on_cancel(self, consumer: QueueConsumer) -> None:

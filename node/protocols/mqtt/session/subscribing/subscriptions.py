@@ -5,7 +5,6 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 
-from cluster.types import METADATA_GROUP
 from node.broker.topics.names import SHARE_PREFIX, SYSTEM_LEVEL, has_wildcards, is_valid_filter
 from node.broker.topics.subscriptions import Subscription
 from node.errors import AccessRefused
@@ -178,8 +177,7 @@ class Subscriptions(ABC):
         yield from ()
 
     def _await_peers(self, revision: int = 0) -> Script:
-        self.session.service.interest.await_peers(self.session.request(METADATA_GROUP), revision)
-        yield
+        return self.session.service.interest.await_peers(self.session.script, revision)
 
     @property
     def shares(self) -> Shares:
