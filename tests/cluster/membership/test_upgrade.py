@@ -15,7 +15,7 @@ def upgraded() -> MixedCluster:
     cluster = MixedCluster()
     for node in cluster.world.nodes:
         cluster.exchange(node, NEWER)
-    cluster.multiraft.rest()
+    cluster.rest()
     assert cluster.versions() == {NEWER}
     return cluster
 
@@ -25,11 +25,11 @@ def test_groups_come_to_a_version_when_all_nodes_know_it() -> None:
     cluster = MixedCluster()
     for node in (1, 2):
         cluster.exchange(node, NEWER)
-        cluster.multiraft.rest()
+        cluster.rest()
         cluster.tell(node)
         assert cluster.versions() == {FIRST}
     cluster.exchange(3, NEWER)
-    cluster.multiraft.rest()
+    cluster.rest()
     assert cluster.versions() == {NEWER}
     cluster.check()
 
@@ -38,16 +38,16 @@ def test_node_that_is_away_holds_the_version_back() -> None:
     """It may return with the program that it had."""
     cluster = MixedCluster()
     cluster.exchange(3, NEWER)
-    cluster.multiraft.rest()
+    cluster.rest()
     cluster.world.crash(3)
     for node in (1, 2):
         cluster.exchange(node, NEWER)
-    cluster.multiraft.rest(60)
+    cluster.rest(60)
     assert cluster.versions() == {FIRST}
     cluster.exchange(3, FIRST)
-    cluster.multiraft.rest()
+    cluster.rest()
     cluster.tell(3)
-    cluster.multiraft.rest()
+    cluster.rest()
     cluster.check()
 
 
@@ -57,11 +57,11 @@ def test_upgrade_can_be_taken_back_before_the_version_rises() -> None:
     for version in (NEWER, FIRST):
         for node in (1, 2):
             cluster.exchange(node, version)
-            cluster.multiraft.rest()
+            cluster.rest()
             cluster.tell(node)
             for group in cluster.hosts[node].groups.values():
                 group.compactor.request()
-            cluster.multiraft.rest()
+            cluster.rest()
     assert cluster.alive() == [1, 2, 3]
     cluster.check()
 
@@ -73,31 +73,31 @@ def test_old_program_stops_at_newer_data_and_keeps_them() -> None:
         if is_saved:
             for group in cluster.hosts[3].groups.values():
                 group.compactor.request()
-            cluster.multiraft.rest()
+            cluster.rest()
         cluster.exchange(3, FIRST)
-        cluster.multiraft.rest()
+        cluster.rest()
         assert cluster.alive() == [1, 2]
         assert WHAT_TO_DO in cluster.world.nodes[3].last_words
         cluster.tell(1)
         cluster.exchange(3, NEWER)
-        cluster.multiraft.rest()
+        cluster.rest()
         cluster.check()
 
 
 def test_old_program_whose_data_are_old_takes_no_part() -> None:
     """It was away while the others came to the version. They refuse its links, so it gets nothing new."""
     cluster = MixedCluster()
-    cluster.multiraft.rest()
+    cluster.rest()
     old = cluster.world.nodes[3].disk.copy()
     for node in cluster.world.nodes:
         cluster.exchange(node, NEWER)
-    cluster.multiraft.rest()
+    cluster.rest()
     cluster.world.crash(3)
     cluster.world.nodes[3].disk.restore(old)
     cluster.exchange(3, FIRST)
     for node in (1, 2):
         cluster.tell(node)
-    cluster.multiraft.rest()
+    cluster.rest()
     assert not cluster.world.nodes[3].links_up
     assert {cluster.machines[3][group].version for group in (0, 1, 2)} == {FIRST}
 

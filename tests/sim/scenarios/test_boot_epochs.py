@@ -25,7 +25,7 @@ def test_node_serves_after_a_process_with_a_higher_boot_epoch(
     cluster = placed(nodes, 1)
     world = cluster.world
     metadata = cluster.cores[1].host.groups[0]
-    node = max({*cluster.multiraft.gateways(1)} - {metadata.leader}) if only_in_shard else 3
+    node = max({*cluster.gateways(1)} - {metadata.leader}) if only_in_shard else 3
     sim = world.nodes[node]
     low = sim.boot
     world.crash(node)

@@ -104,7 +104,7 @@ def test_nothing_moves_if_no_other_node_has_room(free_of_others: int) -> None:
 def test_publishers_wait_while_a_shard_has_no_majority_without_the_low_node() -> None:
     """The copy has not ended, and another voter is down."""
     cluster = placed(4, 1)
-    (spare,) = cluster.multiraft.gateways(1)
+    (spare,) = cluster.gateways(1)
     other, down, low = cluster.roster.placements[1].voters
 
     def lose_copy(sim: SimNode, envelope: Envelope) -> None:

@@ -12,7 +12,7 @@ from tests.sim.scenarios.test_relay import until
 def test_lead_avoids_a_voter_that_does_not_reach_the_incoming_one(follower: int) -> None:
     cluster = SimCluster(1, nodes=4, shards=1)
     until(cluster, cluster.is_placed)
-    replicas, (incoming,) = cluster.replicas(1), cluster.multiraft.gateways(1)
+    replicas, (incoming,) = cluster.replicas(1), cluster.gateways(1)
     leaving = cluster.roster.placements[1].leader
     until(cluster, lambda: replicas[leaving].leads)
     unfit = replicas[sorted(replicas.keys() - {leaving})[follower]]

@@ -61,7 +61,7 @@ class Scene:
         until(cluster, cluster.is_placed)
         declare(cluster, client_of(cluster, 1), "q", durable=True)
         self.gid = record_of(cluster).group
-        (self.node,) = cluster.multiraft.gateways(self.gid)
+        (self.node,) = cluster.gateways(self.gid)
         self.leader = cluster.cores[self.node].host.handles[self.gid].leader
         self.consumer, self.spare = client_of(cluster, self.node), client_of(cluster, self.leader)
         self.consumer.amqp.qos(1, 3)

@@ -32,7 +32,7 @@ class Scene:
         queue = cluster.cores[1].metadata.topology.queue("/", "q")
         assert queue is not None
         self.gid, self.uid = queue.group, queue.uid
-        (self.node,) = cluster.multiraft.gateways(self.gid)
+        (self.node,) = cluster.gateways(self.gid)
         self.client = client_of(cluster, self.node)
 
     @property

@@ -33,7 +33,7 @@ class Demotion:
 
     def check(self) -> None:
         cluster, client = self.cluster, self.clients[self.node]
-        until(cluster, lambda: self.node in cluster.multiraft.gateways(self.gid))
+        until(cluster, lambda: self.node in cluster.gateways(self.gid))
         wait(cluster, 1_000)
         assert close_reason(client) == []
         assert publish(cluster, client, "q", 4) == [True] * 4

@@ -55,7 +55,7 @@ def test_transfer_to_a_node_that_has_yet_to_apply_a_membership_change() -> None:
     old = leader_of(cluster, 1)
     assert old is not None
     target = next(node for node in old.configuration.voters if node != old.node)
-    (learner,) = cluster.multiraft.gateways(1)
+    (learner,) = cluster.gateways(1)
     cluster.cores[old.node].host.membership.tick = lambda _: None  # it would take the change back
     index = old.raft.propose_membership(MembershipChange(((Operation.ADD_LEARNER, learner),)))
     old.touch()

@@ -201,7 +201,7 @@ def test_sessions_of_a_stalled_node_end_once_in_each_group() -> None:
     """Its gateway needs no disk, and begins a new epoch at once."""
     watched = watch(4)
     cluster, ended = watched.cluster, []
-    sick = cluster.multiraft.gateways(1)[0]
+    sick = cluster.gateways(1)[0]
     cluster.world.on_turn.append(lambda _, turn: ended.extend(turn.expired_sessions))
     cluster.world.stall_disk(sick)
     declare(cluster, client_of(cluster, sick % 4 + 1), "q", durable=True)
