@@ -48,7 +48,7 @@ from node.session.pending_requests import Runner, Script
 from node.session.publishing.numbering import Numbering
 from node.session.publishing.outcomes import Outcomes
 from node.session.publishing.publish import publish
-from node.session.publishing.routing import try_permissions
+from node.session.publishing.uncached import try_permissions
 from node.session.topology import direct_reply
 from node.session.topology.lookup import auto_delete_record, forget_if_ended
 

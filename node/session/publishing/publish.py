@@ -1,6 +1,6 @@
 """From a burst of messages to commands for the groups of their queues.
 
-A run whose plan is cached needs nothing but a look-up (`sorter.py`); `routing.py` finds the plan of any other.
+A run whose plan is cached needs nothing but a look-up (`sorter.py`); `uncached.py` finds the plan of any other.
 `bundler.py` joins what goes the same way, and `receipt.py` confirms it when the groups have it.
 """
 
@@ -15,8 +15,8 @@ from node.session.publishing.numbering import NumberedBundler, Numbering
 from node.session.publishing.outcomes import Outcomes, ReportingBundler
 from node.session.publishing.publisher import Publisher
 from node.session.publishing.route_cache import RoutePlan
-from node.session.publishing.routing import route
 from node.session.publishing.sorter import key_class, sort_runs
+from node.session.publishing.uncached import route
 
 Unroutable = dict[tuple[Hashable, int], RoutePlan]
 """The plans of a burst that lead nowhere, by key class and flags. No cache has them: each burst needs its barrier."""

@@ -13,7 +13,7 @@ from node.broker.exchanges.topic_trie import TopicTrie
 from node.broker.metadata import changes
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
-from node.session.publishing import publish, routing, sorter, sorter_reference
+from node.session.publishing import publish, sorter, sorter_reference, uncached
 from tests.session.access.test_tokens import ENDS_S, TOKEN, identity, refusal
 from tests.session.client import Client, content
 from tests.session.loopback import Loopback
@@ -101,7 +101,7 @@ def test_queues_get_what_uncached_routes_give_them_with_either_sorter(
     effects = []
     for module in SORTERS:
         monkeypatch.setattr(publish, "sort_runs", module.sort_runs)
-        monkeypatch.setattr(routing, "key_class", module.key_class)
+        monkeypatch.setattr(uncached, "key_class", module.key_class)
         effects.append(_play(seed))
     assert effects[0] == effects[1]
 

@@ -29,7 +29,7 @@ from node.session.access.access_control import require_access
 from node.session.channels.channel import ClientChannel
 from node.session.delivery.filtered_reader import RecordFilter
 from node.session.pending_requests import Script
-from node.session.publishing.routing import check_publishable
+from node.session.publishing.uncached import check_publishable
 from node.session.topology import declare, direct_reply
 from node.session.topology.destinations import Path, PathKind, QueueOptions, declare_with, ensure_queue
 from node.session.topology.lookup import find_queue, generate_name, rejection_error
