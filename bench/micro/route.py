@@ -93,7 +93,7 @@ def main() -> None:
     for name, metadata, exchange, key in rows:
         first, again, queues = metadata.cost_us(exchange, key)
         print(f"{name:<28} {first:>9.2f} {again:>9.2f}  {queues:>6}")
-    plans, args = PlanCache(), b"\x00\x02q1\x00"
+    plans, args = PlanCache("/", lambda *_: None), b"\x00\x02q1\x00"
     plans.known(1)
     plans.keep(args, "", RoutePlan(((1, (7,)),)))
     known = best_us(lambda: plans.known(1).get(args))

@@ -265,8 +265,8 @@ def _log(output: EventsDropped | ClientsClosed | QueueMoved | Fault) -> None:
     match output:
         case EventsDropped():
             logger.warning(
-                "%d events of amq.rabbitmq.event are dropped: their queues did not store them in time, or a node "
-                "is low on disk or memory",
+                "%d events of amq.rabbitmq.event are dropped: their queues are full or did not store them in time, "
+                "or a node is low on disk or memory",
                 output.events,
             )
         case ClientsClosed():

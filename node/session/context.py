@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from functools import partial
 
 from cluster.replication.envelope import FREEZE_MS_MAX
 from cluster.timeouts import FAILOVER_MS_MAX
@@ -10,8 +9,6 @@ from cluster.types import transient_group_of
 from node.limits import REQUEST_TIMEOUT_MS, SUBMITTED_BYTES_MAX
 from node.session.access.login_tickets import LoginTickets
 from node.session.access.readers import Readers
-from node.session.access.remote_grant import RemoteGrant
-from node.session.access.token_scopes import Grant
 from node.session.clients.closes import Closes
 from node.session.clients.connection import ClientConnection
 from node.session.clients.timers import Timers
@@ -30,8 +27,7 @@ from node.session.monitoring.counters import NodeCounters
 from node.session.monitoring.events import EventPublisher
 from node.session.monitoring.taps import Taps
 from node.session.pending_requests import PendingRequests
-from node.session.publishing.route_cache import ExpiringPlanCache, PlanCache
-from node.session.publishing.topic_routes import TopicRoutes
+from node.session.publishing.router import Router
 from node.session.topology.metadata_sync import MetadataSync
 from node.session.topology.moving_queues import MovingQueues
 from node.session.topology.queue_creation import QueueCreator
@@ -74,10 +70,10 @@ class SessionContext:
     """One for each node. `sessions` is a live view of all connected clients, by connection."""
 
     __slots__ = (
-        "_plans", "_token_plans", "channel_counts", "closes", "consumers", "counters", "dirty", "events",
-        "input_budget", "lag_control", "local_transient", "locator", "memory", "metadata_sync", "moves", "node",
-        "options", "output_budget", "outputs", "pressure", "queue_creator", "readers", "requests",
-        "stalled", "successions", "taps", "throttles", "tickets", "timers", "topics", "windows",
+        "channel_counts", "closes", "consumers", "counters", "dirty", "events", "input_budget", "lag_control",
+        "local_transient", "locator", "memory", "metadata_sync", "moves", "node", "options", "output_budget", "outputs",
+        "pressure", "queue_creator", "readers", "requests", "router", "stalled", "successions", "taps", "throttles",
+        "tickets", "timers", "topics", "windows",
     )  # fmt: skip
 
     def __init__(
@@ -92,7 +88,7 @@ class SessionContext:
         self.tickets = LoginTickets(node)
         self.taps = Taps(node, self.timers)
         self.readers = Readers()
-        self.counters = NodeCounters(node.now_ms(), self._flush_counts)
+        self.counters = NodeCounters(node.now_ms(), lambda: self.router.flush_counts())  # noqa: PLW0108 - it comes later
         self.outputs: list[Output] = []
         self.requests = PendingRequests(node, self.timers, options.request_timeout_ms)
         self.pressure = BackPressure(
@@ -115,45 +111,11 @@ class SessionContext:
         self.successions = Successions(self.consumers, options.request_timeout_ms)
         self.moves = MovingQueues(node, self.requests, self.consumers)
         self.queue_creator = QueueCreator(node)
-        self.topics = TopicRoutes(node, self._clear_plans)
+        self.router: Router = Router(node, self.moves, self.queue_creator, self.counters)
+        self.topics = self.router.topics
         self.events = EventPublisher(
-            node,
-            self.requests,
-            self.queue_creator,
-            self.metadata_sync,
-            self.pressure,
-            self.outputs,
-            self.moves,
+            self.router, self.requests, self.metadata_sync, self.pressure, self.outputs
         )
-        self._plans: dict[tuple[str, str, str], PlanCache] = {}  # by vhost, user and label: all are few
-        self._token_plans: dict[int, PlanCache] = {}  # of the connections with a grant
-
-    def plans_of(self, session: ClientConnection, grant: Grant | RemoteGrant | None) -> PlanCache:
-        """The route cache for a client's publishes. Clients without a grant share that of their user."""
-        vhost, label = session.vhost, session.protocol_label
-        if grant is not None:
-            account = partial(self.counters.published, label, vhost)
-            self.evict_plans(session)
-            plans = self._token_plans[session.conn] = ExpiringPlanCache(
-                account, self.node.now_ms, grant.ends_s * 1000
-            )
-            return plans
-        return self.shared_plans(vhost, session.user, label)
-
-    def shared_plans(self, vhost: str, user: str, label: str = "") -> PlanCache:
-        """The route cache of a user. That of the user "" is for callers that check permissions themselves."""
-        plans = self._plans.get((vhost, user, label))
-        if plans is None:
-            plans = self._plans[vhost, user, label] = PlanCache(
-                partial(self.counters.published, label, vhost)
-            )
-        return plans
-
-    def evict_plans(self, session: ClientConnection) -> None:
-        """Drop the route cache that only this client has."""
-        plans = self._token_plans.pop(session.conn, None)
-        if plans is not None:
-            plans.account()
 
     def count_channel(self, user: str, change: int) -> None:
         count = self.channel_counts.get(user, 0) + change
@@ -161,16 +123,3 @@ class SessionContext:
             self.channel_counts[user] = count
         else:
             del self.channel_counts[user]
-
-    def evict_creations(self) -> None:
-        """Have all queues created in their groups again before their next use, because commands were lost."""
-        self.queue_creator.created.clear()
-        self._clear_plans()
-
-    def _clear_plans(self) -> None:
-        for plans in (*self._plans.values(), *self._token_plans.values()):
-            plans.clear()
-
-    def _flush_counts(self) -> None:
-        for plans in (*self._plans.values(), *self._token_plans.values()):
-            plans.account()

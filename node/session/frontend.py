@@ -458,7 +458,7 @@ class Frontend:
         waiters = self._context.requests.take_group(group)
         if group == METADATA_GROUP:
             self._context.metadata_sync.restart()
-        self._context.evict_creations()
+        self._context.router.evict_creations()
         affected: dict[int, ClientConnection] = {}
         for waiter in waiters:
             waiter.abandoned()

@@ -35,7 +35,7 @@ WITHOUT_A_ROW = {
     },
     "it is a budget itself": {"input_budget", "memory", "output_budget", "pressure", "throttles", "windows"},
     "it has an entry for a thing that has a row, and is measured with that": {
-        *("_plans", "_token_plans", "channel_counts", "consumers", "counters", "lag_control"),
+        *("channel_counts", "consumers", "counters", "lag_control", "router"),
         *("metadata_sync", "queue_creator", "readers", "stalled", "successions", "tickets", "timers"),
     },
     "it is what stays of a connection or a queue, which was charged more": {"closes", RowKind.TOMBSTONE},

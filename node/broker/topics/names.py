@@ -3,7 +3,7 @@
 import re
 from typing import Final
 
-from node.limits import MQTT_TOPIC_LEVELS_MAX
+from node.limits import MQTT_TOPIC_LEVELS_MAX, NAME_BYTES_MAX
 
 SHARE_HEADER: Final = "x-mqtt-share"
 """Of a message that a shared subscription has handed over to a member: the uid of its queue."""
@@ -30,6 +30,14 @@ _NOT_IN_TOPICS: Final = re.compile(
 def routing_key_of(topic: str) -> str:
     """The key may be longer than AMQP allows."""
     return topic.replace("/", ".")
+
+
+def record_key_of(topic: str) -> str:
+    """The routing key in the records of a topic. It is cut, at a character, to the length that AMQP allows."""
+    key = routing_key_of(topic)
+    if len(key) <= NAME_BYTES_MAX // 4:
+        return key
+    return key.encode()[:NAME_BYTES_MAX].decode(errors="ignore")
 
 
 def binding_key_of(topic_filter: str) -> str:

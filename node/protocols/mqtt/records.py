@@ -12,7 +12,7 @@ from functools import lru_cache
 from typing import Final
 from urllib.parse import unquote
 
-from node.broker.topics.names import SHARE_HEADER, TOPIC_HEADER, routing_key_of, topic_of
+from node.broker.topics.names import SHARE_HEADER, TOPIC_HEADER, record_key_of, routing_key_of, topic_of
 from node.errors import AmqpError
 from node.limits import FRAME_MAX_BYTES_DEFAULT, NAME_BYTES_MAX
 from node.message.content_header import DIRECTIVE_HEADERS
@@ -66,14 +66,6 @@ _PLAIN_PROPERTIES: Final = tuple(
 _LENGTHS = struct.Struct(">II")
 
 
-def record_key_of(topic: str) -> str:
-    """The routing key in the records of a topic. It is cut, at a character, to the length that AMQP allows."""
-    key = routing_key_of(topic)
-    if len(key) <= NAME_BYTES_MAX // 4:
-        return key
-    return key.encode()[:NAME_BYTES_MAX].decode(errors="ignore")
-
-
 def pack_records(header: Header, payloads: Sequence[bytes]) -> bytes:
     is_small = len(header.topic) + len(header.properties) <= CACHED_BYTES_MAX
     before, after = _head_cached(header) if is_small else _head(header)
@@ -87,6 +79,11 @@ def pack_records(header: Header, payloads: Sequence[bytes]) -> bytes:
         parts.append(start)
         parts.append(payload)
     return b"".join(parts)
+
+
+def amqp_properties_of(header: Header) -> BasicProperties:
+    """Those of its records."""
+    return read_record(pack_records(header, [b""]), 0)[0].properties
 
 
 def pack_will(header: Header, payload: bytes, user: str | None) -> bytes:

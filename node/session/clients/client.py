@@ -82,7 +82,7 @@ class ClientSession(ClientConnection):
         self.grant: Grant | RemoteGrant | None = None
         self.login_tags: tuple[str, ...] = ()
         self.client_id: str | None = None
-        self.plans = context.plans_of(self, None)
+        self.plans = context.router.shared_plans("")
         self.traffic = context.counters.vhost("")
         self.connected_ms = context.node.now_ms()
         self.timer_due_ms = NEVER_MS
@@ -169,7 +169,11 @@ class ClientSession(ClientConnection):
 
     def reset_plans(self) -> None:
         """Call this when the vhost, the user or the token has changed."""
-        self.plans = self.context.plans_of(self, self.grant)
+        router, vhost, label = self.context.router, self.vhost, self.protocol_label
+        if self.grant is None:
+            self.plans = router.shared_plans(vhost, self.user, label)
+        else:
+            self.plans = router.token_plans(self.conn, vhost, label, self.grant.ends_s * 1000)
 
     def forget_permissions(self) -> None:
         """Drop what was cached because it was allowed: the answers of a `RemoteGrant` have expired."""
@@ -245,7 +249,7 @@ class ClientSession(ClientConnection):
             self.context.counters.churn.connection_closed += 1
         self.ended = True
         self.context.closes.work += 1
-        self.context.evict_plans(self)
+        self.context.router.evict_plans(self.conn)
         self.stalled.clear()
         self.held_bytes = 0
         self.set_unread(0)

@@ -30,8 +30,8 @@ from node.message.records import Record, joined_record, pack_record, parts_of, r
 from node.session.context import SessionContext
 from node.session.forwarding.outbox_sender import BatchScript, OutboxSender, Outcome
 from node.session.pending_requests import NoReply, Runner, Script
-from node.session.publishing.route_cache import PlanCache, RoutePlan
-from node.session.publishing.topic_routes import Targets
+from node.session.publishing.route_cache import NOWHERE, RoutePlan
+from node.session.publishing.router import NoPlanYet
 
 Outbox = Iterable[tuple[int, DeadLetter]]
 """The outbox of one queue: runs, each with the sequence number of its first message."""
@@ -126,7 +126,6 @@ class DeadLetterForwarder:
         self.sender = OutboxSender(context, uid, self._report, RETRY_MS)
         self._current = 0  # the metadata here is as new as the dead letters up to this number
         self._awaits_barrier = False
-        self._plans = PlanCache()
         self._version = -1
         self._cache: dict[tuple[bytes, bytes, DeathReason, int, Arrival, int], Prepared] = {}
 
@@ -165,7 +164,7 @@ class DeadLetterForwarder:
 
     def _skip(self, last: int) -> None:
         """Send the messages up to number `last` nowhere."""
-        nothing = DeadLetterBatch(last, RoutePlan(()), (0, -1, b""), is_moved=False)
+        nothing = DeadLetterBatch(last, NOWHERE, (0, -1, b""), is_moved=False)
         self.sender.send(partial(self._enqueue, nothing, last), last=last)
 
     def _send(self, record: QueueRecord, dead_letter: DeadLetter, number: int, first: int, low: int) -> bool:
@@ -194,14 +193,15 @@ class DeadLetterForwarder:
             if number - low >= IN_FLIGHT_MAX or self._is_full(batch):
                 more = False
                 break
-            prepared, packed, offset = self._prepared(record, dead_letter, data, offset, arrival)
-            plan, options = prepared.plan, (prepared.priority, prepared.ttl_ms, prepared.bcc)
-            if not plan.groups and not self._may_drop(record, dead_letter, number, first + count - 1):
-                more = False
-                break
-            if dead_letter.target and not plan.groups and not self._is_deleted():
-                plan = self._plans.to([record])  # its target is gone, so it goes back to its queue
-            if self._context.moves.is_any_moving(plan.uids):
+            try:
+                prepared, packed, offset = self._prepared(record, dead_letter, data, offset, arrival)
+                plan, options = prepared.plan, (prepared.priority, prepared.ttl_ms, prepared.bcc)
+                if not plan.groups and not self._may_drop(record, dead_letter, number, first + count - 1):
+                    more = False
+                    break
+                if dead_letter.target and not plan.groups and not self._is_deleted():
+                    plan = self._plan_to(record)  # its target is gone, so it goes back to its queue
+            except NoPlanYet:  # the next tick tries again
                 more = False
                 break
             if batch is None or batch.plan is not plan or batch.options != options:
@@ -244,11 +244,13 @@ class DeadLetterForwarder:
     def _prepared(
         self, record: QueueRecord, dead_letter: DeadLetter, data: bytes, offset: int, arrival: Arrival
     ) -> tuple[Prepared, bytes, int]:
-        """Return the `Prepared` of the message at `offset`, its new record, and the offset after the message."""
+        """Return the `Prepared` of the message at `offset`, its new record, and the offset after the message.
+
+        Raises NoPlanYet.
+        """
         version = self._context.node.metadata.routes_version + self._context.topics.version
         if version != self._version or len(self._cache) >= CACHED_MAX:
             self._cache.clear()
-            self._plans.known(version)
             self._version = version
         head, properties, body, end = parts_of(data, offset)
         key = (head, properties, dead_letter.reason, dead_letter.ts // 1000, arrival, dead_letter.target)
@@ -282,27 +284,20 @@ class DeadLetterForwarder:
             has_key=own_key is not None,
         )
         view = DecodedMessage(properties, node.random_bytes)
-        reached, inboxes = self._route(record.vhost, exchange, keys, view)
-        targets = [target for target in reached if not is_cycle(target.name, properties)]
-        for target in targets:
-            self._context.queue_creator.ensure(target)
+        router, plan = self._context.router, NOWHERE
+        if not is_event_exchange(record.vhost, exchange):
+            plan = router.plan(
+                router.node_plans(record.vhost), exchange, list(dict.fromkeys(keys)), view,
+                is_current=False, accepts=lambda target: not is_cycle(target.name, properties),
+            )  # fmt: skip
         packed = pack_record(_truncated(exchange), _truncated(keys[0]), properties, b"")
         head, encoded, _, _ = parts_of(packed, 0)
-        plan = self._plans.to(targets, inboxes)
-        is_cacheable = bool(reached or inboxes) and not view.is_drawn
+        is_cacheable = plan is not NOWHERE and not view.is_drawn
         return Prepared(plan, arrival.priority_of(properties), -1, bcc, head, encoded, is_cacheable)
 
-    def _route(self, vhost: str, exchange: str, keys: list[str], view: DecodedMessage) -> Targets:
-        topology, topics = self._context.node.metadata.topology, self._context.topics
-        if is_event_exchange(vhost, exchange):
-            return Targets(())
-        keys = list(dict.fromkeys(keys))
-        if topics.concerns(vhost, exchange):
-            return topics.route(vhost, exchange, keys, view)
-        if len(keys) == 1:
-            return Targets(topology.route(vhost, exchange, keys[0], view) or ())
-        # One walk for all keys, as for a publish: CC may have thousands.
-        return Targets(topology.route_all(vhost, exchange, keys, view) or ())
+    def _plan_to(self, queue: QueueRecord) -> RoutePlan:
+        router = self._context.router
+        return router.plan_to(router.node_plans(queue.vhost), [queue])
 
     def _prepare_moved(
         self, record: QueueRecord, dead_letter: DeadLetter, message: Record, arrival: Arrival
@@ -318,10 +313,8 @@ class DeadLetterForwarder:
         if dead_letter.reason == DeathReason.HANDED_OVER:
             properties.headers = {**(properties.headers or {}), SHARE_HEADER: Long(record.uid)}
         target = self._context.node.metadata.topology.queue_by_uid(dead_letter.target)
-        if target is not None:
-            self._context.queue_creator.ensure(target)
         head, encoded, _, _ = parts_of(pack_record(exchange, key, properties, b""), 0)
-        plan = self._plans.to([target] if target is not None else [])
+        plan = NOWHERE if target is None else self._plan_to(target)
         ttl_ms = int(properties.expiration) if properties.expiration else -1
         return Prepared(
             plan,

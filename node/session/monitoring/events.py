@@ -10,19 +10,20 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from cluster.types import METADATA_GROUP
+from node.broker.effects import ALL_REFUSED, Overflowed
 from node.broker.events import ACTOR, EVENT_EXCHANGE, EVENT_VHOST, INTERNAL_USER, Event, event_properties
 from node.broker.exchanges.routable import DecodedMessage
 from node.broker.metadata.effects import RowsChanged
 from node.broker.metadata.events import events_of
 from node.broker.queues import commands
+from node.message.properties import BasicProperties
 from node.message.records import pack_record
 from node.session.flow_control.backpressure import BackPressure
-from node.session.interfaces import EventsDropped, NodeInterface, Output
+from node.session.interfaces import EventsDropped, Output
 from node.session.pending_requests import NoReply, PendingRequests, Runner, Script, Waiter
-from node.session.publishing.route_cache import PlanCache
+from node.session.publishing.route_cache import RoutePlan
+from node.session.publishing.router import NoPlanYet, Router
 from node.session.topology.metadata_sync import MetadataSync
-from node.session.topology.moving_queues import MovingQueues
-from node.session.topology.queue_creation import QueueCreator
 
 IN_FLIGHT_BYTES_MAX = 8 << 20
 """Events that are submitted and not stored yet. Changes of the metadata wait at half of this; other events
@@ -35,7 +36,7 @@ BACKLOG_ROWS_MAX = 200_000
 STEPS_MAX = 500
 """Events that are made from changed rows between two ticks. One command can delete very many queues."""
 HELD_MAX = 10_000
-"""Events that wait because one of their queues moves to another shard. Further ones are dropped."""
+"""Events that wait for a plan, as while one of their queues moves to another shard. Further ones are dropped."""
 REPORT_MS = 10_000
 """Between two lines of the log about dropped events."""
 
@@ -52,26 +53,21 @@ class _Change(NamedTuple):
 class EventPublisher:
     """Routes events and submits them to their queues, within the limits above."""
 
-    def __init__(  # noqa: PLR0917 - its collaborators
+    def __init__(
         self,
-        node: NodeInterface,
+        router: Router,
         requests: PendingRequests,
-        queue_creator: QueueCreator,
         metadata_sync: MetadataSync,
         pressure: BackPressure,
         outputs: list[Output],
-        moves: MovingQueues,
     ) -> None:
-        self._node = node
+        self._node = router.node
+        self._router = router
         self._requests = requests
-        self._queue_creator = queue_creator
         self._metadata_sync = metadata_sync
         self._pressure = pressure
         self._outputs = outputs
-        self._moves = moves
-        self._held: list[tuple[Event, int]] = []  # with their times
-        self._held_for: list[int] = []  # the queues of the first of them
-        self._plans = PlanCache()
+        self._held: deque[tuple[str, BasicProperties]] = deque()  # with their routing keys
         self._backlog: deque[_Change] = deque()
         self._backlog_rows = 0
         self._steps_left = STEPS_MAX
@@ -83,40 +79,43 @@ class EventPublisher:
 
     def publish(self, event: Event, time_ms: int | None = None) -> None:
         """Route an event and submit it to its queues. `time_ms` is when it happened; None: now."""
-        node = self._node
-        time_ms = node.now_ms() if time_ms is None else time_ms
-        properties = event_properties(event, time_ms)
-        queues = node.metadata.topology.route(
-            EVENT_VHOST, EVENT_EXCHANGE, event.routing_key, DecodedMessage(properties, node.random_bytes)
-        )
-        if not queues:
-            return
-        if self._held or self._moves.is_any_moving(record.uid for record in queues):
-            if not self._held:
-                self._held_for = [record.uid for record in queues]
-            if len(self._held) < HELD_MAX:
-                self._held.append((event, time_ms))
-            else:
-                self.dropped += 1
-            return
-        packed = pack_record(EVENT_EXCHANGE, event.routing_key, properties, b"")
-        if not self._admit(event, len(packed)):
+        key = event.routing_key
+        properties = event_properties(event, self._node.now_ms() if time_ms is None else time_ms)
+        plan = self._plan(key, properties)
+        if plan is not None and not (self._held and plan.groups):
+            self._submit(plan, key, properties)
+        elif len(self._held) < HELD_MAX:
+            self._held.append((key, properties))
+        else:
             self.dropped += 1
-            return
-        for record in queues:
-            self._queue_creator.ensure(record)
-        self._plans.known(node.metadata.routes_version)
-        plan = self._plans.to(queues)
-        for group, targets in zip(plan.groups, plan.targets, strict=True):
-            self._requests.run(self._enqueue, group, targets, packed)
+
+    def _plan(self, key: str, properties: BasicProperties) -> RoutePlan | None:
+        """None: the event must wait."""
+        router, message = self._router, DecodedMessage(properties, self._node.random_bytes)
+        try:
+            return router.plan(
+                router.node_plans(EVENT_VHOST), EVENT_EXCHANGE, (key,), message, is_current=False
+            )
+        except NoPlanYet:
+            return None
+
+    def _submit(self, plan: RoutePlan, key: str, properties: BasicProperties) -> None:
+        if plan.groups:
+            packed = pack_record(EVENT_EXCHANGE, key, properties, b"")
+            if not self._admit(key, len(packed)):
+                self.dropped += 1
+                return
+            for group, targets in zip(plan.groups, plan.targets, strict=True):
+                self._requests.run(self._enqueue, group, targets, packed)
 
     def _enqueue(self, runner: Runner, group: int, targets: bytes, packed: bytes) -> Script:
         self.in_flight_bytes += len(packed)
         self._node.submit(group, commands.enqueue(runner.request(group), targets, 1, (packed,)))
         try:
-            yield
+            reply = yield
         except NoReply:
-            self.dropped += 1
+            reply = ALL_REFUSED
+        self.dropped += isinstance(reply, Overflowed) and bool(reply.ranges)
         self.in_flight_bytes -= len(packed)
 
     def on_rows_changed(self, changed: RowsChanged) -> None:
@@ -152,10 +151,8 @@ class EventPublisher:
 
     def tick(self) -> None:
         """Continue with the backlog, and report dropped events."""
-        if self._held and not self._moves.is_any_moving(self._held_for):
-            held, self._held = self._held, []
-            for event, time_ms in held:
-                self.publish(event, time_ms)
+        while self._held and (plan := self._plan(*self._held[0])) is not None:
+            self._submit(plan, *self._held.popleft())
         self._steps_left = STEPS_MAX
         self._drain()
         if self._pressure.shortage is None:
@@ -181,10 +178,10 @@ class EventPublisher:
     def _is_busy(self) -> bool:
         return bool(self._held) or self._steps_left <= 0 or self.in_flight_bytes >= IN_FLIGHT_BYTES_MAX // 2
 
-    def _admit(self, event: Event, size_bytes: int) -> bool:
+    def _admit(self, key: str, size_bytes: int) -> bool:
         if self.in_flight_bytes >= IN_FLIGHT_BYTES_MAX:
             return False
-        if self._pressure.shortage is None or event.routing_key.startswith("alarm."):
+        if self._pressure.shortage is None or key.startswith("alarm."):
             return True
         self._shortage_bytes += size_bytes
         return self._shortage_bytes <= SHORTAGE_BYTES_MAX

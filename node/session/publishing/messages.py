@@ -18,17 +18,21 @@ class Messages:
 
     Attributes:
         destination: exchange, routing key and the mandatory flag.
+        is_current: the metadata is no older than they are.
         is_special: their properties have directives for the broker.
         left: how many there are from the current one on.
         was_inspected: a route depended on more than the routing key.
     """
 
     __slots__ = (
-        "_address_bytes", "_offset", "_packed", "_random_bytes", "_start", "destination", "is_special", "left",
-        "was_inspected",
+        "_address_bytes", "_offset", "_packed", "_random_bytes", "_start", "destination", "is_current",
+        "is_special", "left", "was_inspected",
     )  # fmt: skip
 
-    def __init__(self, run: PublishedRun, random_bytes: Callable[[int], bytes]) -> None:
+    def __init__(
+        self, run: PublishedRun, random_bytes: Callable[[int], bytes], *, is_current: bool = False
+    ) -> None:
+        self.is_current = is_current
         args, self.left, self._packed = run
         self.destination = parse_destination(args)
         self.is_special = bool(args[-1] & SPECIAL_FLAG)

@@ -5,7 +5,7 @@ their key classes (`sorter_reference.py`). Destinations that lead to the same qu
 the messages of a burst into bundles.
 """
 
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Callable, Collection, Hashable, Sequence
 from copy import copy
 
 from node.broker.exchanges.exchange_type import KeyIndex
@@ -15,7 +15,7 @@ from node.broker.queues.commands.publishing import UNWARNED
 from node.broker.version import Behaviour
 from node.session.interfaces import NodeInterface
 
-Route = tuple[tuple[int, tuple[int, ...]], ...]
+Route = Collection[tuple[int, Sequence[int]]]
 """(group, uids), with each group once."""
 
 PLANS_MAX = 16_384
@@ -98,8 +98,10 @@ class RoutePlan:
         return plan
 
 
+NOWHERE = RoutePlan(())
+"""The plan of messages that no queue takes."""
 RETURN_PLAN = RoutePlan(())
-"""The plan of mandatory messages that no queue takes."""
+"""The same for mandatory ones."""
 
 
 class ReplyPlan(RoutePlan):
@@ -133,13 +135,14 @@ class PlanCache:
         allows_key: takes an exchange and a key, and caches the answers of the user's topic permissions.
     """
 
-    __slots__ = ("_account", "_by_key", "_by_route", "_version", "allows_key", "indexes")
+    __slots__ = ("_account", "_by_key", "_by_targets", "_version", "allows_key", "indexes", "vhost")
 
-    def __init__(self, account: Account = lambda _exchange, _uids, _count: None) -> None:
+    def __init__(self, vhost: str, account: Account) -> None:
+        self.vhost = vhost
         self._account = account
         self._version = -1
         self._by_key: dict[Hashable, CacheEntry] = {}
-        self._by_route: dict[Route, RoutePlan] = {}
+        self._by_targets: dict[tuple[tuple[int, int], ...], RoutePlan] = {}
         self.indexes: Indexes = {}
         self.allows_key: Callable[[str, str], bool] | None = None
 
@@ -156,7 +159,7 @@ class PlanCache:
     def clear(self) -> None:
         self.account()
         self._by_key.clear()
-        self._by_route.clear()
+        self._by_targets.clear()
         self.indexes.clear()
         self.allows_key = None
 
@@ -185,19 +188,17 @@ class PlanCache:
         if entry is not None and entry.count:
             self._account(entry.exchange, entry.plan.uids, entry.count)
 
-    def to(self, records: Sequence[QueueRecord], inboxes: Sequence[tuple[int, int]] = ()) -> RoutePlan:
-        """The plan for these queues and inboxes; see `Targets`."""
-        by_group: dict[int, list[int]] = {}
-        for record in records:
-            by_group.setdefault(record.group, []).append(record.uid)
-        for group, uid in inboxes:
-            by_group.setdefault(group, []).append(uid)
-        route = tuple([(group, tuple(uids)) for group, uids in by_group.items()])
-        plan = self._by_route.get(route)
+    def to(self, records: Sequence[QueueRecord], inboxes: Sequence[tuple[int, int]]) -> RoutePlan:
+        """The plan for these queues and inboxes; see `Targets`. Only the `Router` may ask for it."""
+        targets = (*[(record.group, record.uid) for record in records], *inboxes)
+        plan = self._by_targets.get(targets)
         if plan is None:
-            if len(self._by_route) >= PLANS_MAX:
+            if len(self._by_targets) >= PLANS_MAX:
                 self.clear()
-            plan = self._by_route[route] = RoutePlan(route, records)
+            by_group: dict[int, list[int]] = {}
+            for group, uid in targets:
+                by_group.setdefault(group, []).append(uid)
+            plan = self._by_targets[targets] = RoutePlan(by_group.items(), records)
         return plan
 
 
@@ -206,8 +207,8 @@ class ExpiringPlanCache(PlanCache):
 
     __slots__ = ("_ends_ms", "_now_ms")
 
-    def __init__(self, account: Account, now_ms: Callable[[], int], ends_ms: int) -> None:
-        super().__init__(account)
+    def __init__(self, vhost: str, account: Account, now_ms: Callable[[], int], ends_ms: int) -> None:
+        super().__init__(vhost, account)
         self._now_ms = now_ms
         self._ends_ms = ends_ms
 

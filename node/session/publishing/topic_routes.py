@@ -1,4 +1,4 @@
-"""Routes through `amq.topic` to the subscribers of topics, whoever publishes.
+"""The subscribers of topics, whom the router adds to whatever passes `amq.topic`.
 
 Their filters are no bindings: they match the true levels of a topic, and they change all the time. So a change evicts
 only the cached plans of the topics that the filter matches, and publishers to other exchanges notice nothing.
@@ -8,11 +8,10 @@ from collections.abc import Callable, Hashable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from cluster.types import transient_group_of
-from node.broker.exchanges.routable import RoutableMessage
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.topics.filter_trie import FilterTrie
-from node.broker.topics.names import TEMPORARY_TOPIC_PREFIX, is_reserved, topic_of
+from node.broker.topics.names import TEMPORARY_TOPIC_PREFIX, is_reserved
 from node.broker.topics.subscriptions import Subscription
 from node.broker.topics.topic_tree import TopicTree
 from node.session.interfaces import NodeInterface
@@ -81,24 +80,14 @@ class TopicRoutes:
             exchange != "" and metadata.topology.may_lead_to(vhost, TOPIC_EXCHANGE)
         )
 
-    def route(
-        self, vhost: str, exchange: str, routing_keys: Sequence[str], message: RoutableMessage
-    ) -> Targets:
-        """Route an AMQP message. Its first routing key is its topic."""
-        topology = self._node.metadata.topology
-        queues, is_reached = topology.route_via(vhost, exchange, routing_keys, message, TOPIC_EXCHANGE)
-        return (
-            self.with_subscribers(queues, vhost, topic_of(routing_keys[0])) if is_reached else Targets(queues)
-        )
-
     def with_subscribers(
         self,
         queues: Sequence[QueueRecord],
         vhost: str,
         topic: str,
         *,
-        sender: int = 0,
-        is_local: bool = True,
+        sender: int,
+        is_local: bool,
     ) -> Targets:
         """Add the subscribers of a topic to the queues that bindings lead to.
 

@@ -1,16 +1,15 @@
-"""Routes messages whose plan is not cached: from the destination of a publish to the queues.
+"""Published messages whose plan is not cached: checks their permissions, and asks the router for their plans.
 
 Single messages are inspected only where a route depends on more than the routing key, and where they are special
 (`directives.py`).
 """
 
-from collections.abc import Hashable, Sequence
+from collections.abc import Hashable
 from contextlib import suppress
 from functools import lru_cache, partial
 from typing import NamedTuple
 
 from node.broker.metadata.accounts.permissions import resource_name
-from node.broker.metadata.records import QueueRecord
 from node.broker.queues.commands import MessageOptions
 from node.broker.topics.names import TOPIC_HEADER, routing_key_of, topic_of
 from node.broker.version import Behaviour
@@ -36,10 +35,10 @@ from node.session.publishing.directives import directives_of, stored_header, wit
 from node.session.publishing.messages import Messages
 from node.session.publishing.publisher import Publisher
 from node.session.publishing.route_cache import PLANS_MAX, RETURN_PLAN, ReplyPlan, RoutePlan, options_for
+from node.session.publishing.router import NoPlanYet
 from node.session.publishing.sorter import key_class
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
 from node.session.topology import direct_reply
-from node.session.topology.moving_queues import QueueMoving
 
 CACHED_KEYS_SIZE_MAX = 512
 """The plan for keys in CC and BCC is cached only if they are this short together, because they are its cache key."""
@@ -69,8 +68,8 @@ def route(
 
     Returns:
         Its parts, in order, and the error of the message after them. Neither: some message is unroutable, which
-        counts only when the metadata `is_current`; or one of their queues moves to another shard; or a server has
-        not decided the permissions yet (`try_permissions`).
+        counts only when the metadata `is_current`; or the router has no plan yet; or a server has not
+        decided the permissions yet (`try_permissions`).
 
     Raises:
         AccessRefused: 403, the user may not write to the exchange, or it is internal.
@@ -79,15 +78,15 @@ def route(
     session = publisher.session
     if session.grant is not None and not is_decided(session, partial(try_permissions, session, [run])):
         return [], None
-    messages = Messages(run, session.node.random_bytes)
+    messages = Messages(run, session.node.random_bytes, is_current=is_current)
     try:
         if messages.is_special and (key := _cached_key(session, run[0], messages)) is not None:
             parts, error = _special_parts(publisher, messages, key)
-        elif _check_destination(session, run, messages, is_current=is_current):
+        elif _check_destination(session, run, messages):
             parts, error = _parts(publisher, run, messages)
         else:
             return [], None
-    except QueueMoving:
+    except NoPlanYet:
         return [], None
     if not is_current and not all(part.plan.groups for part in parts):
         return [], None
@@ -118,19 +117,14 @@ def _cached_key(session: ClientSession, args: bytes, messages: Messages) -> Hash
     return key if key in cached else None
 
 
-def _check_destination(
-    session: ClientSession, run: PublishedRun, messages: Messages, *, is_current: bool
-) -> bool:
+def _check_destination(session: ClientSession, run: PublishedRun, messages: Messages) -> bool:
     """Raises 403 or 404, as `route`. False: the metadata must be current first."""
     exchange, routing_key, _ = messages.destination
     try:
         _check_exchange(session, exchange, routing_key)
     except NotFound:
-        if is_current:
+        if messages.is_current:
             raise
-        return False
-    topics = session.context.topics
-    if not is_current and topics.is_behind and topics.concerns(session.vhost, exchange):
         return False
     if (rights := _confinement(session, messages)) is not None and TOPIC_HEADER.encode() in run[2]:
         _check_named_topics(rights, Messages(run, session.node.random_bytes))
@@ -284,23 +278,10 @@ def check_publishable(session: ClientSession, name: str) -> None:
 
 def _plan_for(session: ClientSession, messages: Messages, more_keys: tuple[str, ...]) -> RoutePlan:
     exchange, routing_key, is_mandatory = messages.destination
-    metadata = session.node.metadata
     if not exchange and (reply := direct_reply.target(session.node, routing_key)):
         group, uid = reply
         return ReplyPlan(((group, (uid,)),))
-    topics = session.context.topics
-    records: Sequence[QueueRecord]
-    inboxes: Sequence[tuple[int, int]] = ()
-    if topics.concerns(session.vhost, exchange):
-        records, inboxes = topics.route(session.vhost, exchange, (routing_key, *more_keys), messages)
-    elif more_keys:
-        records = (
-            metadata.topology.route_all(session.vhost, exchange, (routing_key, *more_keys), messages) or ()
-        )
-    else:
-        records = metadata.topology.route(session.vhost, exchange, routing_key, messages) or ()
-    if session.context.moves.is_any_moving(record.uid for record in records):
-        raise QueueMoving
-    for record in records:
-        session.context.queue_creator.ensure(record)
-    return RETURN_PLAN if is_mandatory and not (records or inboxes) else session.plans.to(records, inboxes)
+    plan = session.context.router.plan(
+        session.plans, exchange, (routing_key, *more_keys), messages, is_current=messages.is_current
+    )
+    return RETURN_PLAN if is_mandatory and not plan.groups else plan

@@ -18,10 +18,6 @@ from node.session.pending_requests import NoReply, PendingRequests, Runner, Scri
 from node.session.publishing.bundle import Bundle
 
 
-class QueueMoving(Exception):
-    """A route leads to a queue that moves. Route the message again after `MovingQueues.ended`."""
-
-
 class Progress(Enum):
     """What the groups have applied of this node's part."""
 

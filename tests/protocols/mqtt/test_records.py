@@ -6,13 +6,14 @@ from typing import Any
 
 import pytest
 
+from node.broker.topics.names import record_key_of
 from node.limits import FRAME_MAX_BYTES_DEFAULT, MQTT_PROPERTIES_BYTES_MAX
 from node.message.codec import with_header
 from node.message.content_header import is_special
 from node.message.properties import BasicProperties
 from node.message.records import Record, pack_record, read_record
 from node.protocols.mqtt.message import Header
-from node.protocols.mqtt.records import pack_records, pack_will, record_key_of, unpack_records, user_of_will
+from node.protocols.mqtt.records import pack_records, pack_will, unpack_records, user_of_will
 from tests.protocols.mqtt import samples
 from tests.protocols.mqtt.client import encode_properties
 

@@ -324,6 +324,17 @@ def test_events_above_a_bound_are_dropped_and_counted(
     assert len(audit.take()) == 1
 
 
+def test_event_that_a_full_queue_refuses_is_counted_as_dropped() -> None:
+    audit, limit = Audit(), {"x-max-length": 1, "x-overflow": "reject-publish"}
+    audit.listener.call(m.QueueDeclare(queue="full", durable=True, arguments=limit), m.QueueDeclareOk)
+    audit.listener.call(
+        m.QueueBind(queue="full", exchange=EVENT_EXCHANGE, routing_key="vhost.*"), m.QueueBindOk
+    )
+    audit.change(*[changes.add_vhost(0, name) for name in "abc"])
+    audit.broker.tick(50)
+    assert audit.broker.dropped_events == [2]
+
+
 def refusal(client: Client) -> int:
     (closed,) = [method for method in client.take_methods() if isinstance(method, m.ChannelClose)]
     return closed.reply_code

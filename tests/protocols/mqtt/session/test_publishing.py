@@ -185,7 +185,9 @@ def test_subscribing_devices_leave_other_plans_in_the_cache(fleet: Fleet) -> Non
     fleet.subscriber("+/c", node=3)
     fleet.kept("k").subscribe(("c", 1))
     core = fleet.cores[3]
-    assert len(core.frontend.context.shared_plans("/", "guest").known(core.metadata.routes_version)) == 2
+    assert (
+        len(core.frontend.context.router.shared_plans("/", "guest").known(core.metadata.routes_version)) == 2
+    )
 
 
 def test_other_exchanges_and_dead_letters_reach_devices(fleet: Fleet) -> None:

@@ -11,6 +11,7 @@ behind newer messages.
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 from enum import Enum, auto
+from functools import partial
 from typing import Final
 
 from cluster.token_bucket import TokenBucket
@@ -22,14 +23,13 @@ from node.broker.version import Behaviour
 from node.limits import MQTT_RECEIVE_MAX, RUN_BYTES_MAX_DEFAULT
 from node.protocols.mqtt.connection.events import Publish
 from node.protocols.mqtt.message import Header
-from node.protocols.mqtt.records import pack_records
+from node.protocols.mqtt.records import amqp_properties_of, pack_records
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.delivery.options import size_of
 from node.protocols.mqtt.session.permissions import publish_error, refusal_of
 from node.protocols.mqtt.session.publishing.ack_order import AckOrder
 from node.protocols.mqtt.session.publishing.batch import EXACTLY_ONCE, ROUTED, UNNUMBERED, Batch, Run
 from node.protocols.mqtt.session.publishing.low_watermark import LowWatermark
-from node.protocols.mqtt.session.publishing.routing import Router
 from node.protocols.mqtt.session.publishing.tapping import show_to
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
 from node.protocols.mqtt.session.retained import store_command
@@ -40,7 +40,7 @@ from node.session.access.remote_grant import RemoteGrant
 from node.session.pending_requests import Runner, Script, Signal
 from node.session.publishing.bundler import Bundler
 from node.session.publishing.route_cache import RoutePlan
-from node.session.topology.moving_queues import QueueMoving
+from node.session.publishing.router import MetadataBehind, QueueMoving, TopicPlans
 
 NUMBERS_REMEMBERED_MAX: Final = 65_536
 """A packet id that is never released keeps the targets remembering at most so many later numbers."""
@@ -80,7 +80,7 @@ class Publishing:
         self.in_flight = self.unnoted_count = 0
         self.free_rate: TokenBucket | None = None
         # Only an inbox deduplicates numbers, so a kept session reaches this node's subscribers through it too.
-        self._router = Router(session.context, session.vhost, is_local=session.is_kept)
+        self._router = TopicPlans(session.context.router, session.vhost, is_local=session.is_kept)
         self._acks: AckOrder | None = None
         self._bundler: Bundler | None = None
         self._groups: Collection[int] = ()  # of all that is in flight, and perhaps more
@@ -122,7 +122,7 @@ class Publishing:
             return False
         topic, version = header.topic, session.node.metadata.routes_version
         entry = self._router.cached(topic, version)
-        if entry is None or entry.plan.groups or session.context.topics.is_behind:
+        if entry is None or entry.plan.groups:
             return False
         if self._allowed != (topic, version):
             # A connection's first message must be charged in full: an alarm limits what new connections publish.
@@ -345,10 +345,13 @@ class Publishing:
         if run.reason is not None:
             self._answer(run, run.reason)
             return None
-        if not is_current and session.context.topics.is_behind:
-            return Wait.BARRIER
+        sender = self._kept.no_local_queue if self._kept else 0
         try:
-            plan = self._router.plan(header, self._kept.no_local_queue if self._kept else 0)
+            plan = self._router.plan(
+                header.topic, partial(amqp_properties_of, header), sender, is_current=is_current
+            )
+        except MetadataBehind:
+            return Wait.BARRIER
         except QueueMoving:
             return Wait.MOVE
         if run.number != UNNUMBERED:
@@ -370,7 +373,7 @@ class Publishing:
         else:
             self.traffic.drop_unroutable += len(run.payloads)
             self._answer(run, Reason.NO_MATCHING_SUBSCRIBERS)
-        self._router.count(header, plan, len(run.payloads))
+        self._router.count(header.topic, plan, len(run.payloads))
         self._count(header, run.payloads, len(run.payloads), run.size_bytes)
         return None
 
@@ -387,7 +390,7 @@ class Publishing:
             bundler.next_seq = acks.next_seq
             acks.expect(header.qos, run.packet_ids)
         elif not self.session.service.options.queues_qos0:
-            plan = self._router.without_absent_sessions(plan)
+            plan = self._without_absent_sessions(plan)
         if run.number != UNNUMBERED:
             low = min(max(low, self._next_number - NUMBERS_REMEMBERED_MAX), run.number)
             assert self._kept is not None, "only a kept session numbers its messages"
@@ -395,6 +398,13 @@ class Publishing:
             numbers = commands.MessageOptions(source_uid=source, source_low=low, source_seq=run.number)
             plan = plan.with_options(numbers)
         bundler.add(plan, len(run.payloads), pack_records(header, run.payloads), run.size_bytes)
+
+    def _without_absent_sessions(self, plan: RoutePlan) -> RoutePlan:
+        """Only the home shard of a kept session knows whether it has a client, so that decides."""
+        node = self.session.node
+        if not all(node.has_version(group, Behaviour.RELEASE_0_5) for group in plan.groups):
+            return plan
+        return plan.if_consumed(node.metadata.subscribers.is_session_queue)
 
     def _submit(self) -> None:
         bundler, self._bundler = self._bundler, None

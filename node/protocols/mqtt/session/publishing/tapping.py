@@ -3,9 +3,10 @@
 from collections.abc import Iterator, Sequence
 from functools import partial
 
+from node.broker.topics.names import record_key_of
 from node.message.records import read_record
 from node.protocols.mqtt.message import Header
-from node.protocols.mqtt.records import EXCHANGE, pack_records, record_key_of
+from node.protocols.mqtt.records import EXCHANGE, pack_records
 from node.session.monitoring.taps import BODY_BYTES_MAX, Taps, Truncated
 
 

@@ -12,9 +12,8 @@ from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.wills import DueWill
 from node.broker.topics.subscriptions import session_queue_name
 from node.protocols.mqtt.message import Header
-from node.protocols.mqtt.records import pack_records, unpack_records, user_of_will
+from node.protocols.mqtt.records import amqp_properties_of, pack_records, unpack_records, user_of_will
 from node.protocols.mqtt.session.pages import pages
-from node.protocols.mqtt.session.publishing.routing import Router
 from node.protocols.mqtt.session.publishing.tapping import show_to
 from node.protocols.mqtt.session.retained import store_command
 from node.protocols.mqtt.session.service import MqttService
@@ -23,7 +22,7 @@ from node.session.access.token_scopes import Identity
 from node.session.forwarding.outbox_sender import BatchScript, OutboxSender, Outcome
 from node.session.interfaces import RequestRefused
 from node.session.pending_requests import NoReply, Runner, Script
-from node.session.topology.moving_queues import QueueMoving
+from node.session.publishing.router import QueueMoving, TopicPlans
 
 BATCH_WILLS_MAX: Final = 128
 """Wills of a shard in flight. When a node dies, those of all its clients are due at once."""
@@ -115,13 +114,15 @@ class WillSender:
 
     def _route(self, runner: Runner, will: _Will, low: int) -> int | None:
         """Return how many replies will come. None: one of its queues is moving."""
-        header, router = will.header, Router(self._service.context, will.vhost, is_local=True)
+        header, plans = will.header, TopicPlans(self._service.context.router, will.vhost, is_local=True)
         own = self._service.node.metadata.topology.queue(will.vhost, session_queue_name(will.client_id))
         try:
-            plan = router.plan(header, own.uid if own is not None else 0)
+            plan = plans.plan(
+                header.topic, partial(amqp_properties_of, header), own.uid if own else 0, is_current=True
+            )
         except QueueMoving:
             return None
-        router.count(header, plan, 1)
+        plans.count(header.topic, plan, 1)
         if self._service.context.taps.open:
             show_to(self._service.context.taps, will.vhost, header, [will.payload])
         options = commands.MessageOptions(

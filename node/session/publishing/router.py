@@ -1,0 +1,218 @@
+"""The router turns the destination of a message into a plan, whoever sends it: a client, a queue or the node itself.
+
+Invariant: a plan leads to all queues and subscribers that the metadata here gives a message. None of the queues is
+moving, and each is created in its group before the next command. A cached plan is evicted when that no longer holds.
+
+Permissions are the caller's to check.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import Any, Final
+
+from node.broker.exchanges.routable import RoutableMessage, random_integer
+from node.broker.metadata.records import QueueRecord
+from node.broker.topics.names import record_key_of, topic_of
+from node.message.properties import BasicProperties
+from node.session.interfaces import NodeInterface
+from node.session.monitoring.counters import NodeCounters
+from node.session.publishing.route_cache import NOWHERE, CacheEntry, ExpiringPlanCache, PlanCache, RoutePlan
+from node.session.publishing.topic_routes import TOPIC_EXCHANGE, TopicRoutes
+from node.session.topology.moving_queues import MovingQueues
+from node.session.topology.queue_creation import QueueCreator
+
+CACHED_TOPIC_SIZE_MAX: Final = 512
+
+
+class NoPlanYet(Exception):
+    """The message must wait, and be routed again."""
+
+
+class QueueMoving(NoPlanYet):
+    """One of its queues moves to another shard. Wait for `MovingQueues.ended`."""
+
+
+class MetadataBehind(NoPlanYet):
+    """It may have a subscriber that is not known here yet; see `TopicRoutes.is_behind`. Pass a read barrier."""
+
+
+class Router:
+    """One for each node. It has the route caches of the node."""
+
+    __slots__ = ("_counters", "_creator", "_moves", "_plans", "_token_plans", "node", "topics")
+
+    def __init__(
+        self, node: NodeInterface, moves: MovingQueues, creator: QueueCreator, counters: NodeCounters
+    ) -> None:
+        self.node = node
+        self._moves = moves
+        self._creator = creator
+        self._counters = counters
+        self._plans: dict[tuple[str, str, str], PlanCache] = {}  # by vhost, user and label: all are few
+        self._token_plans: dict[int, PlanCache] = {}  # of the connections with a grant
+        self.topics = TopicRoutes(node, self._clear_plans)
+
+    def plan(
+        self,
+        plans: PlanCache,
+        exchange: str,
+        routing_keys: Sequence[str],
+        message: RoutableMessage,
+        *,
+        is_current: bool,
+        topic: str = "",
+        sender: int = 0,
+        is_local: bool = True,
+        accepts: Callable[[QueueRecord], bool] | None = None,
+    ) -> RoutePlan:
+        """Route a message in the vhost of `plans`, whose version must be `known`.
+
+        Args:
+            is_current: the metadata is no older than the message.
+            topic: if the message names one. Otherwise its first routing key tells it.
+            sender: see `TopicRoutes.with_subscribers`.
+            is_local: see there.
+            accepts: whether a queue may get the message.
+
+        Returns:
+            `NOWHERE` if nothing matches.
+
+        Raises:
+            NoPlanYet: nothing has happened.
+        """
+        vhost, topology, topics = plans.vhost, self.node.metadata.topology, self.topics
+        queues: Sequence[QueueRecord]
+        inboxes: Sequence[tuple[int, int]] = ()
+        if topics.concerns(vhost, exchange):
+            if not is_current and topics.is_behind:
+                raise MetadataBehind
+            queues, is_reached = topology.route_via(vhost, exchange, routing_keys, message, TOPIC_EXCHANGE)
+            if is_reached:
+                queues, inboxes = topics.with_subscribers(
+                    queues, vhost, topic or topic_of(routing_keys[0]), sender=sender, is_local=is_local
+                )
+        elif routing_keys[1:]:  # one walk for all keys: CC may have thousands
+            queues = topology.route_all(vhost, exchange, routing_keys, message) or ()
+        else:
+            queues = topology.route(vhost, exchange, routing_keys[0], message) or ()
+        if not (queues or inboxes):
+            return NOWHERE
+        return self.plan_to(plans, queues if accepts is None else list(filter(accepts, queues)), inboxes)
+
+    def plan_to(
+        self, plans: PlanCache, queues: Sequence[QueueRecord], inboxes: Sequence[tuple[int, int]] = ()
+    ) -> RoutePlan:
+        """The plan for a message whose queues are known. Raises QueueMoving."""
+        if self._moves.is_any_moving(queue.uid for queue in queues):
+            raise QueueMoving
+        for queue in queues:
+            self._creator.ensure(queue)
+        return plans.to(queues, inboxes)
+
+    # The caches
+
+    def shared_plans(self, vhost: str, user: str = "", label: str = "") -> PlanCache:
+        """The cache of a user's clients. That of the user "" is for callers that check permissions themselves."""
+        plans = self._plans.get((vhost, user, label))
+        if plans is None:
+            account = partial(self._counters.published, label, vhost)
+            plans = self._plans[vhost, user, label] = PlanCache(vhost, account)
+        return plans
+
+    def node_plans(self, vhost: str) -> PlanCache:
+        """The cache for what the node sends by itself, at the present version."""
+        plans = self.shared_plans(vhost)
+        plans.known(self.node.metadata.routes_version)
+        return plans
+
+    def token_plans(self, conn: int, vhost: str, label: str, ends_ms: int) -> PlanCache:
+        """A new cache for a connection whose grant has permissions of its own."""
+        self.evict_plans(conn)
+        account = partial(self._counters.published, label, vhost)
+        plans = self._token_plans[conn] = ExpiringPlanCache(vhost, account, self.node.now_ms, ends_ms)
+        return plans
+
+    def evict_plans(self, conn: int) -> None:
+        """Drop the cache that only this connection has."""
+        plans = self._token_plans.pop(conn, None)
+        if plans is not None:
+            plans.account()
+
+    def evict_creations(self) -> None:
+        """Have all queues created in their groups again before their next use, because commands were lost."""
+        self._creator.created.clear()
+        self._clear_plans()
+
+    def flush_counts(self) -> None:
+        for plans in (*self._plans.values(), *self._token_plans.values()):
+            plans.account()
+
+    def _clear_plans(self) -> None:
+        for plans in (*self._plans.values(), *self._token_plans.values()):
+            plans.clear()
+
+
+class TopicPlans:
+    """Cached plans for a publisher that names topics. All of a vhost share them, so they imply no permission.
+
+    Args:
+        is_local: False: the publisher delivers to this node's clean sessions itself.
+    """
+
+    __slots__ = ("_is_local", "_plans", "_router")
+
+    def __init__(self, router: Router, vhost: str, *, is_local: bool) -> None:
+        self._router = router
+        self._plans = router.shared_plans(vhost)
+        self._is_local = is_local
+
+    def plan(
+        self, topic: str, properties: Callable[[], BasicProperties], sender: int, *, is_current: bool
+    ) -> RoutePlan:
+        """As `Router.plan`. Only an exchange behind `amq.topic` asks for the `properties`."""
+        router, plans, key = self._router, self._plans, (topic, self._is_local)
+        entry = plans.known(router.node.metadata.routes_version).get(key)
+        if entry is not None and sender not in entry.plan.uids:
+            return entry.plan
+        message = _LazyMessage(properties, router.node.random_bytes)
+        plan = router.plan(
+            plans, TOPIC_EXCHANGE, (record_key_of(topic),), message,
+            is_current=is_current, topic=topic, sender=sender, is_local=self._is_local,
+        )  # fmt: skip
+        is_cacheable = not (sender or message.was_inspected) and len(topic) <= CACHED_TOPIC_SIZE_MAX
+        if is_cacheable and router.topics.watch(plans.vhost, topic, plans, key):
+            plans.keep(key, TOPIC_EXCHANGE, plan)
+        return plan
+
+    def cached(self, topic: str, routes_version: int) -> CacheEntry | None:
+        return self._plans.known(routes_version).get((topic, self._is_local))
+
+    def count(self, topic: str, plan: RoutePlan, count: int) -> None:
+        """Count published messages for the exchange and the queues."""
+        entry = self.cached(topic, self._router.node.metadata.routes_version)
+        if entry is not None and entry.plan is plan:
+            entry.count += count
+        else:
+            self._plans.sent(TOPIC_EXCHANGE, plan, count)
+
+
+class _LazyMessage:
+    """A `RoutableMessage` that has no properties until they are read."""
+
+    __slots__ = ("_random_bytes", "_read", "was_inspected")
+
+    def __init__(self, read: Callable[[], BasicProperties], random_bytes: Callable[[int], bytes]) -> None:
+        self._read = read
+        self._random_bytes = random_bytes
+        self.was_inspected = False
+
+    def properties(self) -> BasicProperties:
+        self.was_inspected = True
+        return self._read()
+
+    def headers(self) -> Mapping[str, Any]:
+        return self.properties().headers or {}
+
+    def random_below(self, bound: int) -> int:
+        self.was_inspected = True
+        return random_integer(self._random_bytes, bound)
