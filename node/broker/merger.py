@@ -10,9 +10,9 @@ from typing import Final
 from cluster.interfaces import Pipeline, RepairPending
 from cluster.types import Entry
 from node.broker.queues import commands
-from node.broker.queues.commands.streams import merge, skip_merge
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state.history import Extent
+from node.broker.queues.streams.commands import merge, skip_merge
 from node.broker.queues.streams.merging import next_window
 
 IN_FLIGHT_MAX: Final = 4

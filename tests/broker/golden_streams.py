@@ -5,8 +5,9 @@ from collections.abc import Sequence
 
 from node.broker.argument_tables import encode_table
 from node.broker.queues import commands
-from node.broker.queues.commands import MessageOptions, Parts, QueueConfig, streams
-from node.broker.queues.commands.streams import Seek, Whence
+from node.broker.queues.commands import MessageOptions, Parts, QueueConfig
+from node.broker.queues.streams import commands as streams
+from node.broker.queues.streams.commands import Seek, Whence
 from node.message.field_types import Table
 
 RETENTIONS: tuple[Table, ...] = ({}, {"x-max-length-bytes": 70}, {"x-max-age": "2s"})

@@ -7,7 +7,7 @@ import copy
 
 import pytest
 
-from node.broker.queues.state import stream
+from node.broker.queues.streams import stream
 from node.broker.version import NEWEST, Behaviour
 from node.links.amqp.source import IDLE_POLL_MS
 from node.links.checkpointer import Checkpointer, place_in

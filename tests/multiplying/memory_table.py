@@ -8,7 +8,7 @@ from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata import changes
 from node.broker.metadata.records import Scope, VhostMetadata
 from node.broker.metadata.rows import RowKind
-from node.broker.queues.commands.replay import Period, start_replay
+from node.broker.queues.replay.commands import Period, start_replay
 from node.management.links import LinkChanges
 from node.message.properties import BasicProperties, encode_header
 from node.protocols.amqp091.wire import methods as m

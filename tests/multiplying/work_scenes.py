@@ -18,11 +18,12 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.mqtt import changes as mqtt_changes
 from node.broker.metadata.records import LinkCreator, LinkRights, Scope
 from node.broker.queues import commands
-from node.broker.queues.commands import Parts, TimeColumns, streams
+from node.broker.queues.commands import Parts, TimeColumns
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves import commands as moves
 from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.mqtt.state import MqttState
+from node.broker.queues.streams import commands as streams
 from node.broker.topics.subscriptions import Subscription
 from node.message.properties import BasicProperties
 from node.message.records import pack_record

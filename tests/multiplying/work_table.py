@@ -22,14 +22,14 @@ from node.broker.queues.commands import (
     TimeColumns,
     internal,
     links,
-    replay,
-    streams,
 )
 from node.broker.queues.commands.internal import query_pending
-from node.broker.queues.commands.streams import Seek, Whence
 from node.broker.queues.moves import commands as moves
 from node.broker.queues.mqtt import commands as mqtt
+from node.broker.queues.replay import commands as replay
 from node.broker.queues.state.queue import Queue
+from node.broker.queues.streams import commands as streams
+from node.broker.queues.streams.commands import Seek, Whence
 from node.broker.queues.streams.merging import next_window
 from tests.broker.queues.driver import config, enqueue, enqueue_with, packed
 from tests.multiplying import work_scenes as scenes

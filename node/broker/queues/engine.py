@@ -8,24 +8,25 @@ from collections import ChainMap
 from collections.abc import Iterable, Mapping
 from itertools import chain
 
-from node.broker.queues import basic_get, read_ahead, retention
-from node.broker.queues.assignment import assign, hand_over
+from node.broker.queues import read_ahead, retention
 from node.broker.queues.checkpoint.machine_rows import DirtyQueues
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.effect_buffer import EffectBuffer
+from node.broker.queues.fifo import basic_get
+from node.broker.queues.fifo.assignment import assign, hand_over
 from node.broker.queues.ordering import dispatch
+from node.broker.queues.ordering.key_order import KeyOrder
 from node.broker.queues.replay import feeding
 from node.broker.queues.state import columns
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.consumer_registry import ConsumerRegistry
 from node.broker.queues.state.inbox import Inbox
-from node.broker.queues.state.key_order import KeyOrder
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.refcounts import EntryRefCounts
 from node.broker.queues.state.runs import Run
-from node.broker.queues.state.stream import Stream
 from node.broker.queues.state.timer_heap import TimerHeap
 from node.broker.queues.streams import appending, merging, overtaking, readers
+from node.broker.queues.streams.stream import Stream
 from node.broker.version import Behaviour
 
 ASSIGN_SLICES_MAX = 8192

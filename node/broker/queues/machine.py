@@ -41,8 +41,8 @@ from node.broker.queues.state.history import History
 from node.broker.queues.state.queue import TIME_MAX
 from node.broker.queues.state.refcounts import EntryRefCounts, LiveSnapshot
 from node.broker.queues.state.runs import COUNT, LOG_INDEX
-from node.broker.queues.state.stream import Stream
 from node.broker.queues.streams.overtaking import reference_count
+from node.broker.queues.streams.stream import Stream
 from node.broker.queues.streams.summary import AttachedReader, attached_readers
 from node.broker.version import NEWEST
 

@@ -5,7 +5,7 @@ from heapq import nsmallest
 from typing import Final, TypeVar
 
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.state.stream import Stream
+from node.broker.queues.streams.stream import Stream
 from node.core import NodeCore
 from node.management.interfaces import Metric
 from node.management.metrics.queues import BATCH_LINES, LABEL_ESCAPES, labels_of

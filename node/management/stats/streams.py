@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.state.stream import Stream
+from node.broker.queues.streams.stream import Stream
 
 
 class StreamStats(NamedTuple):

@@ -11,7 +11,7 @@ from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.metadata.records import OUTSIDE_METADATA, BindingRecord, QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.commands.links import attach_link, unpack_sequences
-from node.broker.queues.commands.streams import attach_reader
+from node.broker.queues.streams.commands import attach_reader
 from node.broker.version import Behaviour
 from node.errors import (
     AmqpError,

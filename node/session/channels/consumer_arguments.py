@@ -4,7 +4,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from node.broker.queue_arguments import age_ms
-from node.broker.queues.commands.streams import NAME_BYTES_MAX, SEEK_VALUE_MAX, Seek, Whence
+from node.broker.queues.streams.commands import NAME_BYTES_MAX, SEEK_VALUE_MAX, Seek, Whence
 from node.errors import PreconditionFailed
 from node.message import codec
 from node.message.field_types import FieldValue, Table, Timestamp, type_name

@@ -18,13 +18,13 @@ from node.broker.queues.commands import (
     MessageRange,
     links,
     pause_queue,
-    replay,
-    streams,
 )
 from node.broker.queues.commands.internal import announce
 from node.broker.queues.moves import commands as moving
 from node.broker.queues.mqtt import commands as mqtt
+from node.broker.queues.replay import commands as replay
 from node.broker.queues.state.queue import Queue
+from node.broker.queues.streams import commands as streams
 from tests.broker.queues.driver import (
     HEADER_BYTES,
     NODES,

@@ -7,9 +7,9 @@ import pytest
 from node.broker.effects import Deliver, GetResult, Rejection, Reply
 from node.broker.queues import commands, engine
 from node.broker.queues.browse import START, MessageState
-from node.broker.queues.commands.replay import Period, cancel_replay, drop_retained, start_replay
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.replay import feeding
+from node.broker.queues.replay.commands import Period, cancel_replay, drop_retained, start_replay
 from node.broker.queues.state import history
 from node.broker.version import NEWEST, Behaviour
 from tests.broker.queues.driver import config, enqueue_with

@@ -6,10 +6,10 @@ import pytest
 
 from node.broker.argument_tables import encode_table
 from node.broker.queues import commands, engine
-from node.broker.queues.commands import streams
-from node.broker.queues.commands.streams import Seek, Whence
 from node.broker.queues.state import consumer, history
+from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams import merging, readers
+from node.broker.queues.streams.commands import Seek, Whence
 from tests.broker.queues.driver import enqueue_with
 from tests.broker.queues.test_streams import UID, Scene
 from tests.sim.checks.queues import audit

@@ -9,11 +9,12 @@ from cluster.types import Entry
 from node.broker.effects import Deliver, Recall, Rejection, Reply
 from node.broker.merger import Merger
 from node.broker.queues import commands, engine, retention
-from node.broker.queues.commands import links, streams
-from node.broker.queues.commands.streams import Seek, Whence
+from node.broker.queues.commands import links
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import history
+from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams import merging, overtaking, readers
+from node.broker.queues.streams.commands import Seek, Whence
 from node.broker.version import NEWEST, Behaviour
 from tests.broker.queues.driver import config, enqueue_with
 from tests.broker.queues.replicas import START_MS, Replicas

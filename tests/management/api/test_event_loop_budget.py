@@ -15,7 +15,7 @@ from aiohttp.test_utils import TestClient, TestServer
 from yarl import URL
 
 from node.broker.metadata import changes
-from node.broker.queues.commands.streams import Seek, store_offset
+from node.broker.queues.streams.commands import Seek, store_offset
 from node.management.api.resource import Resource
 from node.management.http.server import build
 from node.management.stats import cluster

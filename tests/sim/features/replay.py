@@ -10,9 +10,9 @@ from cluster.replication.state_machine import Meta
 from cluster.types import METADATA_GROUP, Entry
 from node.broker.effects import Rejection, Reply
 from node.broker.queues.commands import CommandKind, framing
-from node.broker.queues.commands.replay import REPLAY, Period, cancel_replay, start_replay
 from node.broker.queues.engine import Engine
 from node.broker.queues.machine import QueueMachine
+from node.broker.queues.replay.commands import REPLAY, Period, cancel_replay, start_replay
 from node.broker.queues.state.runs import COUNT, FIRST, RETURNS
 from node.broker.version import Behaviour
 from node.message.field_types import Table

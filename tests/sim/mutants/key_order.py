@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from node.broker.queues.checkpoint import key_orders
 from node.broker.queues.handlers import reconfigure
 from node.broker.queues.ordering import dispatch
+from node.broker.queues.ordering import rows as key_orders
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import RETURNS, Run, key_of

@@ -10,8 +10,8 @@ from node.broker.queues.checkpoint import histories
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.history import Extent, History
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.stream import Stream
 from node.broker.queues.streams import merging, readers
+from node.broker.queues.streams.stream import Stream
 from node.message import codec
 
 Patch = pytest.MonkeyPatch

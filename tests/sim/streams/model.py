@@ -5,7 +5,7 @@ from bisect import bisect_left, bisect_right
 from typing import TYPE_CHECKING
 
 from node.broker.queues.retention import PRECISION
-from node.broker.queues.state.stream import Stream
+from node.broker.queues.streams.stream import Stream
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
 from tests.sim.checks.history import Message, Violation

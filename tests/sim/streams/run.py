@@ -14,13 +14,13 @@ from cluster.replication import checkpoint
 from cluster.types import METADATA_GROUP, Entry, EntryKind
 from node.broker import merger
 from node.broker.queues.commands import Parts, pause_queue, purge
-from node.broker.queues.commands.streams import Seek, Whence, truncate
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import history
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import LOG_INDEX, OFFSET
-from node.broker.queues.state.stream import Stream
 from node.broker.queues.streams import merging, readers
+from node.broker.queues.streams.commands import Seek, Whence, truncate
+from node.broker.queues.streams.stream import Stream
 from node.broker.version import NEWEST
 from node.control.queue_moves import coordinator
 from node.core import NodeCore

@@ -6,7 +6,6 @@ Replicas may cut the same runs into different blocks.
 import struct
 from collections.abc import Iterator
 
-from node.broker.queues.checkpoint import key_orders
 from node.broker.queues.checkpoint.layout import (
     DEAD_LETTER_BLOCK,
     DELAYED_BLOCK,
@@ -15,6 +14,7 @@ from node.broker.queues.checkpoint.layout import (
     READY_BLOCK,
     Rows,
 )
+from node.broker.queues.ordering import rows as key_orders
 from node.broker.queues.state import columns, dead_letter_outbox, packed
 from node.broker.queues.state.delayed import DUE, Remainder
 from node.broker.queues.state.queue import Queue

@@ -13,11 +13,11 @@ from node.broker.queues.checkpoint.layout import (
     STORED_OFFSET,
     Rows,
 )
+from node.broker.queues.replay.replay import Replay
 from node.broker.queues.state import packed
 from node.broker.queues.state.history import HEAD_BYTES, History, has_heads
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.replay import Replay
-from node.broker.queues.state.stream import StoredOffset
+from node.broker.queues.streams.stream import StoredOffset
 
 END = struct.Struct(">Q")
 IS_EXTENDED = 1 << 63

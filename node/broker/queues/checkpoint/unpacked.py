@@ -7,7 +7,7 @@ import struct
 from collections.abc import Iterator
 from itertools import islice
 
-from node.broker.queues.checkpoint import key_orders, layout
+from node.broker.queues.checkpoint import layout
 from node.broker.queues.checkpoint.blocks import put_ready
 from node.broker.queues.checkpoint.layout import (
     DEAD_LETTER,
@@ -22,6 +22,7 @@ from node.broker.queues.checkpoint.layout import (
     chunk_count,
     encode_runs,
 )
+from node.broker.queues.ordering import rows as key_orders
 from node.broker.queues.state import columns
 from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeathReason
 from node.broker.queues.state.lane import Lane

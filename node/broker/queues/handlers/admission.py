@@ -28,8 +28,8 @@ from node.broker.queues.state.runs import (
     last_part,
     size_of,
 )
-from node.broker.queues.state.stream import Stream
 from node.broker.queues.streams import appending
+from node.broker.queues.streams.stream import Stream
 from node.broker.version import Behaviour
 
 _NO_OPTIONS = MessageOptions()

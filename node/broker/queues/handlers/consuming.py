@@ -7,7 +7,6 @@ from node.broker.queues import commands, read_ahead
 from node.broker.queues.commands import UNLIMITED_WINDOW
 from node.broker.queues.commands.consuming import decode_attach
 from node.broker.queues.commands.framing import decode_pair
-from node.broker.queues.commands.streams import Seek
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.link_consumers import try_reserve
 from node.broker.queues.reservations import NO_NODE
@@ -15,6 +14,7 @@ from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import Run
 from node.broker.queues.streams import readers
+from node.broker.queues.streams.commands import Seek
 from node.broker.version import Behaviour
 
 _NEXT = Seek()

@@ -2,9 +2,9 @@
 
 from cluster.replication.state_machine import Meta
 from node.broker.effects import Rejection
-from node.broker.queues import basic_get
 from node.broker.queues.commands.consuming import decode_get, decode_get_some
 from node.broker.queues.engine import Engine
+from node.broker.queues.fifo import basic_get
 from node.broker.queues.replay import feeding
 from node.broker.queues.state.consumer import Consumer
 

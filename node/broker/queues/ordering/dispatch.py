@@ -10,13 +10,13 @@ from operator import attrgetter
 from typing import Final
 
 from node.broker.effects import GetResult
-from node.broker.queues import basic_get
 from node.broker.queues.effect_buffer import EffectBuffer
+from node.broker.queues.fifo import basic_get
+from node.broker.queues.ordering.key_order import KeyOrder
 from node.broker.queues.replay import feeding
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.consumer_registry import ConsumerRegistry
 from node.broker.queues.state.dead_letter_outbox import DeathReason
-from node.broker.queues.state.key_order import KeyOrder
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import (

@@ -1,6 +1,6 @@
 """Sets, changes or removes the order of a running queue. A backfill gives the older messages their keys."""
 
-from node.broker.queues.state.key_order import KeyOrder
+from node.broker.queues.ordering.key_order import KeyOrder
 from node.broker.queues.state.queue import Queue
 
 

@@ -3,8 +3,8 @@
 from heapq import nsmallest
 from typing import NamedTuple
 
+from node.broker.queues.ordering.key_order import KeyOrder
 from node.broker.queues.state.consumer import ConsumerKey
-from node.broker.queues.state.key_order import KeyOrder
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, RETURNS, Run, key_of
 

@@ -11,11 +11,11 @@ from itertools import chain
 from typing import Final
 
 from node.broker.queues import read_ahead
-from node.broker.queues.assignment import Assigned, assign
+from node.broker.queues.fifo.assignment import Assigned, assign
+from node.broker.queues.replay.replay import Replay
 from node.broker.queues.state.history import Extent, History
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.replay import Replay
 from node.broker.queues.state.runs import COUNT, PRIORITY, PRIORITY_MASK, TRAITS, Run, ranked
 
 FED_RUNS_MAX: Final = 256

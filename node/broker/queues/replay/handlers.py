@@ -5,10 +5,10 @@ from node.broker.effects import Rejection
 from node.broker.queues import retention
 from node.broker.queues.commands.admin import USER_BYTES_MAX
 from node.broker.queues.commands.framing import decode_exact, decode_head, decode_pair
-from node.broker.queues.commands.replay import DROP, REPLAY
 from node.broker.queues.engine import Engine
+from node.broker.queues.replay.commands import DROP, REPLAY
+from node.broker.queues.replay.replay import Replay
 from node.broker.queues.state.history import History
-from node.broker.queues.state.replay import Replay
 from node.broker.version import Behaviour
 
 

@@ -8,6 +8,8 @@ from dataclasses import dataclass, field
 
 from node.broker.queue_arguments import Settings
 from node.broker.queues.commands import QueueConfig
+from node.broker.queues.ordering.key_order import KeyOrder
+from node.broker.queues.replay.replay import Replay
 from node.broker.queues.state import packed
 from node.broker.queues.state.consumer import Consumer, ConsumerKey, read_ahead_count
 from node.broker.queues.state.consumer_set import ConsumerSet, Pause
@@ -15,10 +17,8 @@ from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeadLetterOu
 from node.broker.queues.state.dedup import DedupWindow
 from node.broker.queues.state.delayed import DelayedRuns
 from node.broker.queues.state.history import History
-from node.broker.queues.state.key_order import KeyOrder
 from node.broker.queues.state.lane import BLOCK_RUNS, Lane, returned_runs
 from node.broker.queues.state.parked import ParkedRuns
-from node.broker.queues.state.replay import Replay
 from node.broker.queues.state.rewrite import Floors
 from node.broker.queues.state.runs import (
     COUNT,
@@ -40,7 +40,7 @@ from node.broker.queues.state.runs import (
     size_of,
 )
 from node.broker.queues.state.sequence_window import SequenceWindow
-from node.broker.queues.state.stream import Stream
+from node.broker.queues.streams.stream import Stream
 
 TIME_MAX = (1 << 63) - 1
 """A time that never comes. It is the highest one that fits into a row."""

@@ -16,8 +16,8 @@ from node.broker.queues.state.runs import (
     last_part,
     with_traits,
 )
-from node.broker.queues.state.stream import Stream
 from node.broker.queues.streams import merging, readers
+from node.broker.queues.streams.stream import Stream
 
 
 def append(

@@ -6,12 +6,12 @@ from node.broker.queues import retention
 from node.broker.queues.commands.consuming import ATTACH
 from node.broker.queues.commands.framing import MalformedCommand, decode_exact, decode_head
 from node.broker.queues.commands.publishing import KIND_ENQUEUE, enqueue_layout
-from node.broker.queues.commands.streams import AT_SEEK, MERGE, NAME_BYTES_MAX, REQUEST, SEEK, decode_seek
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import consuming
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.stream import Stream
 from node.broker.queues.streams import merging, readers
+from node.broker.queues.streams.commands import AT_SEEK, MERGE, NAME_BYTES_MAX, REQUEST, SEEK, decode_seek
+from node.broker.queues.streams.stream import Stream
 
 
 def attach_reader(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:

@@ -12,7 +12,7 @@ from node.broker.queues.retention import uneven_bytes_max
 from node.broker.queues.state.history import Extent
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, LOG_INDEX, OFFSET, PLAIN, first_part
-from node.broker.queues.state.stream import Stream
+from node.broker.queues.streams.stream import Stream
 
 WINDOW_WEIGHT = 512 << 10
 """Extents of this weight are merged together."""

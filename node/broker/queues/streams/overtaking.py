@@ -9,7 +9,7 @@ from node.broker.queues.effect_buffer import EffectBuffer
 from node.broker.queues.state.consumer import Consumer, Held
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, LOG_INDEX, NO_ENTRY, PLAIN, first_part, last_part
-from node.broker.queues.state.stream import Stream
+from node.broker.queues.streams.stream import Stream
 
 GRACE_MS = 5_000
 """A dropped message stays readable for at least this time, and at most for twice as long."""

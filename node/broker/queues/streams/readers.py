@@ -15,14 +15,14 @@ is that of the first message which its reader has neither acked nor rejected for
 from operator import attrgetter
 from typing import Final
 
-from node.broker.queues.assignment import Assigned
-from node.broker.queues.commands.streams import Seek, Whence
+from node.broker.queues.fifo.assignment import Assigned
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.history import History
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.refcounts import EntryRefCounts
 from node.broker.queues.state.runs import COUNT, LOG_INDEX, first_part, last_part
-from node.broker.queues.state.stream import Stream
+from node.broker.queues.streams.commands import Seek, Whence
+from node.broker.queues.streams.stream import Stream
 
 WINDOW_MAX: Final = 65_535
 """The window of a reader without a prefetch: the highest that AMQP 0-9-1 can ask for."""

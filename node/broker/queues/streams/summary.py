@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.stream import Stream
+from node.broker.queues.streams.stream import Stream
 
 
 class AttachedReader(NamedTuple):

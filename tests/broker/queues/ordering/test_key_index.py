@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from node.broker.queues.checkpoint import key_orders
 from node.broker.queues.checkpoint.layout import LANE_KEY
+from node.broker.queues.ordering import rows as key_orders
 from node.broker.queues.state.key_index import KeyIndex
 from node.broker.queues.state.parked import ParkedRuns
 from node.broker.queues.state.runs import KEY_SHIFT, key_of

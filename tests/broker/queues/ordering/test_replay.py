@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from node.broker.queues.commands.replay import Period, start_replay
 from node.broker.queues.ordering import dispatch
+from node.broker.queues.replay.commands import Period, start_replay
 from node.broker.queues.state import history
 from tests.broker.queues.ordering.scene import UID, Scene
 

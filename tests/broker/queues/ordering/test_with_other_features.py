@@ -9,10 +9,10 @@ from node.broker.queues.browse import MessageState
 from node.broker.queues.checkpoint.export import export_queue
 from node.broker.queues.commands import MessageAction
 from node.broker.queues.commands.links import attach_link, release_link
-from node.broker.queues.commands.replay import Period, cancel_replay, start_replay
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves.commands import import_queue
 from node.broker.queues.mqtt import commands as mqtt
+from node.broker.queues.replay.commands import Period, cancel_replay, start_replay
 from node.broker.version import Behaviour
 from tests.broker.queues.ordering.scene import GETTER, UID, Scene
 

@@ -9,7 +9,7 @@ from pydantic import Field
 
 from node.broker.effects import Rejection
 from node.broker.metadata.records import QueueRecord
-from node.broker.queues.commands.replay import Period, cancel_replay, drop_retained, start_replay
+from node.broker.queues.replay.commands import Period, cancel_replay, drop_retained, start_replay
 from node.broker.version import Behaviour
 from node.management.api import errors
 from node.management.api.parsing.models import Flag, LongCount, Model, check_unicode, takes

@@ -7,8 +7,9 @@ from pydantic import Field, PlainValidator, WithJsonSchema
 
 from node.broker.effects import Rejection
 from node.broker.metadata.records import QueueRecord
-from node.broker.queues.commands import Parts, streams
-from node.broker.queues.commands.streams import NAME_BYTES_MAX, SEEK_VALUE_MAX, Seek, Whence
+from node.broker.queues.commands import Parts
+from node.broker.queues.streams import commands as streams
+from node.broker.queues.streams.commands import NAME_BYTES_MAX, SEEK_VALUE_MAX, Seek, Whence
 from node.broker.queues.streams.readers import NAMES_MAX
 from node.management.api import errors
 from node.management.api.parsing.models import LongCount, Model, check_unicode, takes

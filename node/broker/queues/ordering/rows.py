@@ -3,8 +3,8 @@
 import struct
 
 from node.broker.queues.checkpoint.layout import ORDER
+from node.broker.queues.ordering.key_order import KeyOrder
 from node.broker.queues.state import columns
-from node.broker.queues.state.key_order import KeyOrder
 from node.broker.queues.state.parked import Block
 from node.broker.queues.state.queue import Queue
 
