@@ -19,9 +19,7 @@ from cluster.replication.state_machine import StateMachine
 from cluster.replication.turn import Turn
 from cluster.roster import Roster, node_name_of
 from cluster.types import METADATA_GROUP, owner_of, transient_group_of
-from node.broker.backfill import Backfiller
 from node.broker.effects import Reply, Slice
-from node.broker.merger import Merger
 from node.broker.metadata.effects import QueueDeleted
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues import commands
@@ -29,12 +27,14 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.transient import TransientQueueMachine, decode_rejection
 from node.broker.version import Behaviour
 from node.control.alarms import propagate_alarms
+from node.control.backfill import Backfiller
 from node.control.drain import drain_clients
 from node.control.flows import QueueFlows
 from node.control.held_answers import HeldAnswers
 from node.control.hollower import Hollower
 from node.control.leader_tasks import LeaderTaskRunner
 from node.control.memory_reports import MemoryReports
+from node.control.merger import Merger
 from node.control.queue_moves.coordinator import MoveCoordinator
 from node.control.queue_moves.policy import MovePolicy
 from node.control.queue_placement import QueuePlacement

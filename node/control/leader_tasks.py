@@ -4,10 +4,10 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from cluster.multiraft.directory import GroupDirectory
 from cluster.multiraft.rest import IDLE_AFTER_MS
-from node.broker.backfill import Backfiller
-from node.broker.merger import Merger
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
+from node.control.backfill import Backfiller
+from node.control.merger import Merger
 from node.control.reconciler import Reconciler
 from node.session.forwarding.dead_lettering import DeadLetterForwarders
 from node.session.service import Service

@@ -12,7 +12,6 @@ from typing import Any, NamedTuple
 
 from cluster.replication.state_machine import Meta
 from cluster.types import Entry, EntryKind
-from node.broker.backfill import Backfiller
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.mqtt import changes as mqtt_changes
@@ -25,6 +24,7 @@ from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.mqtt.state import MqttState
 from node.broker.queues.streams import commands as streams
 from node.broker.topics.subscriptions import Subscription
+from node.control.backfill import Backfiller
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
 from tests.broker.metadata import driver as metadata

@@ -4,12 +4,12 @@ from unittest.mock import patch
 
 from cluster.replication.origin import CommandPipeline
 from cluster.types import Entry
-from node.broker.merger import Merger
 from node.broker.queues import commands
 from node.broker.queues.commands.framing import HEAD
 from node.broker.queues.state.consumer_set import ConsumerSet
 from node.broker.queues.streams import merging
 from node.broker.queues.streams.commands import MERGE
+from node.control.merger import Merger
 from tests.broker.queues.driver import config, enqueue_with
 from tests.broker.queues.test_streams import UID, Scene
 

@@ -7,7 +7,6 @@ import pytest
 from cluster.replication.origin import CommandPipeline
 from cluster.types import Entry
 from node.broker.effects import Deliver, Recall, Rejection, Reply
-from node.broker.merger import Merger
 from node.broker.queues import commands, engine, retention
 from node.broker.queues.commands import links
 from node.broker.queues.machine import QueueMachine
@@ -16,6 +15,7 @@ from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams import merging, overtaking, readers
 from node.broker.queues.streams.commands import Seek, Whence
 from node.broker.version import NEWEST, Behaviour
+from node.control.merger import Merger
 from tests.broker.queues.driver import config, enqueue_with
 from tests.broker.queues.replicas import START_MS, Replicas
 

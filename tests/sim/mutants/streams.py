@@ -4,7 +4,6 @@ from typing import Any
 
 import pytest
 
-from node.broker import merger
 from node.broker.queues import retention
 from node.broker.queues.checkpoint import histories
 from node.broker.queues.state.consumer import Consumer
@@ -12,6 +11,7 @@ from node.broker.queues.state.history import Extent, History
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.streams import merging, readers
 from node.broker.queues.streams.stream import Stream
+from node.control import merger
 from node.message import codec
 
 Patch = pytest.MonkeyPatch

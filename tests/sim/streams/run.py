@@ -12,7 +12,6 @@ from typing import Any
 
 from cluster.replication import checkpoint
 from cluster.types import METADATA_GROUP, Entry, EntryKind
-from node.broker import merger
 from node.broker.queues.commands import Parts, pause_queue, purge
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import history
@@ -22,6 +21,7 @@ from node.broker.queues.streams import merging, readers
 from node.broker.queues.streams.commands import Seek, Whence, truncate
 from node.broker.queues.streams.stream import Stream
 from node.broker.version import NEWEST
+from node.control import merger
 from node.control.queue_moves import coordinator
 from node.core import NodeCore
 from node.message.field_types import Table

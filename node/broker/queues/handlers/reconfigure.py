@@ -3,7 +3,7 @@
 Most settings are read when they are needed, so a new value takes effect at once. But the traits of a run were
 computed when it arrived: its time of expiry, its key, and the size of its bodies if that counts. Recomputing them
 needs the messages' entries, which the machine cannot read. So the queue records up to which entry a backfill is
-pending. The leader reads these entries (`node.broker.backfill`), and replicates what it finds by the command
+pending. The leader reads these entries (`node.control.backfill`), and replicates what it finds by the command
 `backfill`. Until then a message follows the old settings.
 """
 

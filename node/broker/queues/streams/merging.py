@@ -1,6 +1,6 @@
 """Merges the many small entries of a slow publisher, so that a stream's costs follow its bytes.
 
-The machine decides which extents are worth it. The leader reads their messages (`node.broker.merger`), and proposes
+The machine decides which extents are worth it. The leader reads their messages (`node.control.merger`), and proposes
 copies as one command. `apply` then points the offsets at the copies, and the old entries die.
 
 Extents of different seconds stay apart, in the same entry. So times stay exact to the second.

@@ -3,13 +3,13 @@
 import pytest
 
 from cluster.types import Entry
-from node.broker import backfill
 from node.broker.effects import Recall
 from node.broker.queues import commands
 from node.broker.queues.handlers import reconfigure
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.ordering import dispatch
 from node.broker.version import Behaviour
+from node.control import backfill
 from tests.broker.queues.driver import config
 from tests.broker.queues.ordering.scene import UID, Scene
 

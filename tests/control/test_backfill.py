@@ -5,12 +5,12 @@ import random
 import pytest
 
 from cluster.types import Entry, EntryKind
-from node.broker import backfill
 from node.broker.queues import commands
 from node.broker.queues.commands import ALL_IDS, Parts, QueueConfig
 from node.broker.queues.commands.admin import decode_backfill
 from node.broker.queues.commands.framing import HEAD
 from node.broker.queues.handlers import reconfigure
+from node.control import backfill
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
 from tests.broker.queues.driver import Driver, config, enqueue, enqueue_with, packed
