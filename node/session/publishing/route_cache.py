@@ -17,6 +17,8 @@ from node.session.interfaces import NodeInterface
 
 Route = Collection[tuple[int, Sequence[int]]]
 """(group, uids), with each group once."""
+Inbox = tuple[int, int]
+"""The group and the uid at which a node takes the messages for its clean sessions."""
 
 PLANS_MAX = 16_384
 """Plans cached for one user in one vhost, some 8 MB; the cache is cleared when there are more."""
@@ -188,8 +190,8 @@ class PlanCache:
         if entry is not None and entry.count:
             self._account(entry.exchange, entry.plan.uids, entry.count)
 
-    def to(self, records: Sequence[QueueRecord], inboxes: Sequence[tuple[int, int]]) -> RoutePlan:
-        """The plan for these queues and inboxes; see `Targets`. Only the `Router` may ask for it."""
+    def to(self, records: Sequence[QueueRecord], inboxes: Sequence[Inbox]) -> RoutePlan:
+        """The plan for these queues and inboxes. Only the `Router` may ask for it."""
         targets = (*[(record.group, record.uid) for record in records], *inboxes)
         plan = self._by_targets.get(targets)
         if plan is None:

@@ -16,7 +16,14 @@ from node.broker.topics.names import record_key_of, topic_of
 from node.message.properties import BasicProperties
 from node.session.interfaces import NodeInterface
 from node.session.monitoring.counters import NodeCounters
-from node.session.publishing.route_cache import NOWHERE, CacheEntry, ExpiringPlanCache, PlanCache, RoutePlan
+from node.session.publishing.route_cache import (
+    NOWHERE,
+    CacheEntry,
+    ExpiringPlanCache,
+    Inbox,
+    PlanCache,
+    RoutePlan,
+)
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE, TopicRoutes
 from node.session.topology.moving_queues import MovingQueues
 from node.session.topology.queue_creation import QueueCreator
@@ -82,7 +89,7 @@ class Router:
         """
         vhost, topology, topics = plans.vhost, self.node.metadata.topology, self.topics
         queues: Sequence[QueueRecord]
-        inboxes: Sequence[tuple[int, int]] = ()
+        inboxes: Sequence[Inbox] = ()
         if topics.concerns(vhost, exchange):
             if not is_current and topics.is_behind:
                 raise MetadataBehind
@@ -100,7 +107,7 @@ class Router:
         return self.plan_to(plans, queues if accepts is None else list(filter(accepts, queues)), inboxes)
 
     def plan_to(
-        self, plans: PlanCache, queues: Sequence[QueueRecord], inboxes: Sequence[tuple[int, int]] = ()
+        self, plans: PlanCache, queues: Sequence[QueueRecord], inboxes: Sequence[Inbox] = ()
     ) -> RoutePlan:
         """The plan for a message whose queues are known. Raises QueueMoving."""
         if self._moves.is_any_moving(queue.uid for queue in queues):

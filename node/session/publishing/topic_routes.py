@@ -5,7 +5,7 @@ only the cached plans of the topics that the filter matches, and publishers to o
 """
 
 from collections.abc import Callable, Hashable, Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from cluster.types import transient_group_of
 from node.broker.metadata.records import QueueRecord
@@ -15,7 +15,7 @@ from node.broker.topics.names import TEMPORARY_TOPIC_PREFIX, is_reserved
 from node.broker.topics.subscriptions import Subscription
 from node.broker.topics.topic_tree import TopicTree
 from node.session.interfaces import NodeInterface
-from node.session.publishing.route_cache import PlanCache
+from node.session.publishing.route_cache import Inbox, PlanCache
 
 TOPIC_EXCHANGE: Final = "amq.topic"
 WATCHED_MAX: Final = 65_536
@@ -30,13 +30,6 @@ are evicted, so that thousands of such filters do not stall the node."""
 
 Filters = dict[str, FilterTrie[int, None]]
 """The filters of another node's clean sessions, by vhost."""
-
-
-class Targets(NamedTuple):
-    """Where a message goes. `inboxes` has the group and the uid for each node whose clean sessions want it."""
-
-    queues: Sequence[QueueRecord]
-    inboxes: Sequence[tuple[int, int]] = ()
 
 
 class TopicRoutes:
@@ -88,8 +81,8 @@ class TopicRoutes:
         *,
         sender: int,
         is_local: bool,
-    ) -> Targets:
-        """Add the subscribers of a topic to the queues that bindings lead to.
+    ) -> tuple[Sequence[QueueRecord], Sequence[Inbox]]:
+        """The queues that bindings lead to with those of the topic's subscribers, and the inboxes that want it.
 
         Args:
             sender: the uid of the publisher's own queue, for the option No Local.
@@ -97,7 +90,7 @@ class TopicRoutes:
         """
         # A reserved topic has come through another exchange, or as a dead letter.
         if is_reserved(topic) or topic.startswith(TEMPORARY_TOPIC_PREFIX):
-            return Targets(queues)
+            return queues, ()
         node = self._node
         metadata = node.metadata
         if matched := metadata.subscribers.matching(vhost, topic):
@@ -118,10 +111,10 @@ class TopicRoutes:
         if is_local and self.local_matches(vhost, topic):
             nodes.append(node.node_id)
         if not nodes:
-            return Targets(queues)
+            return queues, ()
         inbox = commands.INBOX | metadata.vhosts.uid_of(vhost)
         groups = map(transient_group_of, sorted(nodes))
-        return Targets(queues, [(group, inbox) for group in groups if node.has_group(group)])
+        return queues, [(group, inbox) for group in groups if node.has_group(group)]
 
     def local_matches(self, vhost: str, topic: str) -> Sequence[Mapping[Any, Subscription]]:
         """The subscribers of each filter in `local` that matches."""

@@ -42,14 +42,18 @@ class Run:
 
 
 class Batch:
-    """Publishes that came together. The client is charged `size_bytes` for those that are not submitted yet."""
+    """Publishes that came together. The client is charged `size_bytes` for those that are not submitted yet.
 
-    __slots__ = ("count", "has_qos2", "has_retained", "runs", "size_bytes")
+    Attributes:
+        is_current: the metadata is no older than the runs that are being routed.
+    """
+
+    __slots__ = ("count", "has_qos2", "has_retained", "is_current", "runs", "size_bytes")
 
     def __init__(self) -> None:
         self.runs: list[Run] = []
         self.count = self.size_bytes = 0
-        self.has_qos2 = self.has_retained = False
+        self.has_qos2 = self.has_retained = self.is_current = False
 
     def add(self, publish: Publish) -> None:
         header, payloads, packet_ids = publish

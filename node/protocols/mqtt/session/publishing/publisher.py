@@ -10,7 +10,6 @@ behind newer messages.
 
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
-from enum import Enum, auto
 from functools import partial
 from typing import Final
 
@@ -50,12 +49,6 @@ QUEUE_FULL: Final = "a queue is full and refuses messages, or the node of a subs
 RETAINED_FULL: Final = "the vhost has as many retained messages as it may: delete some, or raise the limit"
 
 
-class Wait(Enum):
-    BARRIER = auto()
-    MOVE = auto()
-    CONFIRMS = auto()
-
-
 class Publishing:
     """The `Publisher` of an MQTT client.
 
@@ -65,8 +58,8 @@ class Publishing:
     """
 
     __slots__ = (
-        "_acks", "_allowed", "_bundler", "_confirmed", "_groups", "_is_storing", "_kept", "_next_number", "_received",
-        "_router", "_watermark", "free_rate", "in_flight", "is_superseded", "session", "traffic", "unnoted_count",
+        "_acks", "_allowed", "_bundler", "_confirmed", "_groups", "_is_storing", "_kept", "_next_number", "_plans",
+        "_received", "_watermark", "free_rate", "in_flight", "is_superseded", "session", "traffic", "unnoted_count",
     )  # fmt: skip
 
     reply_to = ""
@@ -80,7 +73,7 @@ class Publishing:
         self.in_flight = self.unnoted_count = 0
         self.free_rate: TokenBucket | None = None
         # Only an inbox deduplicates numbers, so a kept session reaches this node's subscribers through it too.
-        self._router = TopicPlans(session.context.router, session.vhost, is_local=session.is_kept)
+        self._plans = TopicPlans(session.context.router, session.vhost, is_local=session.is_kept)
         self._acks: AckOrder | None = None
         self._bundler: Bundler | None = None
         self._groups: Collection[int] = ()  # of all that is in flight, and perhaps more
@@ -121,7 +114,7 @@ class Publishing:
         if session.is_kept or header.retain or header.qos == EXACTLY_ONCE:
             return False
         topic, version = header.topic, session.node.metadata.routes_version
-        entry = self._router.cached(topic, version)
+        entry = self._plans.cached(topic, version)
         if entry is None or entry.plan.groups:
             return False
         if self._allowed != (topic, version):
@@ -315,20 +308,12 @@ class Publishing:
                 raise taken_over()
 
     def _route(self, batch: Batch) -> Script:
-        session = self.session
-        context = session.context
         low = max(min(self._received.values()), 0) if batch.has_qos2 and self._received else 0
-        is_current, size_bytes = False, batch.size_bytes
+        batch.is_current, size_bytes = False, batch.size_bytes
         for run in batch.runs:
-            while wait := self._try_route(batch, run, low, is_current=is_current):
+            while waiting := self._try_route(batch, run, low):
                 self._submit()
-                if wait is Wait.CONFIRMS:
-                    yield from self._await_confirms()
-                elif wait is Wait.MOVE:
-                    yield from session.script.wait(context.moves.ended)
-                else:
-                    yield from session.script.barrier()
-                    is_current = True
+                yield from waiting
             if size_bytes - batch.size_bytes > SUBMITTED_BYTES_MAX:
                 self._submit()
                 size_bytes = batch.size_bytes
@@ -339,26 +324,30 @@ class Publishing:
         self._confirmed = Signal()
         yield from self.session.script.wait(self._confirmed)
 
-    def _try_route(self, batch: Batch, run: Run, low: int, *, is_current: bool) -> Wait | None:
-        """Returns what the run must wait for; None: it is routed."""
+    def _await_metadata(self, batch: Batch) -> Script:
+        yield from self.session.script.barrier()
+        batch.is_current = True
+
+    def _try_route(self, batch: Batch, run: Run, low: int) -> Script | None:
+        """Returns the wait after which the run may have a way; None: it is routed."""
         session, header = self.session, run.header
         if run.reason is not None:
             self._answer(run, run.reason)
             return None
         sender = self._kept.no_local_queue if self._kept else 0
         try:
-            plan = self._router.plan(
-                header.topic, partial(amqp_properties_of, header), sender, is_current=is_current
+            plan = self._plans.plan(
+                header.topic, partial(amqp_properties_of, header), sender, is_current=batch.is_current
             )
         except MetadataBehind:
-            return Wait.BARRIER
+            return self._await_metadata(batch)
         except QueueMoving:
-            return Wait.MOVE
+            return session.script.wait(session.context.moves.ended)
         if run.number != UNNUMBERED:
             watermark = self._watermark = self._watermark or LowWatermark({})
             routes = session.node.metadata.routes_version, session.context.topics.version
             if watermark.must_wait(routes):
-                return Wait.CONFIRMS
+                return self._await_confirms()
             low = max(low, watermark.route(run, routes, is_sent=bool(plan.groups)))
         is_delivered = not session.is_kept and session.service.fan_out.deliver(
             session.vhost, header, run.payloads, run.size_bytes, session
@@ -368,12 +357,12 @@ class Publishing:
             self._bundle(run, plan, low)
         elif is_delivered:
             self._answer(run, Reason.SUCCESS)
-        elif header.qos and not is_current:  # a binding that was made on another node may not be here yet
-            return Wait.BARRIER
+        elif header.qos and not batch.is_current:  # a binding of another node may not be here yet
+            return self._await_metadata(batch)
         else:
             self.traffic.drop_unroutable += len(run.payloads)
             self._answer(run, Reason.NO_MATCHING_SUBSCRIBERS)
-        self._router.count(header.topic, plan, len(run.payloads))
+        self._plans.count(header.topic, plan, len(run.payloads))
         self._count(header, run.payloads, len(run.payloads), run.size_bytes)
         return None
 
