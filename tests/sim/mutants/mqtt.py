@@ -138,7 +138,7 @@ def suback_comes_before_the_peers_know(patch: Patch) -> None:
         init(service, *arguments)
         node = service.node
         own = transient_group_of(node.node_id)
-        service.interest.await_peers = lambda script, _revision=0: script.ask(own, commands.sync_point)
+        service.interest.await_peers = lambda script: script.ask(own, commands.sync_point)
 
     patch.setattr(MqttService, "__init__", init_without_peers)
 

@@ -1,6 +1,9 @@
 """What changes in `apply` with release 0.5 begins only when the last node has it."""
 
+import pytest
+
 from node.broker.version import Behaviour
+from node.session.publishing.topic_routes import TopicRoutes
 from tests.protocols.mqtt.session.fleet import GRACE_MS, Fleet, kinds
 from tests.protocols.mqtt.session.test_rights import confine_guest
 
@@ -56,3 +59,15 @@ def test_takeover_during_the_upgrade_is_by_force() -> None:
     fleet = mixed_fleet()
     old, new = fleet.kept("a", node=3), fleet.kept("a")
     assert (kinds(old.take()), new.connack and new.connack.is_present) == ([("DISCONNECT", 0x8E)], True)
+
+
+@pytest.mark.parametrize("topic_filter", ["t", "$share/g/t"])
+def test_peers_without_leases_are_told_the_revision_of_a_kept_filter(
+    topic_filter: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fleet, expected = Fleet(upgraded_from=Behaviour.RELEASE_0_4), {}
+    device = fleet.kept("a")
+    monkeypatch.setattr(TopicRoutes, "expect", lambda topics, revision: expected.update({topics: revision}))
+    device.subscribe((topic_filter, 1))
+    revision = fleet.cores[1].metadata.revision
+    assert expected == {fleet.cores[node].frontend.context.topics: revision for node in (2, 3)}

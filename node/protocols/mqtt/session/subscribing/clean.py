@@ -40,7 +40,7 @@ class CleanSubscriptions(Subscriptions):
             session.context.topics.forget_matches()
             if local[vhost].add(topic_filter, self.backlog, subscription):
                 service.interest.change(vhost, topic_filter, is_wanted=True)
-        yield from self._await_peers()
+        yield from service.interest.await_peers(session.script)
 
     def _remove(self, removed: Sequence[str]) -> Script:
         self._drop(removed)

@@ -108,10 +108,18 @@ class Interest:
         self._round.changes[vhost, topic_filter] = is_wanted
         self.has_changes = True
 
-    def await_peers(self, script: AnyRunner, revision: int = 0) -> Script:
-        """Wait until the peers route by all changes so far, and by this revision of the metadata."""
-        if not self._has_leases:
+    def await_metadata(self, script: AnyRunner) -> Script:
+        """Wait until the peers route by the filters that the metadata has here: by their leases, as for a binding."""
+        revision = self._node.metadata.revision
+        if self._has_leases:
+            self._node.await_peers(script.request(METADATA_GROUP), revision)
+            yield
+        else:
             self._round.revision = max(self._round.revision, revision)
+            yield from self.await_peers(script)
+
+    def await_peers(self, script: AnyRunner) -> Script:
+        """Wait until the peers route by all changes so far."""
         self.has_changes = True
         yield from script.wait(self._round.arrived)
         while self._is_rejoining or (self._outdated and self._has_leases):

@@ -112,7 +112,7 @@ class KeptSubscriptions(Subscriptions):
         if is_new or (known is not None and known.generation != self.session.generation):
             yield from self._commit(added, ())
         self._use(added)
-        yield from self._await_peers(self.session.node.metadata.revision)
+        yield from self.session.service.interest.await_metadata(self.session.script)
         if retained:
             yield from self._copy_retained(RetainedScan(self.session.service, self.session.vhost, retained))
 
@@ -123,7 +123,7 @@ class KeptSubscriptions(Subscriptions):
         levels = [found[0].qos for each in removed if (found := consumer.filters.get(each)) is not None]
         yield from self._pin_qos(consumer, max([consumer.removed_qos, *levels]))
         yield from self._commit({}, removed)
-        yield from self._await_peers(self.session.node.metadata.revision)
+        yield from self.session.service.interest.await_metadata(self.session.script)
         for topic_filter in removed:
             consumer.filters.remove(topic_filter, 0)
             consumer.shares.pop(topic_filter, None)
@@ -137,7 +137,7 @@ class KeptSubscriptions(Subscriptions):
         known = session.node.metadata.subscribers.queue(self.queue_uid)
         if known is not None and (known.generation != session.generation or known.filters.keys() & removed):
             yield from self._commit({}, removed)
-            yield from self._await_peers(session.node.metadata.revision)
+            yield from session.service.interest.await_metadata(session.script)
 
     def _pin_qos(self, consumer: SessionConsumer, removed_qos: int) -> Script:
         """Commit what later connections cannot tell from the changed filters. The consumer is held."""

@@ -54,9 +54,7 @@ class Shares:
                 if rejection is not Rejection.NO_QUEUE:
                     raise Refusal(Reason.QUOTA_EXCEEDED, f"queue '{record.name}' has an exclusive consumer")
                 yield from session.script.sleep(TICK_MS)  # its leader deletes it meanwhile
-        yield from session.service.interest.await_peers(session.script, session.node.metadata.revision)
-        session.node.await_peers(session.request(METADATA_GROUP), session.node.metadata.revision)  # the share
-        yield
+        yield from session.service.interest.await_metadata(session.script)
 
     def _declare(self, share: str) -> Generator[None, Any, QueueRecord]:
         session, service = self._session, self._session.service

@@ -176,9 +176,6 @@ class Subscriptions(ABC):
         """See to it that no SUBSCRIBE of an earlier connection brings these filters back."""
         yield from ()
 
-    def _await_peers(self, revision: int = 0) -> Script:
-        return self.session.service.interest.await_peers(self.session.script, revision)
-
     @property
     def shares(self) -> Shares:
         if self._shares is None:
