@@ -4,18 +4,22 @@ Single messages are inspected only where a route depends on more than the routin
 (`directives.py`).
 """
 
-from collections.abc import Hashable
+import struct
+from collections.abc import Callable, Hashable
 from contextlib import suppress
 from functools import lru_cache, partial
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
+from node.broker.exchanges.routable import random_integer
 from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.queues.commands import MessageOptions
 from node.broker.topics.names import TOPIC_HEADER, routing_key_of, topic_of
 from node.broker.version import Behaviour
 from node.errors import AccessRefused, AmqpError, NotFound, PreconditionFailed
+from node.message import codec
 from node.message.field_types import shown_text
-from node.message.published_run import PublishedRun
+from node.message.properties import BasicProperties, decode_header, decode_only_headers
+from node.message.published_run import SPECIAL_FLAG, PublishedRun, parse_destination
 from node.session.access.access_control import (
     TopicRights,
     check_access,
@@ -32,7 +36,6 @@ from node.session.clients.client import ClientSession
 from node.session.flow_control.accounting import RUN_BYTES
 from node.session.publishing.bundle import HeaderOptions
 from node.session.publishing.directives import directives_of, stored_header, with_negated_delay
-from node.session.publishing.messages import Messages
 from node.session.publishing.publisher import Publisher
 from node.session.publishing.route_cache import PLANS_MAX, RETURN_PLAN, ReplyPlan, RoutePlan, options_for
 from node.session.publishing.router import NoPlanYet
@@ -42,6 +45,71 @@ from node.session.topology import direct_reply
 
 CACHED_KEYS_SIZE_MAX = 512
 """The plan for keys in CC and BCC is cached only if they are this short together, because they are its cache key."""
+_LENGTHS = struct.Struct(">II")
+_FLAGS_BYTES = 1
+
+
+class Messages:
+    """A cursor over the messages of a run. To an exchange it is the current message (`RoutableMessage`).
+
+    Attributes:
+        destination: exchange, routing key and the mandatory flag.
+        is_current: the metadata is no older than they are.
+        is_special: their properties have directives for the broker.
+        left: how many there are from the current one on.
+        was_inspected: a route depended on more than the routing key.
+    """
+
+    __slots__ = (
+        "_address_bytes", "_offset", "_packed", "_random_bytes", "_start", "destination", "is_current",
+        "is_special", "left", "was_inspected",
+    )  # fmt: skip
+
+    def __init__(
+        self, run: PublishedRun, random_bytes: Callable[[int], bytes], *, is_current: bool = False
+    ) -> None:
+        self.is_current = is_current
+        args, self.left, self._packed = run
+        self.destination = parse_destination(args)
+        self.is_special = bool(args[-1] & SPECIAL_FLAG)
+        self._address_bytes = len(args) - _FLAGS_BYTES
+        self._random_bytes = random_bytes
+        self._offset = self._start = 0
+        self.was_inspected = False
+
+    def skip(self) -> None:
+        self._offset = codec.skip(self._packed, self._offset, 1)
+        self.left -= 1
+
+    def take(self) -> bytes:
+        """The records of all messages that were skipped since the last call."""
+        start, self._start = self._start, self._offset
+        return self._packed[start : self._offset]
+
+    def header(self) -> bytes:
+        """The content header of the current message."""
+        size, _ = _LENGTHS.unpack_from(self._packed, self._offset)
+        start = self._offset + _LENGTHS.size
+        return self._packed[start + self._address_bytes : start + size]
+
+    def rewritten(self, record: bytes, header: bytes) -> bytes:
+        """A record of this run with another content header."""
+        head_bytes, body_bytes = _LENGTHS.unpack_from(record)
+        address = record[_LENGTHS.size : _LENGTHS.size + self._address_bytes]
+        lengths = _LENGTHS.pack(len(address) + len(header), body_bytes)
+        return b"".join((lengths, address, header, record[_LENGTHS.size + head_bytes :]))
+
+    def headers(self) -> dict[str, Any]:
+        self.was_inspected = True
+        return decode_only_headers(self.header())
+
+    def properties(self) -> BasicProperties:
+        self.was_inspected = True
+        return decode_header(self.header())[1]
+
+    def random_below(self, bound: int) -> int:
+        self.was_inspected = True
+        return random_integer(self._random_bytes, bound)
 
 
 class Part(NamedTuple):
