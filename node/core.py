@@ -27,14 +27,12 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.transient import TransientQueueMachine, decode_rejection
 from node.broker.version import Behaviour
 from node.control.alarms import propagate_alarms
-from node.control.backfill import Backfiller
 from node.control.drain import drain_clients
 from node.control.flows import QueueFlows
 from node.control.held_answers import HeldAnswers
 from node.control.hollower import Hollower
 from node.control.leader_tasks import LeaderTaskRunner
 from node.control.memory_reports import MemoryReports
-from node.control.merger import Merger
 from node.control.queue_moves.coordinator import MoveCoordinator
 from node.control.queue_moves.policy import MovePolicy
 from node.control.queue_placement import QueuePlacement
@@ -101,7 +99,6 @@ class NodeCore:
         self._followed_changes: object = None  # `MetadataMachine.change_count`, as the services know it
         self.frontend = Frontend(sessions, self)
         self.frontend.watch_leases(self.host.health.leases.lapsed)
-        self._services = tuple(services(self))
         self.relay = RelayEndpoint(
             self.host.messenger,
             self.host.replicas,
@@ -113,6 +110,7 @@ class NodeCore:
         )
         self.hollower = Hollower(self.host.groups, store, self.host.clock, write=self.host.open.write)
         self._open_control_loops(disk, moves_queues=moves_queues)
+        self._services = tuple(services(self))
         self._draw_bytes = draw_bytes
         self._queue_queries: dict[int, tuple[int, int]] = {}  # (group, uid) by request id
         self._ids = 0
@@ -144,15 +142,8 @@ class NodeCore:
         )
         self._placement = QueuePlacement(host.handles, membership, metadata)
         self._reconciler = Reconciler(directory, metadata, queues)
-        self._leader_tasks = LeaderTaskRunner(
-            directory,
-            queues,
-            self._reconciler,
-            frontend.dead_lettering,
-            self._services,
-            active=host.open.active,
-            backfiller=Backfiller(directory.entry, host.submit),
-            merger=Merger(host.repair.entry, host.submit),
+        self.leader_tasks = LeaderTaskRunner(
+            directory, queues, self._reconciler, frontend.context, active=host.open.active
         )
         self.mover = MoveCoordinator(directory, membership, metadata, shards, frontend)
         self.move_policy = MovePolicy(
@@ -312,7 +303,7 @@ class NodeCore:
         """Resume all that may have got `ReadPending`. Snapshots go on in the next turn, backups after a tick."""
         self.frontend.on_records()
         self.relay.serve_waiting()
-        self._leader_tasks.tick()
+        self.leader_tasks.tick()
         waiters, self.read_waiters = self.read_waiters, []
         for wake in waiters:
             wake()
@@ -345,7 +336,7 @@ class NodeCore:
         self._flows.tick()
         freed_bytes = self.hollower.freed_bytes
         self.hollower.tick()
-        has_tasks = self._leader_tasks.tick() or self.hollower.freed_bytes > freed_bytes
+        has_tasks = self.leader_tasks.tick() or self.hollower.freed_bytes > freed_bytes
         if ticks % QUOTA_CHECK_TICKS == 0:
             self.frontend.set_full(self._quotas.check())
         if ticks % RECONCILE_TICKS == 0:
@@ -402,7 +393,7 @@ class NodeCore:
             self._dispatch(turn)
             if not self.host.has_work():
                 break
-        self._leader_tasks.run()
+        self.leader_tasks.run()
         if self.metadata.moves.active or self.frontend.moves.has_work or self.frontend.moves.ended.waits:
             self.move_policy.watch()
             self.frontend.moves.step()

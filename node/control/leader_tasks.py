@@ -1,74 +1,94 @@
 """The work that a queue machine leaves to the leader of its group, because `apply` cannot submit commands."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
+from functools import partial
 
 from cluster.multiraft.directory import GroupDirectory
 from cluster.multiraft.rest import IDLE_AFTER_MS
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
-from node.control.backfill import Backfiller
-from node.control.merger import Merger
+from node.control.backfill import BACKFILLS
+from node.control.jobs import Job, JobKind, Jobs
+from node.control.merger import MERGES
 from node.control.reconciler import Reconciler
-from node.session.forwarding.dead_lettering import DeadLetterForwarders
-from node.session.service import Service
+from node.session.context import SessionContext
+from node.session.forwarding.dead_lettering import DeadLetterForwarder
+from node.session.pending_requests import Script
+
+
+def dead_letter_jobs(context: SessionContext) -> JobKind:
+    def forward(job: Job, uid: int) -> Script:
+        forwarder = DeadLetterForwarder(context, job.group, uid)
+        return forwarder.run(job, partial(job.machine.dead_letters, uid), job.pause)
+
+    return JobKind(lambda machine: machine.leader_tasks().with_dead_letters, forward)
 
 
 class LeaderTaskRunner:
-    """Fires timers, deletes expired queues, forwards dead letters, resumes assignments, backfills and merges."""
+    """Fires timers, deletes expired queues, resumes assignments, and steps the jobs: backfills only with ticks."""
 
     def __init__(
         self,
         directory: GroupDirectory,
         queues: Mapping[int, QueueMachine],
         reconciler: Reconciler,
-        dead_lettering: DeadLetterForwarders,
-        services: Sequence[Service],
+        context: SessionContext,
         *,
         active: Iterable[int],
-        backfiller: Backfiller,
-        merger: Merger,
     ) -> None:
         """`active`: the groups that had something to do in the open turn."""
         self._directory = directory
         self._queues = queues
         self._reconciler = reconciler
-        self._dead_lettering = dead_lettering
-        self._services = services
+        self._requests = context.requests
         self._active = active
-        self._backfiller = backfiller
-        self._merger = merger
+        self._backfills = Jobs(BACKFILLS, context.requests, directory)
+        self._jobs: list[Jobs] = []
         self._pending: dict[int, QueueMachine] = {}  # the groups that had tasks when they were last active
+        self.add(dead_letter_jobs(context))
+        self.add(MERGES)
+
+    def add(self, kind: JobKind) -> None:
+        """Run its jobs with each turn. While it has work, the machine must say that it `has_leader_tasks`."""
+        self._jobs.append(Jobs(kind, self._requests, self._directory))
 
     def run(self) -> None:
         """Run the tasks that applied entries have left. Called in every turn."""
         for group in self._active:
             if group in self._queues and self._queues[group].has_leader_tasks:
                 self._pending[group] = self._queues[group]
-        if not (self._pending or self._dead_lettering.groups):
+        if not self._pending:
             return
+        led: dict[int, QueueMachine] = {}
         for group, machine in list(self._pending.items()):
             if not machine.has_leader_tasks or self._queues.get(group) is not machine:
                 del self._pending[group]
             elif self._directory[group].leads:
-                self._run_group(group, machine)
-                continue
-            self._merger.leave(group)
-        for group in self._dead_lettering.groups:
-            if not self._directory[group].leads:
-                self._dead_lettering.leave(group)
+                led[group] = machine
+        for jobs in self._jobs:
+            if led or jobs.groups:
+                jobs.step(led)
+        for group, machine in led.items():
+            tasks = machine.leader_tasks()
+            self._reconciler.delete_expired(group, tasks.expired)
+            if tasks.unfinished and not self._directory[group].pipeline.is_busy:
+                self._directory[group].submit(commands.tick())
 
     def tick(self) -> bool:
         """Returns whether the next ticks may have work, even if no group is active meanwhile."""
-        if self._dead_lettering.groups or self._pending:
+        has_jobs = False
+        if self._pending:
             self.run()
-        has_work = self._fire_queue_timers() or bool(self._dead_lettering.groups) or self._merger.is_busy
+            has_jobs = any(jobs.groups for jobs in self._jobs)
+        is_due_soon = self._fire_queue_timers()
         backfilled = {
             group: machine
             for group, machine in self._queues.items()
             if machine.backfill_pending and self._directory[group].leads
         }
-        self._backfiller.step(backfilled)
-        return has_work or bool(backfilled)
+        if backfilled or self._backfills.groups:
+            self._backfills.step(backfilled)
+        return is_due_soon or has_jobs or bool(backfilled)
 
     def _fire_queue_timers(self) -> bool:
         """A machine takes its time from the log, so a timer fires only with an entry. A busy stream has one anyway.
@@ -83,21 +103,3 @@ class LeaderTaskRunner:
                 if left_ms <= 0 and not self._directory[group].pipeline.is_busy:
                     self._directory[group].submit(commands.tick())
         return is_due_soon
-
-    def _run_group(self, group: int, machine: QueueMachine) -> None:
-        tasks = machine.leader_tasks()
-        self._reconciler.delete_expired(group, tasks.expired)
-        if tasks.with_dead_letters:
-            self._dead_lettering.forward(
-                group, {uid: machine.dead_letters(uid) for uid in tasks.with_dead_letters}
-            )
-        else:
-            self._dead_lettering.leave(group)
-        if tasks.to_merge:
-            self._merger.step(group, machine, tasks.to_merge, self._directory[group].pipeline)
-        else:
-            self._merger.leave(group)
-        for service in self._services:
-            service.lead(group)
-        if tasks.unfinished and not self._directory[group].pipeline.is_busy:
-            self._directory[group].submit(commands.tick())

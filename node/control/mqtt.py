@@ -13,12 +13,23 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.state import MqttState
 from node.broker.topics.subscriptions import SubscriberQueue
-from node.protocols.mqtt.session.publishing.wills import WillSender
+from node.control.jobs import Job, JobKind
+from node.protocols.mqtt.session.publishing.wills import send_wills
 from node.protocols.mqtt.session.service import MqttService
+from node.session.pending_requests import Script
 from node.session.service import Service
 
 SWEPT_MAX = 100
 """Queues that one tick looks at."""
+
+
+def will_jobs(service: MqttService) -> JobKind:
+    """A shard has one job at a time, because the retained store knows only the last number of its wills."""
+
+    def send(job: Job, _key: None) -> Script:
+        return send_wills(job, service, job.group, job.machine.state_of(MqttState).due_wills())
+
+    return JobKind(lambda machine: [None] if machine.state_of(MqttState).due_wills() else [], send)
 
 
 class MqttLeader(Service):
@@ -33,16 +44,9 @@ class MqttLeader(Service):
         self._metadata = metadata
         self._shards = shards
         self._service = service
-        self._wills: dict[int, WillSender] = {}  # by shard
         self._sweep: Iterator[SubscriberQueue] | None = None
         self._unused: dict[int, None] = {}  # the shared subscriptions without a consumer in this sweep
         self._unused_before: dict[int, None] = {}
-
-    def lead(self, group: int) -> None:
-        if group in self._shards:
-            if group not in self._wills:
-                self._wills[group] = WillSender(self._service, group)
-            self._wills[group].send(self._shards[group].state_of(MqttState).due_wills())
 
     def start_pass(self) -> None:
         """Drop the state of deleted vhosts and, if the last sweep has ended, begin the next."""

@@ -41,7 +41,6 @@ from node.session.context import SessionContext, SessionOptions
 from node.session.flow_control import charges
 from node.session.flow_control.held_input import HeldInput
 from node.session.flow_control.memory_guard import Room
-from node.session.forwarding.dead_lettering import DeadLetterForwarders
 from node.session.interfaces import (
     NO_SOCKET,
     ClientsClosed,
@@ -69,7 +68,7 @@ class Frontend:
 
     __slots__ = (
         "_condemned", "_context", "_held", "_is_cut_off", "_lease", "_node", "_pending_bytes_max", "_revocation",
-        "_sessions", "_undecided", "dead_lettering", "effect_handlers", "is_draining", "lag_control", "moves",
+        "_sessions", "_undecided", "effect_handlers", "is_draining", "lag_control", "moves",
     )  # fmt: skip
 
     def __init__(self, options: SessionOptions, node: NodeInterface) -> None:
@@ -83,7 +82,6 @@ class Frontend:
         self._held = HeldInput(self._sessions, self._context.pressure.paused, self._context.outputs)
         self.lag_control = self._context.lag_control
         self.moves = self._context.moves
-        self.dead_lettering = DeadLetterForwarders(self._context)
         self.effect_handlers: dict[type, Callable[[Any], None]] = {}
         self._is_cut_off = False
         self._pending_bytes_max = options.node_bytes_max

@@ -17,7 +17,7 @@ from cluster.types import METADATA_GROUP
 from node.broker.events import INTERNAL_USER
 from node.limits import NEVER_MS
 from node.session.clients.connection import ClientConnection
-from node.session.clients.timers import Timers
+from node.session.clients.timers import BUCKET_MS, Timers
 from node.session.interfaces import NodeInterface
 
 Script = Generator[None, Any, None]
@@ -81,20 +81,22 @@ class Signal:
 class _Wait:
     """One call of `AnyRunner.wait`. It may have ended by the time that its signal or its timer gets to it."""
 
-    __slots__ = ("_has_deadline", "_runner", "_signal", "timer_due_ms")
+    __slots__ = ("_has_deadline", "_runner", "_signal", "due_ms", "timer_due_ms")
 
     def __init__(self, runner: "AnyRunner", signal: Signal, *, has_deadline: bool) -> None:
         self._runner = runner
         self._signal = signal
         self._has_deadline = has_deadline
-        self.timer_due_ms = NEVER_MS
+        self.due_ms = self.timer_due_ms = NEVER_MS
 
     def fire(self) -> None:
         if self._signal.waits.pop(self, False) is None:
             self._runner.answered(None)
 
-    def on_timer(self, now_ms: int) -> None:  # noqa: ARG002
-        if not self._has_deadline:
+    def on_timer(self, now_ms: int) -> None:
+        if now_ms < self.due_ms:
+            self._runner.requests.timers.at(self.due_ms, self)
+        elif not self._has_deadline:
             self.fire()
         elif self._signal.waits.pop(self, False) is None:
             self._runner.expired()
@@ -147,7 +149,9 @@ class AnyRunner(ABC):
         requests, wait = self.requests, _Wait(self, signal, has_deadline=has_deadline)
         owner = self.session.id if self.session is not None else 0
         signal.waits[wait] = requests.waits.setdefault(owner, {})[wait] = None
-        requests.timers.after(requests.timeout_ms if has_deadline else wait_ms_max, wait)
+        if has_deadline or wait_ms_max != NEVER_MS:
+            wait.due_ms = requests.node.now_ms() + (requests.timeout_ms if has_deadline else wait_ms_max)
+            requests.timers.at(wait.due_ms - BUCKET_MS + 1, wait)  # rounded down, so that it is no tick late
         try:
             yield
         finally:
@@ -158,7 +162,7 @@ class AnyRunner(ABC):
                 del requests.waits[owner]
 
     def sleep(self, time_ms: int) -> Script:
-        """It ends with a tick, so a script that sleeps for 0 ms goes on with the next one."""
+        """Wait for the first tick at which the time is over. For 0 ms, that is the next one."""
         return self.wait(Signal(), time_ms)
 
     def shield(

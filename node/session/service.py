@@ -24,9 +24,6 @@ class Service:
     def start_pass(self) -> None:
         """About once a second, when the reconciler begins its pass."""
 
-    def lead(self, group: int) -> None:
-        """In each turn and tick while this node leads a group whose machine has tasks for its leader."""
-
     def on_metadata(self) -> None:
         """The metadata has changed. Nothing is routed by the new state before this call."""
 

@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from cluster.cluster_time import TICK_MS
 from cluster.types import Entry, EntryKind
 from node.broker.queues import commands
 from node.broker.queues.commands import ALL_IDS, Parts, QueueConfig
@@ -15,6 +16,7 @@ from node.message.properties import BasicProperties
 from node.message.records import pack_record
 from tests.broker.queues.driver import Driver, config, enqueue, enqueue_with, packed
 from tests.broker.queues.whole_state import state_bytes
+from tests.control.lone_leader import LoneLeader
 
 RUNS_MAX = 300
 _ARGUMENTS: dict[str, dict[str, object]] = {
@@ -33,10 +35,9 @@ def _small(monkeypatch: pytest.MonkeyPatch) -> None:
 class Leader(Driver):
     def __init__(self) -> None:
         super().__init__()
-        self.submitted: list[Parts] = []
-        self._backfiller = backfill.Backfiller(self._read, lambda _, parts: self.submitted.append(parts))
+        self._leader = LoneLeader(backfill.BACKFILLS, self._read)
 
-    def _read(self, _group: int, index: int) -> Entry:
+    def _read(self, index: int) -> Entry:
         meta, data = self.log[index - 1]
         return Entry(index, 1, EntryKind.BATCH, meta.ts, data or b"")
 
@@ -44,9 +45,7 @@ class Leader(Driver):
         self.run(commands.change_queue(0, uid, 1, QueueConfig.decode(config(**arguments)).arguments))
 
     def step(self) -> list[Parts]:
-        self.submitted = []
-        self._backfiller.step({1: self.machine})
-        return self.submitted
+        return self._leader.step(self.machine)
 
     def finish(self) -> list[int]:
         """Returns the number of enqueue commands that each tick has covered."""
@@ -99,7 +98,7 @@ def test_nothing_is_added_to_commands_that_wait_until_they_seem_lost() -> None:
         leader.run(*[enqueue([uid], 1)] * RUNS_MAX)
         leader.change(uid, x_message_ttl=10_000)
     assert len(leader.step()) == 1
-    assert not any(leader.step() for _ in range(backfill.RESUBMIT_STEPS))
+    assert not any(leader.step() for _ in range(backfill.RESUBMIT_MS // TICK_MS - 1))
     assert leader.finish() == [RUNS_MAX, RUNS_MAX]
 
 

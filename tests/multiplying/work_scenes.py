@@ -24,11 +24,12 @@ from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.mqtt.state import MqttState
 from node.broker.queues.streams import commands as streams
 from node.broker.topics.subscriptions import Subscription
-from node.control.backfill import Backfiller
+from node.control.backfill import BACKFILLS
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
 from tests.broker.metadata import driver as metadata
 from tests.broker.queues.driver import config, enqueue, enqueue_with, packed
+from tests.control.lone_leader import LoneLeader
 
 Q, OTHER, MOVING, DEVICE_QUEUE = 1, 2, 3, 4
 FIRST, DEVICE, NEW = 1, 2, 3  # consumers, and their sessions
@@ -108,17 +109,13 @@ class Shard(Replica):
         return DEVICE, session.uid
 
     def follow(self, turns_max: int) -> None:
-        submitted: list[Parts] = []
-        backfiller = Backfiller(
-            lambda _, index: self.log[index - 1], lambda _, parts: submitted.append(parts)
-        )
+        leader = LoneLeader(BACKFILLS, lambda index: self.log[index - 1])
         for _ in range(turns_max):
             machine = self.machine
             if machine.backfill_pending:
                 with self.meter():
-                    backfiller.step({1: machine})
+                    submitted = leader.step(machine)
                 self.run(*submitted)
-                submitted.clear()
             elif machine.leader_tasks().unfinished or 0 < machine.due_ts <= self.ts:
                 self.run(commands.tick())
             elif machine.is_counting:

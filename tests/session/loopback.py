@@ -18,6 +18,8 @@ from node.broker.queues import commands
 from node.broker.queues.commands.framing import CommandKind, frames
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.transient import TransientQueueMachine
+from node.control.jobs import Jobs
+from node.control.leader_tasks import dead_letter_jobs
 from node.protocols.amqp091.session.session import AmqpSession
 from node.session.access.token_scopes import Identity
 from node.session.clients.client import SessionFactory
@@ -74,6 +76,9 @@ class Loopback:
         self._conns = 0
         self.lease = SimpleNamespace(is_valid=True)
         self.frontend = Frontend(SessionOptions(**bounds), self)
+        context = self.frontend.context
+        no_directory: Any = None
+        self.dead_letter_jobs = Jobs(dead_letter_jobs(context), context.requests, no_directory)
         self.clients: dict[int, Client] = {}
         self.faults: list[Fault] = []  # for the log
         self.tokens: dict[str, Identity | str] = {}  # the result of checking them
@@ -245,11 +250,7 @@ class Loopback:
     def _forward_dead_letters(self) -> None:
         """What the leader's node does for dead letters."""
         before = (self.submitted, len(self._barriers))
-        for group, machine in self.machines.items():
-            if lettered := machine.leader_tasks().with_dead_letters:
-                self.frontend.dead_lettering.forward(
-                    group, {uid: machine.dead_letters(uid) for uid in lettered}
-                )
+        self.dead_letter_jobs.step(self.machines)
         if (self.submitted, len(self._barriers)) != before:
             self.run()
 

@@ -135,4 +135,4 @@ def test_node_rests_while_a_script_sleeps_and_still_wakes_it() -> None:
     wait(cluster, 7_000)
     assert core.host.rest.is_possible()
     wait(cluster, 2_000)
-    assert 8_000 <= woken_ms[0] <= 8_000 + 2 * TICK_MS
+    assert 8_000 <= woken_ms[0] <= 8_000 + TICK_MS

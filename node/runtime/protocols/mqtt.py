@@ -15,10 +15,11 @@ if TYPE_CHECKING:
 
 
 def mqtt_services(options: MqttOptions, core: "NodeCore") -> "list[Service]":
-    from node.control.mqtt import MqttLeader  # noqa: PLC0415
+    from node.control.mqtt import MqttLeader, will_jobs  # noqa: PLC0415
     from node.protocols.mqtt.session.service import MqttService  # noqa: PLC0415
 
     service = MqttService(options, core.frontend)
+    core.leader_tasks.add(will_jobs(service))
     return [service, MqttLeader(core.host.directory, core.metadata, core.shards, service)]
 
 

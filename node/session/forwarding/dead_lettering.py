@@ -5,13 +5,11 @@ metadata. An `OutboxSender` for each queue sees that they arrive once. An outbox
 the queue's tombstone.
 """
 
-from collections.abc import Iterable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import NamedTuple
 
 from cluster.interfaces import LostEntry, RepairPending
-from cluster.types import METADATA_GROUP
 from node.broker.effects import Overflowed, Rejection
 from node.broker.events import is_event_exchange
 from node.broker.exchanges.routable import DecodedMessage
@@ -28,8 +26,8 @@ from node.message.field_types import Long
 from node.message.properties import ORIGINAL_HEADER, BasicProperties
 from node.message.records import Record, joined_record, pack_record, parts_of, read_record
 from node.session.context import SessionContext
-from node.session.forwarding.outbox_sender import BatchScript, OutboxSender, Outcome
-from node.session.pending_requests import NoReply, Runner, Script
+from node.session.forwarding.outbox_sender import BatchScript, OutboxSender, Outcome, enqueue
+from node.session.pending_requests import Runner, Script
 from node.session.publishing.route_cache import NOWHERE, RoutePlan
 from node.session.publishing.router import NoPlanYet
 
@@ -123,16 +121,32 @@ class DeadLetterForwarder:
         self._context = context
         self._group = group
         self._uid = uid
-        self.sender = OutboxSender(context, uid, self._report, RETRY_MS)
+        self._sender = OutboxSender(context, self._report, RETRY_MS)
         self._current = 0  # the metadata here is as new as the dead letters up to this number
-        self._awaits_barrier = False
+        self._unroutable = 0  # the last of a run that has found no queue
         self._version = -1
         self._cache: dict[tuple[bytes, bytes, DeathReason, int, Arrival, int], Prepared] = {}
 
+    def run(self, runner: Runner, outbox: Callable[[], Outbox], next_turn: Callable[[], Script]) -> Script:
+        """It goes on until it is closed. The replies to the batches that are in flight then no longer matter."""
+        try:
+            while True:
+                yield from self._context.metadata_sync.await_current(runner)
+                self.forward(outbox())
+                if self._unroutable > self._current:
+                    # A binding made on another node may not be here yet. Slowness is no reason to drop a message.
+                    yield from runner.barrier()
+                    self._current = self._unroutable
+                elif paused_ms := self._sender.paused_ms:
+                    yield from runner.sleep(paused_ms)
+                yield from next_turn()
+        finally:
+            self._sender.restart()
+
     def forward(self, outbox: Outbox) -> None:
         """Send the dead letters that were not sent yet, within the in-flight limits."""
-        sender = self.sender
-        if sender.is_paused:
+        sender = self._sender
+        if sender.paused_ms:
             return
         if not sender.sent:
             self._cache.clear()  # the creation of a target may be lost with a batch, and only `_prepare` repeats it
@@ -165,7 +179,7 @@ class DeadLetterForwarder:
     def _skip(self, last: int) -> None:
         """Send the messages up to number `last` nowhere."""
         nothing = DeadLetterBatch(last, NOWHERE, (0, -1, b""), is_moved=False)
-        self.sender.send(partial(self._enqueue, nothing, last), last=last)
+        self._sender.send(partial(self._enqueue, nothing, last), last=last)
 
     def _send(self, record: QueueRecord, dead_letter: DeadLetter, number: int, first: int, low: int) -> bool:
         """Send the messages of a run, from sequence number `number` on. Returns whether more can be sent now."""
@@ -216,7 +230,7 @@ class DeadLetterForwarder:
 
     def _is_full(self, batch: DeadLetterBatch | None) -> bool:
         return (
-            self.sender.in_flight_bytes + (batch.size_bytes if batch is not None else 0)
+            self._sender.in_flight_bytes + (batch.size_bytes if batch is not None else 0)
             >= IN_FLIGHT_BYTES_MAX
         )
 
@@ -226,20 +240,11 @@ class DeadLetterForwarder:
         Those of a deleted queue wait for no binding: nobody could see them, or give them up.
         """
         if record.settings.keeps_dead_letters and not (dead_letter.target or self._is_deleted()):
-            self.sender.pause()
+            self._sender.pause()
             return False
-        if number > self._current and not self._awaits_barrier:
-            self._context.requests.run(self._await_metadata, last)
+        if number > self._current:
+            self._unroutable = last
         return number <= self._current
-
-    def _await_metadata(self, runner: Runner, last: int) -> Script:
-        """A binding made on another node may not be here yet. No deadline: slowness is no reason to drop a message."""
-        self._awaits_barrier = True
-        self._context.node.barrier(runner.request(METADATA_GROUP))
-        with suppress(NoReply):
-            yield
-            self._current = max(self._current, last)
-        self._awaits_barrier = False
 
     def _prepared(
         self, record: QueueRecord, dead_letter: DeadLetter, data: bytes, offset: int, arrival: Arrival
@@ -329,12 +334,14 @@ class DeadLetterForwarder:
     def _submit(self, batch: DeadLetterBatch | None, low: int) -> None:
         if batch is not None:
             last = batch.first + len(batch.packed) - 1
-            self.sender.send(partial(self._enqueue, batch, low), last=last, size_bytes=batch.size_bytes)
+            self._sender.send(partial(self._enqueue, batch, low), last=last, size_bytes=batch.size_bytes)
 
     def _enqueue(self, batch: DeadLetterBatch, low: int, runner: Runner) -> BatchScript:
         priority, ttl_ms, bcc = batch.options
-        options = MessageOptions(priority, ttl_ms, source_low=low, source_seq=batch.first, bcc=bcc)
-        awaited = self.sender.enqueue(runner, batch.plan, batch.packed, options)
+        options = MessageOptions(
+            priority, ttl_ms, source_uid=self._uid, source_low=low, source_seq=batch.first, bcc=bcc
+        )
+        awaited = enqueue(runner, batch.plan, batch.packed, options)
         batch.packed, is_refused = [], False
         for _ in range(awaited):
             reply = yield
@@ -352,32 +359,3 @@ class DeadLetterForwarder:
     def _is_at_least_once(self) -> bool:
         record = self._record()
         return record is not None and record.settings.keeps_dead_letters
-
-
-class DeadLetterForwarders:
-    """One forwarder for each queue with dead letters, in the groups that this node leads."""
-
-    def __init__(self, context: SessionContext) -> None:
-        self._context = context
-        self._by_group: dict[int, dict[int, DeadLetterForwarder]] = {}
-
-    def forward(self, group: int, outboxes: Mapping[int, Outbox]) -> None:
-        """Forward the dead letters of a group. `outboxes` has them all, by the uid of their queue."""
-        before = self._by_group.get(group, {})
-        forwarders = {
-            uid: before.get(uid) or DeadLetterForwarder(self._context, group, uid) for uid in outboxes
-        }
-        self._by_group[group] = forwarders
-        if not self._context.metadata_sync.need():
-            return  # the next tick tries again
-        for uid, forwarder in forwarders.items():
-            forwarder.forward(outboxes[uid])
-
-    def leave(self, group: int) -> None:
-        """Drop the forwarders of a group: another node leads it now, or its outboxes are empty."""
-        for forwarder in self._by_group.pop(group, {}).values():
-            forwarder.sender.restart()
-
-    @property
-    def groups(self) -> list[int]:
-        return list(self._by_group)

@@ -32,6 +32,19 @@ BatchScript = Generator[None, Any, Outcome]
 """Brings one batch to its targets. If it lets a `NoReply` pass, the batch is interrupted."""
 
 
+def enqueue(
+    runner: Runner, plan: RoutePlan, packed: Sequence[bytes], options: commands.MessageOptions
+) -> int:
+    """Submit messages whose `options` have their source, first number and mark. Returns how many replies will come."""
+    node = runner.requests.node
+    options = options_for(node, plan.groups, options)
+    for group, targets in zip(plan.groups, plan.targets, strict=True):
+        node.submit(
+            group, commands.enqueue_with(runner.request(group), targets, len(packed), packed, options)
+        )
+    return len(plan.groups)
+
+
 @dataclass(slots=True)
 class _Batch:
     last: int
@@ -43,7 +56,6 @@ class OutboxSender:
     """The batches of one outbox that are in flight. Its user reads the outbox, routes, and bounds the batches.
 
     Args:
-        source: by which the targets know the outbox.
         report: gets the number up to which all has arrived, and submits the command that removes that from the outbox.
         pause_ms: after a refusal.
 
@@ -51,11 +63,8 @@ class OutboxSender:
         sent: the newest number that was sent. 0: begin with the first that the outbox has.
     """
 
-    def __init__(
-        self, context: SessionContext, source: int, report: Callable[[int], None], pause_ms: int
-    ) -> None:
+    def __init__(self, context: SessionContext, report: Callable[[int], None], pause_ms: int) -> None:
         self._context = context
-        self._source = source
         self._report = report
         self._pause_ms = pause_ms
         self._resume_ms = 0
@@ -63,8 +72,9 @@ class OutboxSender:
         self.in_flight_bytes = self.sent = 0
 
     @property
-    def is_paused(self) -> bool:
-        return self._context.node.now_ms() < self._resume_ms
+    def paused_ms(self) -> int:
+        """For how much longer nothing may be sent."""
+        return max(self._resume_ms - self._context.node.now_ms(), 0)
 
     def pause(self) -> None:
         self._resume_ms = self._context.node.now_ms() + self._pause_ms
@@ -83,22 +93,6 @@ class OutboxSender:
         self.in_flight_bytes += size_bytes
         self.sent = last
         self._context.requests.run(self._run, batch, script)
-
-    def enqueue(
-        self,
-        runner: Runner,
-        plan: RoutePlan,
-        packed: Sequence[bytes],
-        options: commands.MessageOptions,
-    ) -> int:
-        """Submit messages whose `options` have their first number and the mark. Returns how many replies will come."""
-        node = self._context.node
-        options = options_for(node, plan.groups, options._replace(source_uid=self._source))
-        for group, targets in zip(plan.groups, plan.targets, strict=True):
-            node.submit(
-                group, commands.enqueue_with(runner.request(group), targets, len(packed), packed, options)
-            )
-        return len(plan.groups)
 
     def _run(self, runner: Runner, batch: _Batch, script: Callable[[Runner], BatchScript]) -> Script:
         try:

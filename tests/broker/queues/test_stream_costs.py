@@ -2,16 +2,16 @@
 
 from unittest.mock import patch
 
-from cluster.replication.origin import CommandPipeline
 from cluster.types import Entry
 from node.broker.queues import commands
 from node.broker.queues.commands.framing import HEAD
 from node.broker.queues.state.consumer_set import ConsumerSet
 from node.broker.queues.streams import merging
 from node.broker.queues.streams.commands import MERGE
-from node.control.merger import Merger
+from node.control.merger import MERGES
 from tests.broker.queues.driver import config, enqueue_with
 from tests.broker.queues.test_streams import UID, Scene
+from tests.control.lone_leader import LoneLeader
 
 
 def test_a_publish_passes_over_readers_without_credit():
@@ -51,11 +51,11 @@ def test_streams_take_turns_in_merging(monkeypatch):
     for _ in range(9):
         scene.do(enqueue_with([UID, UID + 1], 1, bytes(8)))
 
-    def submit(_group, command):
+    leader = LoneLeader(
+        MERGES._replace(running_max=1), lambda index: Entry(index, 1, 0, 0, scene._log[index])
+    )
+    for _ in range(4):
+        (command,) = leader.step(scene.machine)
         merged.append(MERGE.unpack_from(b"".join(command), HEAD.size)[0])
         scene.do(command)
-
-    merger = Merger(lambda _, index: Entry(index, 1, 0, 0, scene._log[index]), submit)
-    for _ in range(4):
-        merger.step(1, scene.machine, scene.machine.leader_tasks().to_merge, CommandPipeline(1, 1, 1))
     assert merged == [UID, UID + 1] * 2

@@ -4,7 +4,6 @@ import random
 
 import pytest
 
-from cluster.replication.origin import CommandPipeline
 from cluster.types import Entry
 from node.broker.effects import Deliver, Recall, Rejection, Reply
 from node.broker.queues import commands, engine, retention
@@ -15,9 +14,10 @@ from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams import merging, overtaking, readers
 from node.broker.queues.streams.commands import Seek, Whence
 from node.broker.version import NEWEST, Behaviour
-from node.control.merger import Merger
+from node.control.merger import MERGES
 from tests.broker.queues.driver import config, enqueue_with
 from tests.broker.queues.replicas import START_MS, Replicas
+from tests.control.lone_leader import LoneLeader
 
 UID = 7
 FIRST = Seek(Whence.FIRST)
@@ -63,13 +63,10 @@ class Scene(Replicas):
 
     def merges(self):
         """What the leader would submit now."""
-        submitted = []
-        merger = Merger(
-            lambda _, index: Entry(index=index, term=1, kind=0, ts=0, data=self._log[index]),
-            lambda _, command: submitted.append(command),
+        leader = LoneLeader(
+            MERGES, lambda index: Entry(index=index, term=1, kind=0, ts=0, data=self._log[index])
         )
-        merger.step(1, self.machine, self.machine.leader_tasks().to_merge, CommandPipeline(1, 1, 1))
-        return submitted
+        return leader.step(self.machine)
 
 
 @pytest.fixture(autouse=True)

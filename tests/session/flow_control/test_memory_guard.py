@@ -215,13 +215,13 @@ def test_waiting_requests_count_for_their_arguments_and_block_no_consumer() -> N
 def test_due_wills_are_decoded_by_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
     """When a node has ended, all wills of its clients are due at once."""
     sizes: list[int] = []
-    decoded = wills.WillSender._decoded
+    decoded = wills._decoded
 
-    def recording(sender: wills.WillSender, due: list) -> object:
+    def recording(service: object, due: list) -> object:
         sizes.append(sum([len(will.record) for will in due]))
-        return decoded(sender, due)
+        return decoded(service, due)
 
-    monkeypatch.setattr(wills.WillSender, "_decoded", recording)
+    monkeypatch.setattr(wills, "_decoded", recording)
     monkeypatch.setattr(wills, "BATCH_BYTES_MAX", 1_000)
     fleet = Fleet()
     watcher = fleet.subscriber("will", node=2)

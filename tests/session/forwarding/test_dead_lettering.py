@@ -267,7 +267,7 @@ def test_new_leader_sends_again_and_nothing_comes_twice() -> None:
     client.take()
     broker.held[target] = None
     client.send(1, m.BasicNack(delivery_tag=20, multiple=True, requeue=False))
-    broker.frontend.dead_lettering.leave(source)
+    broker.dead_letter_jobs.step({})
     broker.run()
     del broker.held[target]
     broker.run()

@@ -21,7 +21,7 @@ from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.sequence_window import SequenceWindow
 from node.session.channels import commit as tx
 from node.session.channels.channel import ClientChannel
-from node.session.forwarding.dead_lettering import DeadLetterForwarders
+from node.session.forwarding.dead_lettering import DeadLetterForwarder
 from node.session.publishing.receipt import RefusableReceipt
 from tests.cluster.raft.mutants import after
 from tests.sim import features
@@ -58,27 +58,26 @@ def _with_settings(patch: Patch, name: str, **changes: Any) -> None:
 
 def dead_letters_of_another_leader_are_dropped(patch: Patch) -> None:
     """A new leader takes the dead letters that it finds for forwarded."""
-    original = DeadLetterForwarders.forward
+    original = DeadLetterForwarder.forward
     terms: dict[Any, int] = {}
-    nodes: dict[Any, Any] = {}
+    queues: dict[Any, Any] = {}
     after(
         patch,
-        DeadLetterForwarders,
+        DeadLetterForwarder,
         "__init__",
-        lambda forwarders, shared: nodes.update({forwarders: shared.node}),
+        lambda forwarder, context, group, uid: queues.update({forwarder: (context.node, group, uid)}),
     )
 
-    def forward(forwarders: Any, group: int, dead_letters: dict[int, Any]) -> None:
-        node = nodes[forwarders]
+    def forward(forwarder: Any, outbox: Any) -> None:
+        node, group, uid = queue = queues[forwarder]
         term = node.host.groups[group].raft.term if group in node.host.groups else 0
-        if terms.get((forwarders, group)) != term:
-            terms[forwarders, group] = term
-            for uid in dead_letters:
-                first, letter = list(dead_letters[uid])[-1]
-                node.submit(group, commands.dead_letters_done(uid, first + letter.run[3] - 1))
-        original(forwarders, group, dead_letters)
+        if terms.get(queue) != term and (letters := list(outbox)):
+            terms[queue] = term
+            first, letter = letters[-1]
+            node.submit(group, commands.dead_letters_done(uid, first + letter.run[3] - 1))
+        original(forwarder, outbox)
 
-    patch.setattr(DeadLetterForwarders, "forward", forward)
+    patch.setattr(DeadLetterForwarder, "forward", forward)
 
 
 def dead_letters_are_not_deduplicated(patch: Patch) -> None:

@@ -11,7 +11,7 @@ from node.broker.queues.state.history import Extent, History
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.streams import merging, readers
 from node.broker.queues.streams.stream import Stream
-from node.control import merger
+from node.control import leader_tasks, merger
 from node.message import codec
 
 Patch = pytest.MonkeyPatch
@@ -43,7 +43,7 @@ def a_merge_forgets_the_seconds(patch: Patch) -> None:
 
 
 def nobody_merges(patch: Patch) -> None:
-    patch.setattr(merger.Merger, "step", lambda *_: None)
+    patch.setattr(leader_tasks, "MERGES", merger.MERGES._replace(due=lambda _machine: ()))
 
 
 def a_rewind_leaves_the_cursor(patch: Patch) -> None:

@@ -21,7 +21,7 @@ from node.broker.queues.streams import merging, readers
 from node.broker.queues.streams.commands import Seek, Whence, truncate
 from node.broker.queues.streams.stream import Stream
 from node.broker.version import NEWEST
-from node.control import merger
+from node.control import jobs, merger
 from node.control.queue_moves import coordinator
 from node.core import NodeCore
 from node.message.field_types import Table
@@ -54,7 +54,7 @@ CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (merging, "WINDOW_WEIGHT", (4_000, 8_000, 20_000)),
     (merging, "COMMANDS_MIN", (2, 2, 3)),
     (merger, "COPY_BYTES_MAX", (300, 1 << 20)),
-    (merger, "READ_BYTES_MAX", (1, 4 << 20)),
+    (jobs, "READ_BYTES_MAX", (1, 4 << 20)),
     (history, "BLOCK_RUNS", (4, 16, history.BLOCK_RUNS)),
     (readers, "WINDOW_MAX", (25, 65_535)),
     (readers, "TURN_SLICES", (1, 256)),

@@ -12,6 +12,7 @@ from node.broker.version import Behaviour
 from node.control import backfill
 from tests.broker.queues.driver import config
 from tests.broker.queues.ordering.scene import UID, Scene
+from tests.control.lone_leader import LoneLeader
 
 pytestmark = pytest.mark.usefixtures("_small")
 
@@ -61,18 +62,17 @@ def test_order_turns_priorities_off_for_new_messages():
 
 def test_leader_reads_a_bounded_number_of_keys_for_one_command(monkeypatch):
     monkeypatch.setattr(reconfigure, "RUNS_MAX", 6)
-    scene, submitted = Scene(""), []
+    scene = Scene("")
     for key in "abcde":
         scene.publish(f"{key}1 {key}2 {key}3")
     scene.change(x_order_by="routing-key")
     scene.attach(1)
-    leader = backfill.Backfiller(
-        lambda _, index: Entry(index=index, term=1, ts=0, kind=0, data=scene._log[index]),
-        lambda _, command: submitted.append(command),
+    leader = LoneLeader(
+        backfill.BACKFILLS, lambda index: Entry(index=index, term=1, ts=0, kind=0, data=scene._log[index])
     )
     for expected in ("", "", "a1 b1 c1 d1 e1"):
-        leader.step({1: scene.machine})
-        assert scene.do(submitted.pop()) == expected
+        (command,) = leader.step(scene.machine)
+        assert scene.do(command) == expected
 
 
 def test_argument_that_an_older_release_stored_begins_with_the_upgrade(monkeypatch):

@@ -1,11 +1,12 @@
-"""Sends the wills that are due in a shard, by an `OutboxSender`. The retained store too takes each number once."""
+"""Sends the wills that are due in a shard, by the rules of outbox_sender.py.
 
-from collections.abc import Iterable, Iterator
-from contextlib import suppress
+The retained store too takes each number once.
+"""
+
+from collections.abc import Generator, Iterable, Iterator
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
-from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection
 from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt_commands
@@ -19,9 +20,9 @@ from node.protocols.mqtt.session.retained import store_command
 from node.protocols.mqtt.session.service import MqttService
 from node.session.access.access_control import publish_error, reserved_error
 from node.session.access.token_scopes import Identity
-from node.session.forwarding.outbox_sender import BatchScript, OutboxSender, Outcome
+from node.session.forwarding.outbox_sender import enqueue
 from node.session.interfaces import RequestRefused
-from node.session.pending_requests import NoReply, Runner, Script
+from node.session.pending_requests import Runner, Script
 from node.session.publishing.router import QueueMoving, TopicPlans
 
 BATCH_WILLS_MAX: Final = 128
@@ -41,91 +42,77 @@ class _Will(NamedTuple):
     payload: bytes
 
 
-class WillSender:
-    """The wills of one shard. One batch is in flight at a time: the retained store knows only the last number."""
+def send_wills(runner: Runner, service: MqttService, shard: int, due: Iterable[DueWill]) -> Script:
+    """Send the first batch of them. It ends when the shard has removed the batch, or when that must be sent again."""
+    batch = next(pages(due, lambda will: len(will.record), BATCH_WILLS_MAX, BATCH_BYTES_MAX))
+    if (yield from _publish(runner, service, shard, batch)):
+        done = mqtt_commands.wills_done(batch[-1].number)
+        yield from runner.ask(shard, lambda request_id: done + commands.sync_point(request_id))
+    else:
+        yield from runner.sleep(RETRY_MS)
 
-    def __init__(self, service: MqttService, shard: int) -> None:
-        self._service = service
-        self._shard = shard
-        self._sender = OutboxSender(service.context, SHARD_SOURCE | shard, self._report, RETRY_MS)
 
-    def send(self, due: Iterable[DueWill]) -> None:
-        if self._sender.sent or self._sender.is_paused:
-            return
-        if wills := next(pages(due, lambda will: len(will.record), BATCH_WILLS_MAX, BATCH_BYTES_MAX), None):
-            self._sender.send(partial(self._publish, wills), last=wills[-1].number)
-
-    def _publish(self, due: list[DueWill], runner: Runner) -> BatchScript:
-        """A full queue refuses a will as it would any message. One that has moved gets it again."""
-        service, node = self._service, self._service.node
-        with suppress(NoReply):
-            node.barrier(runner.request(METADATA_GROUP))
-            yield
-            wills = list(self._decoded(due))
-            if not all(service.is_ready(service.shard_of(will.vhost)) for will in wills):
-                return Outcome.REFUSED
-            retained = [will for will in wills if will.header.retain]
-            for will in retained:
-                shard, source = service.shard_of(will.vhost), (self._shard, will.number)
-                node.submit(
-                    shard, store_command(service, runner.request(shard), will.vhost, [will[3:]], source)
-                )
-            for _ in retained:
-                yield
-            awaited = [self._route(runner, will, due[0].number) for will in wills]
-            has_moved = None in awaited
-            for _ in range(sum(filter(None, awaited))):
-                has_moved |= (yield) is Rejection.MOVED
-            if not has_moved:
-                service.counters.wills += len(wills)
-                return Outcome.ARRIVED
-        return Outcome.REFUSED
-
-    def _report(self, last: int) -> None:
-        self._service.context.requests.run(self._mark_done, last)
-
-    def _mark_done(self, runner: Runner, last: int) -> Script:
-        """The next batch begins when the shard has applied this, or will never do so."""
-        done = mqtt_commands.wills_done(last) + commands.sync_point(runner.request(self._shard))
-        self._service.node.submit(self._shard, done)
-        try:
-            yield
-        except NoReply:
-            self._sender.pause()
-        self._sender.restart()
-
-    def _decoded(self, due: list[DueWill]) -> Iterator[_Will]:
-        node = self._service.node
-        for number, uid, record, client_id in due:
-            if (vhost := node.metadata.vhosts.name_of(uid)) is not None:
-                ((header, (payload,)),) = unpack_records(record, 0, 1)
-                topic, user = header.topic, user_of_will(record)
-                error = (
-                    publish_error(node, Identity(user), vhost, topic, client_id)
-                    if user
-                    else reserved_error(topic)
-                )
-                if error is not None:
-                    text = f"MQTT client {client_id[:100]!r}: {error.text}"
-                    self._service.context.outputs.append(RequestRefused(0, text))
-                    continue
-                published_ms = node.cluster_ms() if header.expiry_s >= 0 else 0
-                yield _Will(number, vhost, client_id, header._replace(published_ms=published_ms), payload)
-
-    def _route(self, runner: Runner, will: _Will, low: int) -> int | None:
-        """Return how many replies will come. None: one of its queues is moving."""
-        header, plans = will.header, TopicPlans(self._service.context.router, will.vhost, is_local=True)
-        own = self._service.node.metadata.topology.queue(will.vhost, session_queue_name(will.client_id))
-        try:
-            plan = plans.plan(
-                header.topic, partial(amqp_properties_of, header), own.uid if own else 0, is_current=True
-            )
-        except QueueMoving:
-            return None
-        plans.count(header.topic, plan, 1)
-        if self._service.context.taps.open:
-            show_to(self._service.context.taps, will.vhost, header, [will.payload])
-        options = commands.MessageOptions(
-            ttl_ms=max(header.expiry_s * 1000, -1), source_low=low, source_seq=will.number
+def _publish(
+    runner: Runner, service: MqttService, shard: int, due: list[DueWill]
+) -> Generator[None, Any, bool]:
+    """False: send them again, as to a queue that has moved. A full queue refuses a will as it would any message."""
+    yield from runner.barrier()
+    wills = list(_decoded(service, due))
+    if not all(service.is_ready(service.shard_of(will.vhost)) for will in wills):
+        return False
+    retained = [will for will in wills if will.header.retain]
+    for will in retained:
+        store, source = service.shard_of(will.vhost), (shard, will.number)
+        service.node.submit(
+            store, store_command(service, runner.request(store), will.vhost, [will[3:]], source)
         )
-        return self._sender.enqueue(runner, plan, [pack_records(header, [will.payload])], options)
+    for _ in retained:
+        yield
+    awaited = [_route(runner, service, shard, will, due[0].number) for will in wills]
+    has_moved = None in awaited
+    for _ in range(sum(filter(None, awaited))):
+        has_moved |= (yield) is Rejection.MOVED
+    if not has_moved:
+        service.counters.wills += len(wills)
+    return not has_moved
+
+
+def _decoded(service: MqttService, due: list[DueWill]) -> Iterator[_Will]:
+    node = service.node
+    for number, uid, record, client_id in due:
+        if (vhost := node.metadata.vhosts.name_of(uid)) is not None:
+            ((header, (payload,)),) = unpack_records(record, 0, 1)
+            topic, user = header.topic, user_of_will(record)
+            error = (
+                publish_error(node, Identity(user), vhost, topic, client_id)
+                if user
+                else reserved_error(topic)
+            )
+            if error is not None:
+                text = f"MQTT client {client_id[:100]!r}: {error.text}"
+                service.context.outputs.append(RequestRefused(0, text))
+                continue
+            published_ms = node.cluster_ms() if header.expiry_s >= 0 else 0
+            yield _Will(number, vhost, client_id, header._replace(published_ms=published_ms), payload)
+
+
+def _route(runner: Runner, service: MqttService, shard: int, will: _Will, low: int) -> int | None:
+    """Return how many replies will come. None: one of its queues is moving."""
+    header, plans = will.header, TopicPlans(service.context.router, will.vhost, is_local=True)
+    own = service.node.metadata.topology.queue(will.vhost, session_queue_name(will.client_id))
+    try:
+        plan = plans.plan(
+            header.topic, partial(amqp_properties_of, header), own.uid if own else 0, is_current=True
+        )
+    except QueueMoving:
+        return None
+    plans.count(header.topic, plan, 1)
+    if service.context.taps.open:
+        show_to(service.context.taps, will.vhost, header, [will.payload])
+    options = commands.MessageOptions(
+        ttl_ms=max(header.expiry_s * 1000, -1),
+        source_uid=SHARD_SOURCE | shard,
+        source_low=low,
+        source_seq=will.number,
+    )
+    return enqueue(runner, plan, [pack_records(header, [will.payload])], options)

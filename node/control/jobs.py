@@ -1,0 +1,154 @@
+"""Jobs: scripts for the work that a queue machine lists for its leader.
+
+A job starts when the machine lists its work, and is closed when the machine no longer does, or the leadership ends.
+One that returns while its work is still listed starts again, after the others. It saves nothing: a new leader begins
+with what was applied.
+"""
+
+from collections import deque
+from collections.abc import Callable, Collection, Generator, Hashable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple
+
+from cluster.interfaces import RepairPending
+from cluster.multiraft.directory import GroupDirectory
+from cluster.types import Entry
+from node.broker.events import INTERNAL_USER
+from node.broker.queues.commands import Parts
+from node.broker.queues.machine import QueueMachine
+from node.session.pending_requests import PendingRequests, Runner, Script, Signal
+
+READ_BYTES_MAX: Final = 4 << 20
+"""Bytes of entries that use up the budget of a step. One more entry is always read."""
+
+
+class JobKind(NamedTuple):
+    """`script` does the work for one of the keys that are `due`. A group runs at most `running_max` of them."""
+
+    due: Callable[[QueueMachine], Collection[Hashable]]
+    script: Callable[["Job", Any], Script]
+    running_max: int = 1 << 30
+
+
+@dataclass(slots=True)
+class _Group:
+    machine: QueueMachine
+    due: dict[Hashable, None] = field(default_factory=dict)
+    running: "dict[Hashable, Job]" = field(default_factory=dict)
+    waiting: deque[Hashable] = field(default_factory=deque)  # the rest of a round through `due`
+
+
+class Jobs:
+    """The jobs of one kind on this node. They share a budget of work in each step, so that the node does not pause.
+
+    Attributes:
+        groups: those that had work in the last step.
+        budget: the share of it that is left.
+        stepped: resumes the jobs that have paused.
+        last_read: a group, and the entry that was read last in this step.
+    """
+
+    def __init__(self, kind: JobKind, requests: PendingRequests, directory: GroupDirectory) -> None:
+        self._kind = kind
+        self.requests = requests
+        self.directory = directory
+        self.groups: dict[int, _Group] = {}
+        self.budget = 0.0
+        self.stepped = Signal()
+        self.last_read: tuple[int, Entry] | None = None
+
+    def step(self, machines: Mapping[int, QueueMachine]) -> None:
+        """Close, resume and start jobs. `machines`: of the groups that this node leads, at least those with work."""
+        self._follow(machines)
+        if not self.groups:
+            return
+        self.budget = 1 - sum([job.held for group in self.groups.values() for job in group.running.values()])
+        for _ in range(len(self.stepped.waits)):
+            if self.budget > 0:
+                self.stepped.fire_first()
+        for gid, group in list(self.groups.items()):
+            if self.budget > 0:
+                self.groups[gid] = self.groups.pop(gid)  # if it takes the rest, the others go first next time
+                self._start(gid, group)
+        self.last_read = None
+
+    def _follow(self, machines: Mapping[int, QueueMachine]) -> None:
+        for gid, machine in machines.items():
+            if gid not in self.groups and self._kind.due(machine):
+                self.groups[gid] = _Group(machine)
+        for gid, group in list(self.groups.items()):
+            is_led = machines.get(gid) is group.machine
+            group.due = dict.fromkeys(self._kind.due(group.machine) if is_led else ())
+            for job in [job for key, job in group.running.items() if key not in group.due]:
+                job.script.close()
+            if not group.due:
+                del self.groups[gid]
+
+    def _start(self, gid: int, group: _Group) -> None:
+        def run(job: Job, key: Hashable) -> Script:
+            group.running[key] = job
+            try:
+                yield from self._kind.script(job, key)
+            finally:
+                del group.running[key]
+
+        if not group.waiting:
+            group.waiting += [key for key in group.due if key not in group.running]
+        while group.waiting and self.budget > 0 and len(group.running) < self._kind.running_max:
+            if (key := group.waiting.popleft()) in group.due:
+                next(Job(self, gid, group.machine, run, key).script, None)
+
+
+class Job(Runner):
+    """Runs the script of a job. Its work is known to be listed when it starts, and after each `pause`.
+
+    Attributes:
+        owed: the share of a budget that it has used beside its reads. It pays when it pauses.
+        held: the share that its command takes of every step, until the job ends.
+    """
+
+    __slots__ = ("_jobs", "group", "held", "machine", "owed")
+
+    def __init__(
+        self, jobs: Jobs, group: int, machine: QueueMachine, script: Callable[..., Script], key: Hashable
+    ) -> None:
+        super().__init__(jobs.requests, script, (key,), None, INTERNAL_USER)
+        self._jobs = jobs
+        self.group = group
+        self.machine = machine
+        self.owed = self.held = 0.0
+
+    def pause(self) -> Script:
+        """Wait for the next step that has some budget left."""
+        self._jobs.budget -= self.owed
+        self.owed = 0.0
+        return self.wait(self._jobs.stepped)
+
+    def read(self, index: int) -> Generator[None, Any, Entry]:
+        """An entry of the group. It waits for the budget, the disk or a repair. Raises KeyError if it is gone."""
+        jobs = self._jobs
+        if jobs.last_read is not None and (jobs.last_read[0], jobs.last_read[1].index) == (self.group, index):
+            return jobs.last_read[1]
+        while True:
+            if jobs.budget > 0:
+                with suppress(RepairPending):
+                    entry = jobs.directory.entry(self.group, index)
+                    jobs.budget -= len(entry.data) / READ_BYTES_MAX
+                    jobs.last_read = (self.group, entry)
+                    return entry
+            yield from self.pause()
+
+    def submit(self, command: Parts, share: float = 0.0) -> None:
+        """`share`: the work that it causes. It stays `held`, or a slow group would apply that of many steps at once."""
+        self._jobs.directory[self.group].submit(command)
+        self._jobs.budget -= share
+        self.owed, self.held = 0.0, share
+
+    def commit(self, command: Parts) -> Script:
+        """Submit a command that has no reply, and wait until it is applied or lost."""
+        self.submit(command)
+        pipeline = self._jobs.directory[self.group].pipeline
+        epoch, number = pipeline.epoch, pipeline.submitted
+        while pipeline.epoch == epoch and pipeline.applied < number:
+            yield from self.pause()

@@ -1,0 +1,75 @@
+"""A job lives as long as its work and the leadership, and all jobs of a kind share the budget of a step."""
+
+from types import SimpleNamespace
+from typing import Any
+
+from cluster.interfaces import RepairPending
+from cluster.types import Entry
+from node.control.jobs import READ_BYTES_MAX, Job, JobKind
+from node.session.pending_requests import Script
+from tests.control.lone_leader import LoneLeader
+
+
+class Scene:
+    """The job with the key n reads the entries n and n + 1, of half a budget each, and then goes on for ever."""
+
+    def __init__(self, *due: int) -> None:
+        self.machine: Any = SimpleNamespace(due=list(due))
+        self.damaged: set[int] = set()
+        self.seen: list[object] = []
+        self.leader = LoneLeader(JobKind(lambda machine: machine.due, self._work), self._read)
+
+    def _read(self, index: int) -> Entry:
+        if index in self.damaged:
+            raise RepairPending
+        return Entry(index, 1, 0, 0, bytes(READ_BYTES_MAX // 2))
+
+    def _work(self, job: Job, key: int) -> Script:
+        try:
+            for index in (key, key + 1):
+                self.seen.append((yield from job.read(index)).index)
+            while True:
+                yield from job.pause()
+        finally:
+            self.seen.append(f"{key} closed")
+
+    def step(self) -> list[object]:
+        self.seen.clear()
+        self.leader.step(self.machine)
+        return self.seen[:]
+
+
+def test_jobs_share_the_budget_of_a_step() -> None:
+    scene = Scene(10, 20)
+    assert [scene.step() for _ in range(3)] == [[10, 11], [20, 21], []]
+
+
+def test_job_that_waits_for_a_repair_holds_up_no_other() -> None:
+    scene = Scene(10, 20)
+    scene.damaged = {10}
+    assert [scene.step(), scene.step()] == [[20, 21], []]
+    scene.damaged = set()
+    assert scene.step() == [10, 11]
+
+
+def test_job_is_closed_before_it_could_go_on_with_work_that_has_ended() -> None:
+    scene = Scene(10)
+    scene.damaged = {10}
+    scene.step()
+    scene.damaged, scene.machine.due = set(), []
+    assert (scene.step(), scene.leader.jobs.groups, len(scene.leader.requests)) == (["10 closed"], {}, 0)
+
+
+def test_job_ends_with_the_leadership_and_begins_anew_with_the_next() -> None:
+    scene = Scene(10)
+    scene.step()
+    scene.leader.jobs.step({})
+    assert (scene.seen[-1], len(scene.leader.requests)) == ("10 closed", 0)
+    assert scene.step() == [10, 11]
+
+
+def test_job_of_a_machine_that_was_replaced_is_closed() -> None:
+    scene = Scene(10)
+    scene.step()
+    scene.machine = SimpleNamespace(due=[10])
+    assert scene.step() + scene.step() == ["10 closed", 10, 11]
