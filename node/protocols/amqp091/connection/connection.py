@@ -4,6 +4,8 @@ A `Connection` owns its channels. It answers a SoftError with channel.close, and
 does no IO and knows no queue. Whatever a client sends, `receive_data` raises nothing.
 """
 
+from node.connection.heartbeats import Heartbeats
+from node.connection.receive_buffer import ReceiveBuffer
 from node.errors import (
     AccessRefused,
     AmqpError,
@@ -61,8 +63,6 @@ from node.protocols.amqp091.wire.methods import (
     method_frame,
 )
 from node.protocols.amqp091.wire.scan_items import BODY, ERROR, HEADER, HEARTBEAT, METHOD, Item
-from node.protocols.heartbeats import Heartbeats
-from node.protocols.receive_buffer import ReceiveBuffer
 
 HEARTBEAT_FRAME = b"\x08\x00\x00\x00\x00\x00\x00\xce"
 _RUNNING, _CLOSED = ConnectionState.RUNNING, ConnectionState.CLOSED  # enum attribute access is slow

@@ -6,6 +6,8 @@ It does no IO and knows no queue. Whatever a client sends, `receive_data` raises
 from enum import Enum, auto
 from typing import Any
 
+from node.connection.heartbeats import Heartbeats
+from node.connection.receive_buffer import ReceiveBuffer
 from node.errors import (
     AccessRefused,
     AmqpError,
@@ -36,8 +38,6 @@ from node.protocols.amqp10.wire.composites import Composite
 from node.protocols.amqp10.wire.errors import Condition, condition_of
 from node.protocols.amqp10.wire.frames import AMQP_HEADER, HEADER_BYTES, SASL_HEADER
 from node.protocols.amqp10.wire.scan_items import ERROR, FRAME, TRANSFERS, Item
-from node.protocols.heartbeats import Heartbeats
-from node.protocols.receive_buffer import ReceiveBuffer
 
 
 class State(Enum):

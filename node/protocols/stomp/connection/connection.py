@@ -7,6 +7,7 @@ until the frames before it have their receipts. So the client knows which of its
 from enum import Enum, auto
 from typing import Any, Final
 
+from node.connection.heartbeats import Heartbeats
 from node.errors import AmqpError, ConnectionForced, FrameError, PreconditionFailed
 from node.limits import (
     HANDSHAKE_TIMEOUT_MS,
@@ -16,7 +17,6 @@ from node.limits import (
     STOMP_LOGIN_TIMEOUT_MS,
     UNREAD_BYTES_MAX,
 )
-from node.protocols.heartbeats import Heartbeats
 from node.protocols.stomp.connection.events import Closed, Disconnect
 from node.protocols.stomp.connection.handshake import Agreement, negotiate
 from node.protocols.stomp.connection.receipts import Receipts

@@ -1,8 +1,8 @@
 """The receive buffer joins pieces only when there is something to understand."""
 
+from node.connection.receive_buffer import ReceiveBuffer
 from node.protocols.amqp091.connection.frame_ends import needed_bytes
 from node.protocols.amqp091.wire.methods import frame
-from node.protocols.receive_buffer import ReceiveBuffer
 
 
 def test_take_waits_for_an_announced_frame() -> None:
