@@ -80,8 +80,6 @@ MQTT_RECEIVE_MAX: Final = 1024
 """Unacknowledged publishes of a client at QoS 1 and 2: enough to keep a replicated queue busy."""
 MQTT_TOPIC_ALIASES_MAX: Final = 64
 """Of one connection, in each direction."""
-MQTT_CONNACK_TIMEOUT_MS: Final = 300_000
-"""From CONNECT to CONNACK. When a whole fleet returns at once, a login may wait for minutes."""
 
 STOMP_HEAD_BYTES_MAX: Final = 64 * 1024
 STOMP_HEADERS_MAX: Final = 1_000
@@ -89,11 +87,11 @@ STOMP_HEADERS_MAX: Final = 1_000
 STOMP_SUBSCRIPTIONS_MAX: Final = 10_000
 """Of one connection, with its temporary queues, and with ended ones whose messages it still holds."""
 STOMP_TRANSACTIONS_MAX: Final = 1_000
-STOMP_LOGIN_TIMEOUT_MS: Final = MQTT_CONNACK_TIMEOUT_MS
-"""From CONNECT to CONNECTED: browsers return all at once, too."""
 
 HANDSHAKE_TIMEOUT_MS: Final = 10_000
-"""From the connect to connection.open-ok, so that silent sockets do not pile up."""
+"""For a client to send its login, and again for the rest of its handshake, so that silent sockets do not pile up."""
+LOGIN_TIMEOUT_MS: Final = 300_000
+"""For the node to decide on a login. When a whole fleet returns at once, that may take minutes."""
 REQUEST_TIMEOUT_MS: Final = 10_000
 """How long a request waits for a majority."""
 LEAVING_TIMEOUT_MS: Final = REQUEST_TIMEOUT_MS

@@ -4,17 +4,11 @@ The broker's side is a bare `node.protocols.amqp091.connection.Connection`: logi
 and all that closes are answered at once unless a test says otherwise, all other events are the test's to answer.
 """
 
+from node.connection.lifecycle import ConnectionClosing, Login
 from node.message.channel_events import ChannelClosing
 from node.protocols.amqp091.connection.channel import Channel
 from node.protocols.amqp091.connection.connection import Connection
-from node.protocols.amqp091.connection.events import (
-    ChannelOpened,
-    ConnectionClosing,
-    Event,
-    Login,
-    NewSecret,
-    Open,
-)
+from node.protocols.amqp091.connection.events import ChannelOpened, Event, NewSecret, Open
 from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.wire.methods import ChannelOpenOk, ConnectionUpdateSecretOk
 from tests.amqp_client import AmqpClient, ClientEvent
@@ -33,7 +27,7 @@ class Pair:
     """
 
     def __init__(self, options: AmqpOptions | None = None, client: AmqpClient | None = None) -> None:
-        self.server = Connection(options or AmqpOptions())
+        self.server = Connection(options or AmqpOptions(), 1000)
         self.client = client or AmqpClient()
         self.now_ms = 1000
         self.accept = True
@@ -68,7 +62,7 @@ class Pair:
         """Whether the server may have waited for the answer."""
         match event:
             case Login():
-                self.server.login_accepted(event.user)
+                self.server.login_accepted()
             case Open():
                 self.server.open_accepted()
             case ChannelOpened():

@@ -7,39 +7,43 @@ from node.limits import HEARTBEATS_MISSED_MAX, NEVER_MS
 
 
 class Heartbeats:
-    """The times of the last input and output of a connection. An interval of 0 disables its heartbeats."""
+    """The times of the last input and output of a connection. There are no heartbeats before `begin`.
 
-    __slots__ = ("_checked_ms", "_send_ms", "interval_ms", "received_ms", "sent_ms")
+    Attributes:
+        interval_ms: of the client's heartbeats; 0: it may be silent for ever.
+    """
+
+    __slots__ = ("_checked_ms", "_grace_ms", "_send_ms", "interval_ms", "received_ms", "sent_ms")
 
     def __init__(self) -> None:
-        self.interval_ms = self._send_ms = 0
-        self.received_ms = self.sent_ms = self._checked_ms = 0
+        self.begin(0, 0, send_ms=0)
 
-    def begin(self, interval_ms: int, now_ms: int, *, send_ms: int | None = None) -> None:
-        """`send_ms` is the interval of the node's heartbeats, if it differs from that of the client's."""
-        self._send_ms = interval_ms if send_ms is None else send_ms
-        self.interval_ms = interval_ms
+    def begin(self, interval_ms: int, now_ms: int, *, send_ms: int, grace_ms: int = 0) -> None:
+        """`send_ms` is the interval of the node's heartbeats. One of the client may come `grace_ms` late."""
+        self.interval_ms, self._send_ms = interval_ms, send_ms
+        self._grace_ms = grace_ms or (HEARTBEATS_MISSED_MAX - 1) * interval_ms
         self.received_ms = self.sent_ms = self._checked_ms = now_ms
 
     @property
     def due_ms(self) -> int:
-        """When the next heartbeat or timeout is due."""
+        """When to call `is_due` and `is_client_dead` next. A client that is on time causes one call an interval."""
         due_ms = self.sent_ms + self._send_ms // 2 if self._send_ms else NEVER_MS
         if not self.interval_ms:
             return due_ms
-        if not 0 < self._send_ms <= self.interval_ms:  # its own are too rare for `is_client_dead`
-            due_ms = min(due_ms, self._checked_ms + self.interval_ms // 2)
-        return min(due_ms, self.received_ms + HEARTBEATS_MISSED_MAX * self.interval_ms)
+        expected_ms = self.received_ms + self.interval_ms
+        check_ms = max(self._checked_ms, expected_ms) + self._grace_ms // 2
+        return min(due_ms, check_ms, expected_ms + self._grace_ms)
 
     def is_due(self, now_ms: int) -> bool:
         return self._send_ms > 0 and now_ms - self.sent_ms >= self._send_ms // 2
 
     def is_client_dead(self, now_ms: int) -> bool:
-        """Whether the client has been silent for too long. Call this at least once in each interval.
+        """Whether the client has been silent for too long.
 
-        If it was not called for longer, the node itself has stalled, and the client's bytes may still be unread.
+        If a whole grace period has passed without a call, the node itself has stalled, and the client's bytes may
+        still be unread. Then the silence begins anew.
         """
         checked_ms, self._checked_ms = self._checked_ms, now_ms
-        if now_ms - checked_ms > self.interval_ms:
+        if now_ms - max(checked_ms, self.received_ms + self.interval_ms) > self._grace_ms:
             self.received_ms = now_ms
-        return 0 < HEARTBEATS_MISSED_MAX * self.interval_ms <= now_ms - self.received_ms
+        return self.interval_ms > 0 and now_ms >= self.received_ms + self.interval_ms + self._grace_ms

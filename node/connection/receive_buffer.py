@@ -1,49 +1,48 @@
-"""The buffer for bytes of a client that do not make a whole frame yet."""
+"""The bytes of a client that cannot be parsed yet: an incomplete frame, or what waits for the login."""
 
-from collections.abc import Callable
+from typing import Final
+
+GROWING_BYTES_MAX: Final = 1 << 20
+"""A frame of unknown length reserves memory as it grows, and from here on for the largest one. Otherwise many of them
+could fill the input budget, and none could end."""
 
 
 class ReceiveBuffer:
-    """Bytes left over between two calls of `Connection.receive_data`.
+    """A frame is handed out again only when it may be complete: to parse it at each read would be quadratic.
 
-    The pieces of a large frame are joined once, when it is complete: to join them on each read would be quadratic.
-    `measure` gets the bytes that are left over, and returns how many must be there before it is worth another scan.
+    Attributes:
+        reserved_bytes: the memory that the frame will take.
     """
 
-    __slots__ = ("_measure", "_needed_bytes", "_parts", "size_bytes")
+    __slots__ = ("_data", "_ends", "_needed_bytes", "reserved_bytes", "size_bytes")
 
-    def __init__(self, measure: Callable[[bytes], int]) -> None:
-        self._measure = measure
-        self._parts: list[bytes] = []
-        self._needed_bytes = 0  # with fewer bytes, the next frame is not complete
-        self.size_bytes = 0
+    def __init__(self) -> None:
+        self.keep(b"")
+
+    def keep(self, data: bytes, needed_bytes: int = 0, ends: bytes = b"") -> None:
+        """Replace the content by the start of a frame, which has `needed_bytes` in all, as far as that is known.
+
+        With `ends`, that is its largest size, and any of these bytes may end it.
+        """
+        self._data: bytes | bytearray = data
+        self._needed_bytes, self._ends = needed_bytes, ends
+        self.size_bytes = size_bytes = len(data)
+        is_growing = ends and size_bytes <= GROWING_BYTES_MAX
+        self.reserved_bytes = size_bytes if is_growing or size_bytes > needed_bytes else needed_bytes
 
     def add(self, data: bytes) -> None:
-        if data:
-            self._parts.append(data)
-            self.size_bytes += len(data)
+        """The pieces are joined as they come, because thousands of tiny ones would take a multiple of their size."""
+        kept = self._data if type(self._data) is bytearray else bytearray(self._data)
+        kept += data
+        self.keep(kept, self._needed_bytes, self._ends)  # type: ignore[arg-type]  # only this class sees it
 
-    def take(self) -> bytes:
-        """Take all bytes, or none while the next frame is incomplete. Put back what you do not use."""
-        if self.size_bytes < self._needed_bytes:
+    def take(self, data: bytes) -> bytes:
+        """Take out the content followed by `data`. While the frame cannot be complete, add `data` and return b""."""
+        if self.size_bytes + len(data) < self._needed_bytes and not (
+            self._ends and any(end in data for end in self._ends)
+        ):
+            self.add(data)
             return b""
-        data = self._parts[0] if len(self._parts) == 1 else b"".join(self._parts)
-        self.clear()
+        data = b"".join((self._data, data))
+        self.keep(b"")
         return data
-
-    def put_back(self, data: bytes, offset: int) -> None:
-        """Put back the bytes from `offset` on. Nothing may have been added since `take`."""
-        if offset < len(data):
-            rest = data[offset:] if offset else data
-            self._parts = [rest]
-            self.size_bytes = len(rest)
-
-    def put_back_incomplete(self, data: bytes, offset: int) -> None:
-        """Put back the bytes from `offset` on, which `scan` could not use yet. There is at least one."""
-        self.put_back(data, offset)
-        self._needed_bytes = self._measure(self._parts[0])
-
-    def clear(self) -> None:
-        self._parts = []
-        self._needed_bytes = 0
-        self.size_bytes = 0

@@ -11,10 +11,11 @@ subclass is equal to the plain value: 1 as `b` equals 1 as `l`, as clients expec
 
 from __future__ import annotations
 
+import math
 import struct
 from base64 import encodebytes
 from collections.abc import Mapping
-from typing import ClassVar, Final, NamedTuple, NoReturn, TypeAlias
+from typing import Any, ClassVar, Final, NamedTuple, NoReturn, TypeAlias
 
 from node.errors import AmqpSyntaxError, FrameError
 
@@ -134,6 +135,23 @@ def shown_bytes(data: bytes) -> str:
 def shown_text(text: str) -> str:
     """The same for a short string that has kept its bytes. JSON with lone surrogates would stop strict parsers."""
     return text if text.isascii() else shown_bytes(text.encode("utf-8", "surrogateescape"))
+
+
+def shown(value: Any) -> Any:
+    """A field value as JSON."""
+    if isinstance(value, dict):
+        return {shown_text(key): shown(each) for key, each in value.items()}
+    if isinstance(value, list):
+        return [shown(each) for each in value]
+    if isinstance(value, str):
+        return shown_text(value)
+    if isinstance(value, bytes | bytearray):
+        return shown_bytes(bytes(value))
+    if isinstance(value, Decimal):
+        return value.value / 10**value.scale
+    if isinstance(value, float) and not math.isfinite(value):
+        return str(value)
+    return value
 
 
 class Reader:

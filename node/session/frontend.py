@@ -28,6 +28,7 @@ from node.broker.metadata.effects import LimitsChanged, QueueDeleted, RowsChange
 from node.broker.metadata.records import Scope
 from node.broker.queues import commands
 from node.broker.topics.subscriptions import SubscriptionsChanged
+from node.connection.lifecycle import CLOSED
 from node.errors import ConnectionForced, InternalError
 from node.limits import RELEASE_TIMEOUT_MS, SHUTDOWN_RELEASE_TIMEOUT_MS
 from node.session.access.connection_limits import count_open
@@ -518,7 +519,7 @@ class Frontend:
                 outputs.append(Write(conn, chunks))
                 if not session.writable:
                     session.sent_unread(chunks)
-            is_over = core.closing or (session.has_hung_up and not session.has_input)
+            is_over = core.state is CLOSED or (session.has_hung_up and not session.has_input)
             if is_over and not context.closes.defer(session, self._drop):
                 outputs.append(self._remove(session))
         return outputs

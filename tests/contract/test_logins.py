@@ -3,8 +3,10 @@
 import pytest
 
 from node.auth import login_throttle
+from node.limits import HANDSHAKE_TIMEOUT_MS
+from node.runtime.login_gate import LoginGate
 from tests.contract.broker import PASSWORD, REMOTE, USER, WITNESS, Broker
-from tests.contract.client import DONE, REFUSED
+from tests.contract.client import DONE, REFUSED, WAITING
 from tests.contract.drivers import main_dialects
 
 pytestmark = pytest.mark.parametrize("dialect", main_dialects(), ids=str)
@@ -55,10 +57,28 @@ def test_user_needs_a_permission_in_the_vhost(broker: Broker, sees) -> None:
     sees("no permission in the virtual host", client)
 
 
-def test_unknown_vhost_is_refused(broker: Broker, sees) -> None:
+def test_unknown_vhost_is_refused(broker: Broker, sees, caplog) -> None:
     client = broker.attempt(USER, PASSWORD, "nowhere")
     assert (client.outcome, client.is_open) == (REFUSED, False)
     sees("an unknown virtual host", client)
+    assert f"refused user '{USER}' from 127.0.0.1:{client.port}: vhost nowhere not found" in caplog.text
+
+
+def test_client_may_wait_for_the_node_longer_than_a_handshake_may_take(
+    broker: Broker, sees, monkeypatch
+) -> None:
+    """Neither a login that waits to be checked, nor a socket that the node does not read, is the client's fault."""
+    answer, waiting = LoginGate.answer, []
+    monkeypatch.setattr(LoginGate, "answer", lambda *arguments: waiting.append(arguments))
+    checked, unread = broker.attempt(), broker.open()
+    broker.wait()
+    broker.cores[1].frontend.sessions()[-1].core.reading_paused = True
+    broker.wait(HANDSHAKE_TIMEOUT_MS + 1_000)
+    assert (checked.outcome, unread.is_open) == (WAITING, True)
+    sees("its login waits for the node", checked)
+    broker.loop.call_soon(answer, *waiting.pop())
+    broker.wait()
+    assert checked.outcome is DONE
 
 
 def test_no_message_crosses_to_another_vhost(broker: Broker) -> None:

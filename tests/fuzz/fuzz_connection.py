@@ -8,20 +8,14 @@ import random
 import struct
 import sys
 
+from node.connection.lifecycle import ENDING, ConnectionClosed, ConnectionClosing, Login
 from node.errors import NotFound
 from node.message.channel_events import ChannelClosed, ChannelClosing, Publish, Request, Settle
 from node.message.codec import skip
 from node.protocols.amqp091.connection.connection import Connection
 from node.protocols.amqp091.connection.content import parse_publish
-from node.protocols.amqp091.connection.events import (
-    ChannelOpened,
-    ConnectionClosed,
-    ConnectionClosing,
-    Login,
-    Open,
-)
+from node.protocols.amqp091.connection.events import ChannelOpened, Open
 from node.protocols.amqp091.connection.handshake import AmqpOptions
-from node.protocols.amqp091.connection.states import IGNORING
 from node.protocols.amqp091.wire.fields import METHODS_BY_ID
 from node.protocols.amqp091.wire.methods import (
     BasicAck,
@@ -59,7 +53,7 @@ CUT = b"<cut>"
 
 def one_input(data: bytes) -> None:
     """Feed one input, in its pieces, to a connection with a session that answers."""
-    connection = Connection(OPTIONS)
+    connection = Connection(OPTIONS, 0)
     ended = False
     for number, piece in enumerate(data.split(CUT)):
         now_ms = number * 1000
@@ -73,7 +67,7 @@ def one_input(data: bytes) -> None:
         for event in connection.tick(now_ms + 500):
             assert not ended or isinstance(event, ConnectionClosed), f"{event} after the end"
             ended = isinstance(event, ConnectionClosing | ConnectionClosed)
-        assert ended == (connection.state in IGNORING), "an end without an event, or the other way round"
+        assert ended == (connection.state in ENDING), "an end without an event, or the other way round"
         assert all(connection.data_to_send()), "an empty write"
     for later_ms in range(TICK_MS, TICK_MS * 100, TICK_MS):
         connection.tick(now_ms + later_ms)
@@ -84,7 +78,7 @@ def answer(connection: Connection, event: object) -> None:
     """A session that says yes to most things, and sometimes no."""
     match event:
         case Login():
-            connection.login_accepted("guest")
+            connection.login_accepted()
         case Open():
             connection.open_accepted()
         case ChannelOpened():

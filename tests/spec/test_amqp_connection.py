@@ -7,8 +7,8 @@ import struct
 
 import pytest
 
+from node.connection.lifecycle import ConnectionClosing
 from node.protocols.amqp091.connection.connection import Connection
-from node.protocols.amqp091.connection.events import ConnectionClosing
 from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.wire.methods import (
     BasicAck,
@@ -143,7 +143,7 @@ def test_tune_ok_twice_error_names_the_state_that_rabbitmq_is_in() -> None:
     pair.accept = False
     pair.client.open()
     pair.exchange()
-    pair.server.login_accepted("guest")
+    pair.server.login_accepted()
     pair.to_client()
     pair.client.data_to_send()
     tuned = method_frame(0, ConnectionTuneOk(2047, 131_072, 0))
@@ -197,7 +197,7 @@ def test_frame_may_be_eight_bytes_above_its_limit() -> None:
 @pytest.mark.parametrize("first", [b"AMQP\0\0\x09\x01", b"AMQP\x01\x01\0\x09"])
 def test_protocol_header_is_answered_by_start(first: bytes) -> None:
     """AMQP 4.2.2: the client opens with the header, the server goes on with connection.start."""
-    server = Connection(AmqpOptions())
+    server = Connection(AmqpOptions(), 0)
     for octet in first:
         assert server.receive_data(bytes([octet]), 0) == []
     data = b"".join(server.data_to_send())
@@ -211,7 +211,7 @@ def test_protocol_header_is_answered_by_start(first: bytes) -> None:
 )
 def test_wrong_protocol_header_is_answered_by_ours(first: bytes) -> None:
     """AMQP 4.2.2: the server writes a header that it supports, and closes the socket."""
-    server = Connection(AmqpOptions())
+    server = Connection(AmqpOptions(), 0)
     assert len(server.receive_data(first, 0)) == 1
     assert server.data_to_send() == [b"AMQP\0\0\x09\x01"]
     assert server.closing

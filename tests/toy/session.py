@@ -1,11 +1,10 @@
 """The toy's session: it translates requests into the scripts of node/session/. `TOY` is its row of `PROTOCOLS`."""
 
-from collections.abc import Iterable
 from functools import partial
 
 from node.broker.effects import Slice
 from node.broker.metadata.records import BindingRecord
-from node.errors import AccessRefused, AmqpError
+from node.connection.lifecycle import Login
 from node.message.records import read_record
 from node.runtime.protocols.client_protocol import ClientPort, ClientProtocol
 from node.session.access import login
@@ -13,13 +12,12 @@ from node.session.channels.channel import ClientChannel
 from node.session.channels.consume import consume
 from node.session.channels.holder import ConsumerOptions
 from node.session.channels.session import SessionWithChannels
-from node.session.clients.client import Handshake, Kind, Row
+from node.session.clients.client import Handshake
 from node.session.context import SessionContext
 from node.session.flow_control import charges
-from node.session.monitoring.stats import connection_row
 from node.session.pending_requests import Runner, Script
 from node.session.topology import declare
-from tests.toy.core import EXCHANGE, Login, ToyCore
+from tests.toy.core import EXCHANGE, ToyCore
 
 
 class ToyChannel(ClientChannel):
@@ -54,6 +52,7 @@ class ToyChannel(ClientChannel):
 
 class ToySession(SessionWithChannels[ToyChannel]):
     core: ToyCore
+    protocol = "toy"
     handshake = Handshake("toy", "PLAIN", {}, timeout_s=0)
 
     def __init__(
@@ -70,31 +69,17 @@ class ToySession(SessionWithChannels[ToyChannel]):
         super().__init__(context, conn, peer=peer, is_loopback=is_loopback, core=core)
 
     def _control(self, event: Login) -> None:
-        self.requests.run(self._log_in, event, session=self)
+        self.log_in(partial(self._check, credentials=event), self._open)
 
-    def _log_in(self, runner: Runner, event: Login) -> Script:
-        credentials = login.Credentials("PLAIN", event.user, event.password)
-        try:
-            yield from login.authenticate(runner, self, credentials, charges.LOGIN)
-            yield from self.enter(runner, event.vhost)
-            if error := self.admit_channel():
-                raise error
-        except login.LoginFailed:
-            self.fail(AccessRefused("the login is refused"))
-        except AmqpError as error:
-            self.fail(error)
-        else:
-            self.add_channel(ToyChannel(self, self.core, ToyChannel.subscribe, self.channel_closed))
-            self.core.logged_in()
-            self.receive(b"")
+    def _check(self, runner: Runner, credentials: Login) -> Script:
+        yield from login.authenticate(runner, self, credentials, charges.LOGIN)
+        yield from self.enter(runner, credentials.vhost)
+        if error := self.admit_channel():
+            raise error
 
-    def notify_blocked(self, _reason: str | None) -> bool:
-        return False
-
-    def rows(self, kind: Kind) -> Iterable[Row]:
-        if kind == "connections":
-            return [connection_row(self, "toy", 0, is_closing=self.ended)]
-        return self.consumer_rows() if kind == "consumers" else []
+    def _open(self) -> None:
+        self.add_channel(ToyChannel(self, self.core, ToyChannel.subscribe, self.channel_closed))
+        self.core.logged_in()
 
 
 TOY = ClientProtocol(

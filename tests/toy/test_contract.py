@@ -23,7 +23,7 @@ SEEN = {
     "connection.blocked": "nothing",
     "basic.cancel": "no 403",
     "`message_size_bytes_max`": "no 311",
-    "it does not finish its handshake": "no 320",
+    "it does not finish its handshake": "closed",
     "a running subscription, after its token has expired": "no 403",
 }
 """By situation, or by AMQP's cell of the table of guarantees. Otherwise the toy says what AMQP does, as `no CODE`."""

@@ -8,9 +8,10 @@ The shell verifies the password or token (node/auth/authenticator.py), because t
 
 from collections.abc import Generator
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any
 
 from cluster.types import METADATA_GROUP
+from node.connection.lifecycle import Login
 from node.errors import AccessRefused, AmqpError, ResourceError
 from node.session.access import connection_limits, revocation
 from node.session.access.access_control import vhost_error
@@ -23,33 +24,22 @@ from node.session.interfaces import NOT_LOOPBACK, CheckLogin, LoginRefused
 from node.session.pending_requests import AnyRunner, Script
 
 
-class Credentials(NamedTuple):
-    """`password` may be a token or a ticket. `vhost` is empty unless the protocol tells it with the password."""
-
-    mechanism: str
-    user: str
-    password: str
-    vhost: str = ""
-
-
 class LoginFailed(AccessRefused):
     """It is in the log already. The client must not learn its text, which may be a `TryLater`."""
 
 
 def prepare(script: AnyRunner, session: ClientSession, charge: Charge) -> Script:
     """For a protocol that must know the users and vhosts to read a client's credentials. Raises ResourceError."""
-    _take(session, charge)
+    take(session, charge)
     yield from _await_current(script, session)
 
 
-def authenticate(
-    script: AnyRunner, session: ClientSession, credentials: Credentials, charge: Charge
-) -> Script:
+def authenticate(script: AnyRunner, session: ClientSession, credentials: Login, charge: Charge) -> Script:
     """Give the session its user. `charge` is for what the client has sent, which cannot wait: the node has it already.
 
     Raises LoginFailed, or ResourceError if memory is short.
     """
-    _take(session, charge)
+    take(session, charge)
     session.user = credentials.user
     ticket = session.context.tickets.redeem(credentials.password)
     answer = (yield from _verify(script, session, credentials)) if ticket is None else ticket
@@ -62,7 +52,7 @@ def authenticate(
 
 
 def _verify(
-    script: AnyRunner, session: ClientSession, credentials: Credentials
+    script: AnyRunner, session: ClientSession, credentials: Login
 ) -> Generator[None, Any, Identity | str]:
     if not (session.context.options.takes_tokens and is_token(credentials.password)):
         _check_loopback(session)
@@ -78,7 +68,7 @@ def _verify(
 
 def refuse(session: ClientSession, reason: str) -> LoginFailed:
     """Report a failed login to the log and as an event. Returns the error to raise."""
-    session.context.outputs.append(LoginRefused(session.conn, session.user, reason))
+    session.log(reason)
     client_events.login_checked(session, reason)
     return LoginFailed(reason)
 
@@ -113,9 +103,7 @@ def renew_token(script: AnyRunner, session: ClientSession, token: str) -> Script
     """Adopt the scopes of a new token of the same user, also for running subscriptions. Raises LoginFailed."""
     answer: Identity | str = "the new secret is no token"
     if is_token(token):
-        answer = yield from _check(
-            script, session, Credentials(session.handshake.mechanism, session.user, token)
-        )
+        answer = yield from _check(script, session, Login(session.handshake.mechanism, session.user, token))
     if isinstance(answer, Identity) and _principal(answer) != _principal(
         Identity(session.user, session.grant)
     ):
@@ -131,7 +119,8 @@ def renew_token(script: AnyRunner, session: ClientSession, token: str) -> Script
     revocation.recheck(session)
 
 
-def _take(session: ClientSession, charge: Charge) -> None:
+def take(session: ClientSession, charge: Charge) -> None:
+    """Charge what the client has sent in its handshake. Raises ResourceError."""
     if refusal := session.context.memory.take(session, charge):
         raise ResourceError(refusal)
 
@@ -160,7 +149,7 @@ def _decide_vhost(
 
 
 def _check(
-    script: AnyRunner, session: ClientSession, credentials: Credentials
+    script: AnyRunner, session: ClientSession, credentials: Login
 ) -> Generator[None, Any, Identity | str]:
     """Ask the shell. Returns who the client is, or why it is refused."""
     yield from _await_current(script, session)

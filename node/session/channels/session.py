@@ -5,14 +5,15 @@ the groups to release what the client held.
 """
 
 from abc import abstractmethod
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Generic, TypeVar
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.accounts.limits import CHANNELS, is_reached, too_many_channels
 from node.broker.metadata.records import Scope
 from node.broker.queues import commands
+from node.connection.lifecycle import LOGGING_IN, ConnectionClosed, ConnectionClosing, ProtocolConnection
 from node.errors import AmqpError, InternalError, ResourceError
 from node.message.channel_events import ChannelClosed, ChannelClosing, Publish, Request, Settle
 from node.message.codec import totals
@@ -22,7 +23,6 @@ from node.session.channels import events
 from node.session.channels.channel import ClientChannel
 from node.session.clients import client_events
 from node.session.clients.client import ClientSession, Row
-from node.session.clients.connection import ProtocolCore
 from node.session.context import SessionContext
 from node.session.flow_control import charges
 from node.session.flow_control.accounting import RUN_BYTES
@@ -32,45 +32,13 @@ from node.session.pending_requests import Runner, Script
 Channel = TypeVar("Channel", bound=ClientChannel)
 
 
-class CoreWithChannels(ProtocolCore, Protocol):
-    """Its events are those of node/message/channel_events.py, and any others of its own."""
-
-    @property
-    def due_ms(self) -> int:
-        """When to call `tick` next. It ends a handshake that takes longer than `HANDSHAKE_TIMEOUT_MS`."""
-
-    @property
-    def has_output(self) -> bool: ...
-
-    @property
-    def is_leaving(self) -> bool:
-        """Whether the connection waits for `finish`."""
-
-    def receive_data(self, data: bytes, now_ms: int) -> Iterable[Any]: ...
-
-    def tick(self, now_ms: int) -> Iterable[Any]: ...
-
-    def fail(self, error: AmqpError) -> None:
-        """Close the connection with an error."""
-
-    def close_later(self, error: AmqpError, deadline_ms: int) -> None:
-        """Emit no more events. Close with an error at `finish`, or at the deadline."""
-
-    def finish(self) -> None: ...
-
-    def lose(self) -> None:
-        """The socket is gone."""
-
-
 class SessionWithChannels(ClientSession, Generic[Channel]):
     """`channels` are by their ids."""
 
     __slots__ = ("_is_clean", "channels")
 
-    core: CoreWithChannels
-
     def __init__(
-        self, context: SessionContext, conn: int, *, peer: str, is_loopback: bool, core: CoreWithChannels
+        self, context: SessionContext, conn: int, *, peer: str, is_loopback: bool, core: ProtocolConnection
     ) -> None:
         super().__init__(context, conn, peer=peer, is_loopback=is_loopback, core=core)
         self.channels: dict[int, Channel] = {}
@@ -78,7 +46,11 @@ class SessionWithChannels(ClientSession, Generic[Channel]):
 
     @abstractmethod
     def _control(self, event: object) -> None:
-        """Handle an event of the core that is no `Publish`, `Settle` or `Request`."""
+        """Handle an event of the core that only this protocol has."""
+
+    def _word_refusal(self, error: AmqpError) -> AmqpError:
+        """The error with which a refused login closes the connection."""
+        return error
 
     # Events
 
@@ -109,18 +81,51 @@ class SessionWithChannels(ClientSession, Generic[Channel]):
                 channel.handle(event)
             else:
                 self.bulk_detector = None
-                self._control(event)
-                self._set_timer()
+                self._handle_other(event)
+                self.set_timer()
         if self.conn not in self.context.dirty and self.core.has_output:
             self.touch()
 
-    def on_timer(self, now_ms: int) -> None:
-        self.handle(self.core.tick(now_ms))
-        self._set_timer()
+    def _handle_other(self, event: object) -> None:
+        match event:
+            case ChannelClosing(channel) if channel.session is not None:
+                channel.session.handle(event)
+            case ChannelClosed(channel) if channel.session is not None:
+                channel.session.lose()
+            case ConnectionClosing(error):
+                self._leave(is_clean=error is None)
+            case ConnectionClosed(reason):
+                self.log(reason)
+                self.lose()
+            case _:
+                self._control(event)
 
-    def _set_timer(self) -> None:
-        """Call this after each event that can make the next deadline earlier."""
-        self.context.timers.at(self.core.due_ms, self)
+    # The login
+
+    def log_in(self, check: Callable[[Runner], Script], accept: Callable[[], None]) -> None:
+        """Decide on a step of the login, for which the core is LOGGING_IN. `check` refuses it by raising AmqpError."""
+        self.requests.run(self._log_in, check, accept, session=self)
+
+    def _log_in(
+        self, runner: Runner, check: Callable[[Runner], Script], accept: Callable[[], None]
+    ) -> Script:
+        try:
+            yield from check(runner)
+        except login.LoginFailed:
+            refusal: AmqpError | None = login.LoginFailed("the login is refused")
+        except AmqpError as error:
+            error.drop_traceback()
+            self.log(error.text)
+            refusal = error
+        else:
+            refusal = None
+        self.core.now_ms = self.node.now_ms()
+        if refusal is not None:
+            self.fail(self._word_refusal(refusal))
+        elif self.core.state is LOGGING_IN:
+            accept()
+            self.receive(b"")
+            self.set_timer()
 
     def enter(self, runner: Runner, vhost: str) -> Script:
         """Let an authenticated client into a vhost. Raises NotAllowed."""
@@ -205,14 +210,14 @@ class SessionWithChannels(ClientSession, Generic[Channel]):
                 self.report_fault(error)
             self.core.fail(error)
             self.touch()
-            self._set_timer()
+            self.set_timer()
         self._abandon()
 
     def close(self, error: AmqpError, timeout_ms: int) -> None:
         was_leaving = self.core.is_leaving
         self.core.close_later(error, self.node.now_ms() + timeout_ms)
         self.touch()
-        self._set_timer()
+        self.set_timer()
         if not was_leaving:  # otherwise it waits for the groups already
             self.requests.run(self._close_when_released, session=self)
 
@@ -233,7 +238,7 @@ class SessionWithChannels(ClientSession, Generic[Channel]):
         if self.core.is_leaving:
             self.core.finish()
             self.touch()
-            self._set_timer()
+            self.set_timer()
 
     def _abandon(self) -> None:
         """End the session and its channels, without finishing their requests."""

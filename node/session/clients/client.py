@@ -1,6 +1,6 @@
 """One client connection, whatever protocol the client speaks.
 
-The frontend knows clients only as `ClientSession`. A protocol needs a protocol core and a subclass: of
+The frontend knows clients only as `ClientSession`. A protocol needs a `ProtocolConnection` and a subclass: of
 `SessionWithChannels` if its clients work with queues by name.
 """
 
@@ -10,16 +10,17 @@ from typing import Any, Final, Literal, NamedTuple
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
+from node.connection.lifecycle import ENDING, LOGGING_IN, ProtocolConnection
 from node.errors import AccessRefused, AmqpError, InternalError
 from node.limits import NEVER_MS, RELEASE_TIMEOUT_MS
-from node.message.field_types import Table
+from node.message.field_types import Table, shown
 from node.session.access.readers import RENEWAL_GRACE_MS, ReadRight, TokenTimer
 from node.session.access.remote_grant import RemoteGrant
 from node.session.access.token_scopes import Grant, Identity
-from node.session.clients.connection import ClientConnection, ProtocolCore
+from node.session.clients.connection import ClientConnection
 from node.session.context import SessionContext
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
-from node.session.interfaces import NO_SOCKET, Fault, RequestRefused
+from node.session.interfaces import NO_SOCKET, Fault, LoginRefused, RequestRefused
 from node.session.pending_requests import Waiter
 
 Row = dict[str, Any]
@@ -72,7 +73,7 @@ class ClientSession(ClientConnection):
     """Its clients can send a new token, also after the old one has expired."""
 
     def __init__(
-        self, context: SessionContext, conn: int, *, peer: str, is_loopback: bool, core: ProtocolCore
+        self, context: SessionContext, conn: int, *, peer: str, is_loopback: bool, core: ProtocolConnection
     ) -> None:
         super().__init__(context.node, conn, peer, core, context.options.output_bytes_max)
         self.context = context
@@ -95,8 +96,13 @@ class ClientSession(ClientConnection):
     # What the subclass of a protocol does
 
     @abstractmethod
-    def on_timer(self, now_ms: int) -> None:
-        """Send a heartbeat that is due, and check the timeouts."""
+    def handle(self, received: Iterable[Any]) -> None:
+        """Execute events of the core."""
+
+    @property
+    @abstractmethod
+    def protocol(self) -> str:
+        """As the HTTP API names it."""
 
     @property
     @abstractmethod
@@ -128,9 +134,15 @@ class ClientSession(ClientConnection):
     def close_for_expired_token(self) -> None:
         self.lock_out(AccessRefused(EXPIRED))
 
+    def connection_details(self) -> Row:
+        """Stats for the API: what the protocol adds to the row of the connection."""
+        return {}
+
+    def channel_rows(self) -> Iterable[Row]:
+        return ()
+
     @abstractmethod
-    def rows(self, kind: Kind) -> "Iterable[Row]":
-        """Stats for the API: one row for the connection, or one for each of its channels or consumers."""
+    def consumer_rows(self) -> Iterable[Row]: ...
 
     def session_rows(self) -> "Iterable[Row]":
         """Stats for the API: its sessions with their links, in a protocol that has such."""
@@ -140,18 +152,60 @@ class ClientSession(ClientConnection):
         """See `Frontend.answer_ping`. Not every protocol has pings that want an answer."""
         return b""
 
-    @property
-    def is_logging_in(self) -> bool:
-        """Whether its core keeps what the client sends until the login is decided."""
-        return self.waiting_login is not None
-
     # What all protocols share
+
+    def on_timer(self, now_ms: int) -> None:
+        """Send a heartbeat that is due, and check the timeouts."""
+        self.handle(self.core.tick(now_ms))
+        self.set_timer()
+
+    def set_timer(self) -> None:
+        """Call this after each event that can make the core's next deadline earlier."""
+        self.context.timers.at(self.core.due_ms, self)
+
+    def log(self, reason: str) -> None:
+        """Tell the operator why the client is refused or closed. Not every protocol can tell the client."""
+        line = RequestRefused(self.conn, reason) if self.vhost else LoginRefused(self.conn, self.user, reason)
+        self.context.outputs.append(line)
+
+    def rows(self, kind: Kind) -> Iterable[Row]:
+        """Stats for the API: one row for the connection, or one for each of its channels or consumers."""
+        if kind == "connections":
+            return [self._connection_row() | self.connection_details()]
+        return self.channel_rows() if kind == "channels" else self.consumer_rows()
+
+    def _connection_row(self) -> Row:
+        handshake = self.handshake
+        name = handshake.client_properties.get("connection_name")
+        # Bunny sends a null name. API clients that expect a string would reject the whole list.
+        properties = {key: value for key, value in handshake.client_properties.items() if value is not None}
+        return {
+            "user": self.user,
+            "vhost": self.vhost,
+            "protocol": self.protocol,
+            "auth_mechanism": handshake.mechanism,
+            "state": self._shown_state(),
+            "channels": 0,
+            "channel_max": handshake.channel_max,
+            "frame_max": handshake.frame_max,
+            "timeout": handshake.timeout_s,
+            "connected_at": self.connected_ms,
+            "client_properties": shown(properties),
+            **({"user_provided_name": name} if isinstance(name, str) else {}),
+        }
+
+    def _shown_state(self) -> str:
+        if self.core.state in ENDING:
+            return "closing"
+        if self.context.pressure.is_blocked(self):
+            return "blocked"
+        return "flow" if self.node.now_ms() < self.slowed_until_ms else "running"
 
     @property
     def has_input(self) -> bool:
         """Whether bytes of the client wait for its login, for its publish rate, or for the metadata lease."""
         is_held = bool(self.held_input or (self.throttle is not None and self.throttle.buffered))
-        return not self.ended and (is_held or (self.is_logging_in and self.core.partial_bytes > 0))
+        return not self.ended and (is_held or (self.core.state is LOGGING_IN and self.core.partial_bytes > 0))
 
     def login_result(self, answer: Identity | str) -> None:
         """Resume the login, if the client is still there; see `Frontend.login_result`."""
@@ -198,8 +252,7 @@ class ClientSession(ClientConnection):
         if not self.renews_tokens:
             self.close_for_expired_token()
         elif any(self.read_rights()):
-            reason = f"deliveries end: the token of user '{self.user}' has expired, and was not renewed"
-            self.context.outputs.append(RequestRefused(self.conn, reason))
+            self.log(f"deliveries end: the token of user '{self.user}' has expired, and was not renewed")
             self.close_for_expired_token()
 
     # Flow control

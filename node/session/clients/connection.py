@@ -7,38 +7,10 @@ from abc import ABC, abstractmethod
 from typing import Protocol
 
 from cluster.token_bucket import TokenBucket
+from node.connection.lifecycle import ProtocolConnection
 from node.errors import AmqpError
 from node.session.flow_control.bulk_detector import BulkDetector
 from node.session.interfaces import LINK_HOST, NodeInterface
-
-
-class ProtocolCore(Protocol):
-    """The code that turns the bytes of a connection into events, and replies into bytes. It does no IO.
-
-    Attributes:
-        reading_paused: True: the node does not read the socket. So the core must not close a silent connection.
-    """
-
-    reading_paused: bool
-
-    @property
-    def arrived_bytes(self) -> int:
-        """What has come so far of the messages that the client has begun to send."""
-
-    @property
-    def partial_bytes(self) -> int:
-        """The full length of the message that the client has begun to send; 0 between messages."""
-
-    @property
-    def closing(self) -> bool:
-        """True: close the socket when all output is sent."""
-
-    @property
-    def client_closes_first(self) -> bool:
-        """True: the client has asked for the end, and should be the one who closes the socket."""
-
-    def data_to_send(self) -> list[bytes]:
-        """Return all output since the last call, in order."""
 
 
 class Flushable(Protocol):
@@ -121,7 +93,7 @@ class ClientConnection(ABC):
         return ""
 
     def __init__(
-        self, node: NodeInterface, conn: int, peer: str, core: ProtocolCore, budget_bytes: int
+        self, node: NodeInterface, conn: int, peer: str, core: ProtocolConnection, budget_bytes: int
     ) -> None:
         self.node = node
         self.conn = conn
@@ -156,9 +128,9 @@ class ClientConnection(ABC):
     def receive(self, data: bytes) -> None:
         """Handle bytes from the client. With b"", resume with the bytes that the core has buffered."""
 
-    @abstractmethod
-    def notify_blocked(self, reason: str | None) -> bool:
+    def notify_blocked(self, reason: str | None) -> bool:  # noqa: ARG002 - for overrides
         """Notify the client why it is blocked, or (None) that it is unblocked. False: it does not support that."""
+        return False
 
     @abstractmethod
     def fail(self, error: AmqpError) -> None:

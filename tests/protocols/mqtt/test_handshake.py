@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.limits import MQTT_CONNACK_TIMEOUT_MS, MQTT_CONNECT_BYTES_MAX, MQTT_EARLY_BYTES_MAX, NEVER_MS
+from node.limits import LOGIN_TIMEOUT_MS, MQTT_CONNECT_BYTES_MAX, MQTT_EARLY_BYTES_MAX, NEVER_MS
 from node.protocols.mqtt.connection.events import Closed, Connect, Event, Publish, Request, Subscribe, Will
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.wire.reasons import Reason
@@ -198,17 +198,18 @@ def test_a_slow_connect_does_not_extend_its_timeout() -> None:
 def test_the_wait_for_connack_is_bounded_and_not_by_the_keep_alive() -> None:
     peer = connecting(keep_alive_s=1)
     peer.core.reading_paused = True
-    assert peer.core.tick(MQTT_CONNACK_TIMEOUT_MS - 1) == []
-    assert closed(peer.core.tick(MQTT_CONNACK_TIMEOUT_MS)).reason is Reason.SERVER_BUSY
+    assert peer.core.tick(LOGIN_TIMEOUT_MS - 1) == []
+    assert closed(peer.core.tick(LOGIN_TIMEOUT_MS)).reason is Reason.SERVER_BUSY
     assert (peer.output(), peer.core.closing) == (b"", True)
 
 
 @pytest.mark.parametrize(("version", "answer"), [(4, ""), (5, "e0018d")])
 def test_keep_alive(version: int, answer: str) -> None:
     peer = connecting(version, keep_alive_s=2)
+    peer.core.now_ms = 60_000
     peer.core.accept(is_present=False)
     assert peer.core.tick(60_000) == [], "it counts from CONNACK"
-    assert peer.core.due_ms == 63_000
+    assert peer.core.due_ms == 62_500, "between the keep alive and its end, to tell whether the node runs"
     peer.output()
     peer.send(client.PINGREQ, 62_000)
     assert peer.output() == b"\xd0\x00"
@@ -223,4 +224,12 @@ def test_silence_does_not_count_without_keep_alive_or_while_reading_is_paused() 
     core = opened(keep_alive_s=2).core
     core.reading_paused = True
     assert core.tick(3_000) == []
-    assert core.due_ms == 6_000
+    core.reading_paused = False
+    assert (core.tick(core.due_ms), core.due_ms) == ([], 6_000)
+
+
+def test_silence_is_not_held_against_a_client_when_the_node_stalled() -> None:
+    """Its PINGREQ may wait in the socket. Otherwise a stall would close all devices, and publish their wills."""
+    core = opened(keep_alive_s=2).core
+    assert core.tick(1_900) == core.tick(3_100) == core.tick(5_600) == core.tick(6_099) == []
+    assert closed(core.tick(6_100)).reason is Reason.KEEP_ALIVE_TIMEOUT

@@ -1,6 +1,7 @@
 """The packets of a client whose connection is open."""
 
 import gc
+import sys
 import tracemalloc
 
 import pytest
@@ -42,7 +43,9 @@ def test_properties_keep_their_order_and_lose_alias_and_expiry() -> None:
     kept = [("user_property", ("k", "2\n")), ("payload_format", 1), ("user_property", ("k", "1"))]
     data = publish("t", properties=[kept[0], ("topic_alias", 3), kept[1], ("message_expiry", 8), kept[2]])
     header = Header("t", 0, False, client.encode_properties(kept), 8, 1_700_000_000_000)
-    assert opened().core.receive_data(data, 5, 1_700_000_000_000) == [Publish(header, [b""], [])]
+    core = opened().core
+    core.wall_ms = 1_700_000_000_000
+    assert core.receive_data(data, 5) == [Publish(header, [b""], [])]
 
 
 def test_properties_of_the_same_length_end_a_run() -> None:
@@ -238,15 +241,17 @@ def test_an_idle_connection_holds_no_buffer() -> None:
     peer.send(data[:3])
     peer.send(data[3:])
     peer.output()
-    assert not [
-        each for each in gc.get_referents(peer.core) if isinstance(each, bytes | bytearray | list | dict)
-    ]
+    parts = [each for part in gc.get_referents(peer.core) for each in (part, *gc.get_referents(part))]
+    buffers = [each for each in parts if type(each) in (bytes, bytearray, list)]
+    assert [each for each in buffers if sys.getsizeof(each) > sys.getsizeof(type(each)())] == []
+    assert not [each for each in gc.get_referents(peer.core) if isinstance(each, dict)]
 
 
 def test_a_ping_that_is_answered_at_once_keeps_the_connection_alive() -> None:
     core = opened(keep_alive_s=10).core
     assert core.answer_ping(client.PINGREQ, 7_000) == b"\xd0\0"
-    assert (core.due_ms, core.has_output) == (22_000, False)
+    assert (core.due_ms, core.has_output) == (19_500, False)
+    assert (core.tick(19_500), core.due_ms) == ([], 22_000)
 
 
 def test_only_a_whole_ping_with_nothing_before_it_is_answered_at_once() -> None:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from node.connection.receive_buffer import GROWING_BYTES_MAX
 from node.errors import AmqpError
 from node.limits import (
     LEAVING_TIMEOUT_MS,
@@ -13,7 +14,6 @@ from node.limits import (
 from node.message.properties import BasicProperties
 from node.message.records import pack_record, read_record
 from node.protocols.stomp.connection.connection import Connection
-from node.protocols.stomp.connection.receive_buffer import GROWING_BYTES_MAX
 from node.protocols.stomp.connection.requests import Names
 from node.protocols.stomp.options import StompOptions
 from node.protocols.stomp.session.destinations import resolve
@@ -27,7 +27,7 @@ SEND = b"SEND\ndestination:q\n"
 def connected(headers: str = "accept-version:1.2", **options: int) -> Connection:
     connection = Connection(StompOptions(**options), 0)
     connection.receive_data(frame(f"CONNECT {headers}"), 0)
-    connection.accept(Names("session", resolve, lambda: "temporary"), 0)
+    connection.accept(Names("session", resolve, lambda: "temporary"))
     return connection
 
 

@@ -62,31 +62,28 @@ class ChannelsShared:
         channels: by number, except those that the client has closed.
         leaving: the deadline of each channel that waits for replies before it closes.
         last_leaving: the latest of those, by number.
-        chunks: the output, in order.
+        chunks: the output of the connection.
         confirming: pending confirms, which become frames when the output is drained.
     """
 
     __slots__ = ("budget", "channels", "chunks", "confirming", "last_leaving", "leaving", "now_ms")
 
-    def __init__(self, message_size_bytes_max: int) -> None:
+    def __init__(self, message_size_bytes_max: int, chunks: list[bytes]) -> None:
         self.channels: dict[int, Channel] = {}
         self.leaving: dict[Channel, int] = {}
         self.last_leaving: dict[int, Channel] = {}
         self.now_ms = 0
         self.budget = AssemblyBudget(message_size_bytes_max)
-        self.chunks: list[bytes] = []
+        self.chunks = chunks
         self.confirming: list[Confirms] = []
 
     def write(self, data: bytes) -> None:
         self.chunks.append(data)
 
-    def drain(self) -> list[bytes]:
-        """All output since the last call, confirms last: a basic.return goes before its confirm."""
-        if self.confirming:
-            self.chunks += [frames for confirms in self.confirming if (frames := confirms.frames())]
-            self.confirming.clear()
-        chunks, self.chunks = self.chunks, []
-        return chunks
+    def write_confirms(self) -> None:
+        """They come last in the output of a turn: a basic.return goes before its confirm."""
+        self.chunks += [frames for confirms in self.confirming if (frames := confirms.frames())]
+        self.confirming.clear()
 
 
 class Channel:

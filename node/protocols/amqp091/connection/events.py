@@ -7,7 +7,7 @@ a `Request`: also where the core has done its part already, because the answers 
 from dataclasses import dataclass
 from typing import Protocol
 
-from node.errors import AmqpError
+from node.connection.lifecycle import ConnectionClosed, ConnectionClosing, Login
 from node.message.channel_events import ChannelEvent, ChannelHandle
 from node.protocols.amqp091.connection.confirms import Confirms
 from node.protocols.amqp091.wire.methods import Method
@@ -25,15 +25,6 @@ class AmqpHandle(ChannelHandle, Protocol):
 
 
 @dataclass(slots=True)
-class Login:
-    """The client has sent its credentials (in clear). Answer with `login_accepted` or `login_refused`."""
-
-    mechanism: str
-    user: str
-    password: str
-
-
-@dataclass(slots=True)
 class NewSecret:
     """The client sends a new token. Answer with connection.update-secret-ok, or with `fail` and NotAllowed."""
 
@@ -45,24 +36,6 @@ class Open:
     """The client wants to work in `vhost`. Answer with `open_accepted`, or with `fail` and NotAllowed."""
 
     vhost: str
-
-
-@dataclass(slots=True)
-class ConnectionClosing:
-    """The connection is about to end. Answer with `finish` when all earlier events of all channels are answered.
-
-    `error` is None if the client has closed it. `reason` is for the log. Only `ConnectionClosed` may follow.
-    """
-
-    error: AmqpError | None
-    reason: str
-
-
-@dataclass(slots=True)
-class ConnectionClosed:
-    """The connection was lost, or timed out. No event follows. `reason` is for the log."""
-
-    reason: str
 
 
 @dataclass(slots=True)

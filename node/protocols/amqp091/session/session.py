@@ -3,25 +3,17 @@
 from collections import deque
 from collections.abc import Iterable
 from dataclasses import replace
-from functools import lru_cache
+from functools import lru_cache, partial
 
-from node.errors import AmqpError, CommandInvalid, ConnectionForced, NotAllowed, ResourceError
+from node.connection.lifecycle import Login
+from node.errors import AmqpError, CommandInvalid, ConnectionForced, NotAllowed
 from node.limits import NAME_BYTES_MAX
-from node.message.channel_events import ChannelClosed, ChannelClosing
 from node.protocols.amqp091.connection.connection import Connection
-from node.protocols.amqp091.connection.events import (
-    ChannelOpened,
-    ConnectionClosed,
-    ConnectionClosing,
-    Login,
-    NewSecret,
-    Open,
-)
+from node.protocols.amqp091.connection.events import ChannelOpened, NewSecret, Open
 from node.protocols.amqp091.connection.handshake import AmqpOptions
-from node.protocols.amqp091.connection.states import ConnectionState
+from node.protocols.amqp091.connection.states import Step
 from node.protocols.amqp091.session.channel import AmqpChannel
 from node.protocols.amqp091.session.dispatch import start
-from node.protocols.amqp091.session.stats import channel_rows
 from node.protocols.amqp091.wire.methods import (
     ChannelOpen,
     ConnectionBlocked,
@@ -35,11 +27,9 @@ from node.session.access import login
 from node.session.access.token_scopes import Grant
 from node.session.channels.consume import share_prefetch
 from node.session.channels.session import SessionWithChannels
-from node.session.clients.client import EXPIRED, Handshake, Kind, Row
+from node.session.clients.client import EXPIRED, Handshake, Row
 from node.session.context import SessionContext
 from node.session.flow_control import charges
-from node.session.interfaces import LoginRefused
-from node.session.monitoring.stats import connection_row
 from node.session.pending_requests import Runner, Script
 
 
@@ -50,6 +40,7 @@ class AmqpSession(SessionWithChannels[AmqpChannel]):
 
     core: Connection
     renews_tokens = True
+    protocol = "AMQP 0-9-1"
 
     def __init__(
         self,
@@ -63,7 +54,7 @@ class AmqpSession(SessionWithChannels[AmqpChannel]):
     ) -> None:
         cluster_name = context.node.metadata.parameters.cluster_name()
         self._options = _of_cluster(options or AmqpOptions(), cluster_name, context.options.cluster_id)
-        core = Connection(self._options, certified_user)
+        core = Connection(self._options, context.node.now_ms(), certified_user)
         super().__init__(context, conn, peer=peer, is_loopback=is_loopback, core=core)
         self._starting: deque[AmqpChannel] = deque()
         self.keeps_original = False  # until it shows itself to be a link
@@ -92,58 +83,55 @@ class AmqpSession(SessionWithChannels[AmqpChannel]):
         """RabbitMQ's code, after which clients connect again by themselves."""
         self.lock_out(ConnectionForced(EXPIRED))
 
-    def rows(self, kind: Kind) -> Iterable[Row]:
-        if kind == "connections":
-            is_closing = self.core.state is not ConnectionState.RUNNING
-            return [connection_row(self, "AMQP 0-9-1", len(self.channels), is_closing=is_closing)]
-        return (
-            channel_rows(self, list(self.channels.values())) if kind == "channels" else self.consumer_rows()
-        )
+    def connection_details(self) -> Row:
+        return {"channels": len(self.channels)}
+
+    def channel_rows(self) -> Iterable[Row]:
+        now_ms = self.node.now_ms()
+        for channel in list(self.channels.values()):
+            amqp, confirms = channel.wire, channel.wire.confirms
+            channel.traffic.sample_if_due(now_ms)
+            limit = channel.limit.prefetch if channel.limit is not None else 0
+            yield {
+                "number": amqp.number,
+                "user": self.user,
+                "vhost": self.vhost,
+                "state": "closing" if channel.is_silenced else "running",
+                "consumer_count": len(channel.consumers),
+                "prefetch_count": channel.prefetch,
+                "global_prefetch_count": limit,
+                "messages_unacknowledged": amqp.unacked.count,
+                **(
+                    {"held_since_ms": channel.sent_at.of(amqp.unacked.oldest_tag)}
+                    if amqp.unacked.count
+                    else {}
+                ),
+                "messages_unconfirmed": confirms.open_count if confirms is not None else 0,
+                "messages_uncommitted": channel.transaction.message_count if channel.transaction else 0,
+                "acks_uncommitted": channel.transaction.ack_count if channel.transaction else 0,
+                "confirm": confirms is not None,
+                "transactional": channel.transaction is not None,
+                "traffic": channel.traffic.counted(now_ms),
+            }
 
     def _control(self, event: object) -> None:
         match event:
             case ChannelOpened():
                 self._open_channel(event)
-            case ChannelClosing(channel) if channel.session is not None:
-                channel.session.handle(event)
-            case ChannelClosed(channel) if channel.session is not None:
-                channel.session.lose()
-            case Login(mechanism, user, password):
-                self.requests.run(self._log_in, login.Credentials(mechanism, user, password), session=self)
+            case Login():
+                charge = charges.LOGIN.with_table(self.core.client_properties)
+                self.log_in(
+                    lambda runner: login.authenticate(runner, self, event, charge), self.core.login_accepted
+                )
             case Open(vhost):
-                self.requests.run(self._open_vhost, vhost, session=self)
+                self.log_in(partial(self.enter, vhost=vhost), self.core.open_accepted)
             case NewSecret(secret):
                 self.requests.run(self._update_secret, secret.decode("latin-1"), session=self)
-            case ConnectionClosing(error):
-                self._leave(is_clean=error is None)
-            case ConnectionClosed(reason):
-                if not self.user:
-                    self.context.outputs.append(LoginRefused(self.conn, "", reason))
-                self.lose()
 
-    def _log_in(self, runner: Runner, credentials: login.Credentials) -> Script:
-        charge = charges.LOGIN.with_table(self.core.client_properties)
-        try:
-            yield from login.authenticate(runner, self, credentials, charge)
-        except login.LoginFailed:
-            self.core.login_refused()
-            self._set_timer()
-        except ResourceError as error:
-            self._refuse(error, None)
-        else:
-            self.core.login_accepted(self.user)
-            self.receive(b"")
-        self.touch()
-
-    def _open_vhost(self, runner: Runner, vhost: str) -> Script:
-        try:
-            yield from self.enter(runner, vhost)
-        except AmqpError as error:
-            self._refuse(error, ConnectionOpen)
-        else:
-            self.core.open_accepted()
-            self.receive(b"")
-            self.touch()
+    def _word_refusal(self, error: AmqpError) -> AmqpError:
+        if self.core.step is Step.OPENED:
+            error.class_id, error.method_id = ConnectionOpen.class_id, ConnectionOpen.method_id
+        return error
 
     def _update_secret(self, runner: Runner, token: str) -> Script:
         """After a password login it has no effect, as in RabbitMQ."""
@@ -184,10 +172,9 @@ class AmqpSession(SessionWithChannels[AmqpChannel]):
                 self._starting[0].answered(None)
                 self._starting.popleft()
 
-    def _refuse(self, error: AmqpError, method: type[Method] | None) -> None:
+    def _refuse(self, error: AmqpError, method: type[Method]) -> None:
         error.drop_traceback()
-        if method is not None:
-            error.class_id, error.method_id = method.class_id, method.method_id
+        error.class_id, error.method_id = method.class_id, method.method_id
         self.fail(error)
 
 

@@ -6,10 +6,17 @@ It does no IO and knows no queue. Whatever a client sends, `receive_data` raises
 from enum import Enum, auto
 from typing import Any
 
-from node.connection.heartbeats import Heartbeats
-from node.connection.receive_buffer import ReceiveBuffer
+from node.connection.lifecycle import (
+    CLOSED,
+    CLOSING,
+    HANDSHAKE,
+    LEAVING,
+    LOGGING_IN,
+    OPEN,
+    Events,
+    ProtocolConnection,
+)
 from node.errors import (
-    AccessRefused,
     AmqpError,
     ConnectionForced,
     FrameError,
@@ -17,17 +24,10 @@ from node.errors import (
     SoftError,
     UnexpectedFrame,
 )
-from node.limits import (
-    CLOSE_TIMEOUT_MS,
-    HANDSHAKE_TIMEOUT_MS,
-    INITIAL_FRAME_MAX_BYTES,
-    LEAVING_TIMEOUT_MS,
-    NEVER_MS,
-    UNREAD_BYTES_MAX,
-)
+from node.limits import CLOSE_TIMEOUT_MS, INITIAL_FRAME_MAX_BYTES, NEVER_MS
 from node.message.channel_events import ChannelClosed
 from node.protocols.amqp10.connection import handshake
-from node.protocols.amqp10.connection.events import ConnectionClosed, ConnectionClosing, Opened
+from node.protocols.amqp10.connection.events import Opened
 from node.protocols.amqp10.connection.handshake import Amqp10Options
 from node.protocols.amqp10.connection.session import END_RECEIVED, MAPPED, Session
 from node.protocols.amqp10.connection.shared import Shared
@@ -40,8 +40,8 @@ from node.protocols.amqp10.wire.frames import AMQP_HEADER, HEADER_BYTES, SASL_HE
 from node.protocols.amqp10.wire.scan_items import ERROR, FRAME, TRANSFERS, Item
 
 
-class State(Enum):
-    """What the connection waits for. It only moves down this list."""
+class Step(Enum):
+    """What the handshake waits for. It only moves down this list."""
 
     FIRST_HEADER = auto()
     SASL_INIT = auto()
@@ -49,25 +49,14 @@ class State(Enum):
     SASL_LOGIN = auto()  # the answer to `Login`
     BARE_LOGIN = auto()  # the same, for a client without SASL
     SECOND_HEADER = auto()
-    OPEN = auto()
-    VHOST = auto()  # the answer to `Opened`
-    RUNNING = auto()
-    LEAVING = auto()  # `finish`
-    CLOSING = auto()  # the client's `close`
-    CLOSED = auto()
+    OPEN = auto()  # the client's, and then the answer to `Opened`
 
 
-_RUNNING, _CLOSED = State.RUNNING, State.CLOSED  # enum attribute access is slow
-_HEADERS = (State.FIRST_HEADER, State.SECOND_HEADER)
-_IN_SASL = (State.SASL_INIT, State.SASL_RESPONSE, State.SASL_LOGIN)
-_UNOPENED = (State.BARE_LOGIN, State.SECOND_HEADER, State.OPEN, State.VHOST)
-_SHAKING_HANDS = (*_HEADERS, State.SASL_INIT, State.SASL_RESPONSE, State.OPEN)
-_OPENED = (State.RUNNING, State.LEAVING)
-_STREAMING = (*_OPENED, State.CLOSING)
+_IN_SASL = (Step.SASL_INIT, Step.SASL_RESPONSE, Step.SASL_LOGIN)
 
 
-class Connection:
-    """A `CoreWithChannels`, whose channels are links.
+class Connection(ProtocolConnection):
+    """Its channels are links.
 
     Args:
         certified_user: the user in the client's certificate, if any.
@@ -78,33 +67,21 @@ class Connection:
     """
 
     __slots__ = (
-        "_buffer", "_certified_user", "_deadline_ms", "_discards_input", "_error", "_heartbeats", "_options", "_shared",
-        "channel_max", "client_closes_first", "mechanism", "peer_open", "reading_paused", "sessions", "state",
+        "_certified_user", "_options", "_shared", "_step", "channel_max", "mechanism", "peer_open", "sessions",
     )  # fmt: skip
 
+    heartbeat_frame = frames.EMPTY_FRAME
+
     def __init__(self, options: Amqp10Options, now_ms: int, certified_user: str | None = None) -> None:
-        self.state = State.FIRST_HEADER
+        super().__init__(now_ms)
         self.mechanism = ""
         self.peer_open = p.Open("")
         self.channel_max = (options.channel_max - 1) & 0xFFFF
         self.sessions: dict[int, Session] = {}
-        self.reading_paused = self.client_closes_first = False
+        self._step = Step.FIRST_HEADER
         self._options = options
         self._certified_user = certified_user if options.takes_certificates else None
-        self._shared = Shared(message_bytes_max=options.message_size_bytes_max, now_ms=now_ms)
-        self._buffer = ReceiveBuffer(frames.needed_bytes)
-        self._heartbeats = Heartbeats()
-        self._deadline_ms = now_ms + HANDSHAKE_TIMEOUT_MS  # of the present state
-        self._error: AmqpError | None = None  # for `finish`
-        self._discards_input = False
-
-    @property
-    def closing(self) -> bool:
-        return self.state is _CLOSED
-
-    @property
-    def is_leaving(self) -> bool:
-        return self.state is State.LEAVING
+        self._shared = Shared(self._chunks, options.message_size_bytes_max)
 
     @property
     def frame_max(self) -> int:
@@ -112,12 +89,11 @@ class Connection:
 
     @property
     def due_ms(self) -> int:
-        first_ms = next(iter(self._shared.leaving.values()), NEVER_MS)
-        return min(self._deadline_ms, self._heartbeats.due_ms, first_ms)
+        return min(super().due_ms, next(iter(self._shared.leaving.values()), NEVER_MS))
 
     @property
     def has_output(self) -> bool:
-        return bool(self._shared.chunks or self._shared.outcomes) or self.state is _CLOSED
+        return bool(self._chunks or self._shared.outcomes) or self.state is CLOSED
 
     @property
     def arrived_bytes(self) -> int:
@@ -133,120 +109,76 @@ class Connection:
         """Of deliveries that wait for the window of their session."""
         return self._shared.held_bytes
 
-    def receive_data(self, data: bytes, now_ms: int) -> list[object]:
-        """While `Login` or `Opened` is unanswered, bytes are buffered: after the answer, call this with b""."""
-        self._shared.now_ms = now_ms
-        if data:
-            self._heartbeats.received_ms = now_ms
-        if self.state is _RUNNING and not self._buffer.size_bytes:
-            self._stream(data)
-        elif not self._discards_input:
-            self._buffer.add(data)
-            self._read_buffer()
-        return self._take_events()
-
-    def tick(self, now_ms: int) -> list[object]:
-        shared, heartbeats = self._shared, self._heartbeats
+    def tick(self, now_ms: int) -> Events:
+        shared = self._shared
         shared.now_ms = now_ms
-        if now_ms >= self._deadline_ms:
-            self._on_deadline()
         for link in [link for link, deadline_ms in shared.leaving.items() if now_ms >= deadline_ms]:
             link.finish()
             shared.events.append(ChannelClosed(link))
-        if self.reading_paused or self.state is not _RUNNING:
-            heartbeats.received_ms = now_ms
-        if heartbeats.is_client_dead(now_ms):
-            self._abort(
-                ResourceError(f"missed heartbeats from client, timeout: {self._options.heartbeat_s}s")
-            )
-            self.lose()
-        if heartbeats.is_due(now_ms):
-            heartbeats.sent_ms = now_ms
-            shared.chunks.append(frames.EMPTY_FRAME)
-        return self._take_events()
+        events, shared.events = shared.events, []
+        return events + super().tick(now_ms)
 
     def data_to_send(self) -> list[bytes]:
-        shared = self._shared
-        shared.write_outcomes()
-        chunks, shared.chunks = shared.chunks, []
-        if chunks:
-            self._heartbeats.sent_ms = shared.now_ms
-        return chunks
-
-    def _take_events(self) -> list[object]:
-        events, self._shared.events = self._shared.events, []
-        return events
+        if self._shared.outcomes:
+            self._shared.write_outcomes()
+        return super().data_to_send()
 
     def _write(self, body: Composite) -> None:
-        self._shared.chunks.append(frames.encode_frame(0, body))
+        self._chunks.append(frames.encode_frame(0, body))
 
     # The handshake
 
     def login_accepted(self) -> None:
-        if self.state is State.SASL_LOGIN:
+        """Accept a Login. To reject it, call `fail`."""
+        if self.state is not LOGGING_IN:
+            return
+        if self._step is Step.SASL_LOGIN:
             self._write(p.SaslOutcome(p.SASL_OK))
-            self.state = State.SECOND_HEADER
-        elif self.state is State.BARE_LOGIN:
-            self.state = State.OPEN
-
-    def login_refused(self) -> None:
-        self.fail(AccessRefused("the login is refused"))
+        self._step = Step.SECOND_HEADER if self._step is Step.SASL_LOGIN else Step.OPEN
+        self._enter(HANDSHAKE)
 
     def open_accepted(self) -> None:
-        if self.state is State.VHOST:
+        if self.state is LOGGING_IN:
             self._write_open(is_refusal=False)
-            self.state, self._deadline_ms = _RUNNING, NEVER_MS
+            self._enter(OPEN)
             self._heartbeats.begin(
-                self._options.idle_ms, self._shared.now_ms, send_ms=self.peer_open.idle_time_out or 0
+                self._options.idle_ms, self.now_ms, send_ms=self.peer_open.idle_time_out or 0
             )
 
     def _write_open(self, *, is_refusal: bool) -> None:
-        self._shared.chunks.append(
+        self._chunks.append(
             handshake.open_frame(
                 self._options, channel_max=self.channel_max, bytes_max=self.frame_max, is_refusal=is_refusal
             )
         )
 
-    def _read_buffer(self) -> None:
-        try:
-            if self.state in _SHAKING_HANDS:
-                self._shake_hands(self._buffer.take())
-            elif self.state in _STREAMING:
-                self._stream(self._buffer.take())
-            elif self._buffer.size_bytes > UNREAD_BYTES_MAX:
-                raise ResourceError(f"more than {UNREAD_BYTES_MAX} bytes came before the connection was open")
-        except AmqpError as error:
-            error.drop_traceback()
-            self._abort(error)
-
-    def _shake_hands(self, data: bytes) -> None:
-        """One frame at a time: what follows may have to wait, or be of another layer."""
-        offset = 0
-        while self.state in _SHAKING_HANDS and len(data) - offset >= HEADER_BYTES:
-            if self.state in _HEADERS:
-                self._receive_header(data[offset : offset + HEADER_BYTES])
-                offset += HEADER_BYTES
-                continue
+    def _shake_hands(self, data: bytes, offset: int, events: Events) -> int:
+        """One header or frame at a time: what follows may be of another layer."""
+        is_header, end = self._step in (Step.FIRST_HEADER, Step.SECOND_HEADER), offset + HEADER_BYTES
+        if not is_header and end <= len(data):
             end = offset + frames.frame_size(data, offset, INITIAL_FRAME_MAX_BYTES)
-            if end > len(data):
-                break
-            self._receive_early(frames.decode_frame(data, offset).body)
-            offset = end
-        self._buffer.put_back(data, offset)
-
-    def _receive_header(self, header: bytes) -> None:
-        chunks, is_first = self._shared.chunks, self.state is State.FIRST_HEADER
-        if is_first and header == SASL_HEADER:
-            chunks.append(SASL_HEADER)
-            self._write(p.SaslMechanisms(handshake.mechanisms(self._options, self._certified_user)))
-            self.state = State.SASL_INIT
-        elif header == AMQP_HEADER and (not is_first or self._options.anonymous_user):
-            chunks.append(AMQP_HEADER)
-            self.state = State.OPEN
-            if is_first:
-                self._log_in(handshake.ANONYMOUS, b"", State.BARE_LOGIN)
+        if end > len(data):
+            self._buffer.keep(data[offset:], end - offset)
+            return len(data)
+        if is_header:
+            self._receive_header(data[offset:end], events)
         else:
-            chunks.append(SASL_HEADER if is_first else AMQP_HEADER)
+            self._receive_early(frames.decode_frame(data, offset).body, events)
+        return end
+
+    def _receive_header(self, header: bytes, events: Events) -> None:
+        is_first = self._step is Step.FIRST_HEADER
+        if is_first and header == SASL_HEADER:
+            self._chunks.append(SASL_HEADER)
+            self._write(p.SaslMechanisms(handshake.mechanisms(self._options, self._certified_user)))
+            self._step = Step.SASL_INIT
+        elif header == AMQP_HEADER and (not is_first or self._options.anonymous_user):
+            self._chunks.append(AMQP_HEADER)
+            self._step = Step.OPEN
+            if is_first:
+                self._log_in(handshake.ANONYMOUS, b"", Step.BARE_LOGIN, events)
+        else:
+            self._chunks.append(SASL_HEADER if is_first else AMQP_HEADER)
             self.lose()
             raise FrameError(
                 "it speaks AMQP 1.0 without SASL"
@@ -254,55 +186,59 @@ class Connection:
                 else f"bad protocol header {header!r}"
             )
 
-    def _receive_early(self, body: Any) -> None:
-        match self.state, body:
-            case State.SASL_INIT, p.SaslInit(handshake.PLAIN, None):
+    def _receive_early(self, body: Any, events: Events) -> None:
+        match self._step, body:
+            case Step.SASL_INIT, p.SaslInit(handshake.PLAIN, None):
                 self._write(p.SaslChallenge(b""))
-                self.state = State.SASL_RESPONSE
-            case State.SASL_INIT, p.SaslInit(mechanism, response):
-                self._log_in(mechanism, response or b"", State.SASL_LOGIN)
-            case State.SASL_RESPONSE, p.SaslResponse(response):
-                self._log_in(handshake.PLAIN, response, State.SASL_LOGIN)
-            case State.OPEN, p.Open():
+                self._step = Step.SASL_RESPONSE
+            case Step.SASL_INIT, p.SaslInit(mechanism, response):
+                self._log_in(mechanism, response or b"", Step.SASL_LOGIN, events)
+            case Step.SASL_RESPONSE, p.SaslResponse(response):
+                self._log_in(handshake.PLAIN, response, Step.SASL_LOGIN, events)
+            case Step.OPEN, p.Open():
                 handshake.check_open(body)
-                self.state, self.peer_open = State.VHOST, body
-                self.channel_max = min(self.channel_max, body.channel_max)
+                self._enter(LOGGING_IN)
+                self.peer_open, self.channel_max = body, min(self.channel_max, body.channel_max)
                 self._shared.frame_max = min(self._options.frame_bytes_max, body.max_frame_size)
-                self._shared.events.append(Opened(handshake.vhost_of(body)))
-            case State.OPEN, None:
+                events.append(Opened(handshake.vhost_of(body)))
+            case Step.OPEN, None:
                 pass
             case _:
                 raise UnexpectedFrame(f"unexpected {body.NAME if body else 'empty frame'} in the handshake")
 
-    def _log_in(self, mechanism: str, response: bytes, state: State) -> None:
-        self._shared.events.append(
-            handshake.login_of(self._options, self._certified_user, mechanism, response)
-        )
-        self.state, self.mechanism = state, mechanism
+    def _log_in(self, mechanism: str, response: bytes, step: Step, events: Events) -> None:
+        events.append(handshake.login_of(self._options, self._certified_user, mechanism, response))
+        self._step, self.mechanism = step, mechanism
+        self._enter(LOGGING_IN)
 
     # Frames of an open connection
 
-    def _stream(self, data: bytes) -> None:
+    def _read(self, data: bytes, events: Events) -> None:
+        shared = self._shared
+        shared.now_ms = self.now_ms
         items, offset = scan(data, self._options.frame_bytes_max)
         for item in items:
             try:
                 self._receive(item)
             except AmqpError as error:
                 error.drop_traceback()
-                self._leave(error, str(error))
+                self._leave(error, shared.events)
             if self._discards_input:
-                return
-        if offset < len(data):
-            self._buffer.put_back_incomplete(data, offset)
+                break
+        if offset < len(data) and not self._discards_input:
+            rest = data[offset:]
+            self._buffer.keep(rest, frames.needed_bytes(rest))
+        events += shared.events
+        shared.events = []
 
     def _receive(self, item: Item) -> None:
         if item[0] == ERROR:
-            self._discards_input = True  # the client's `close` would not be found
+            self._discard_input()  # the client's `close` would not be found
             raise FrameError(item[1])
         if item[0] == FRAME:
             if item[2]:
                 self._receive_frame(item[1], *frames.decode_body(item[2]))
-        elif self.state is _RUNNING and (session := self._session(item[1])).state is MAPPED:
+        elif self.state is OPEN and (session := self._session(item[1])).state is MAPPED:
             try:
                 if item[0] == TRANSFERS:
                     session.receive_burst(item[2], item[3], item[5], is_settled=item[4])
@@ -313,8 +249,8 @@ class Connection:
 
     def _receive_frame(self, channel: int, body: object, payload: bytes) -> None:
         if type(body) is p.Close:
-            self._receive_close(body)
-        elif self.state is not _RUNNING:
+            self._receive_close()
+        elif self.state is not OPEN:
             pass
         elif type(body) is p.Begin:
             self._receive_begin(channel, body)
@@ -352,84 +288,42 @@ class Connection:
 
     # The end
 
-    def _receive_close(self, close: p.Close) -> None:
-        self._discards_input = True
-        if self.state is State.CLOSING:
+    def _receive_close(self) -> None:
+        self._discard_input()
+        if self.state is CLOSING:
             self.lose()
         else:
             self.client_closes_first = True
-            self._leave(
-                None, "closed by the client" + (f": {close.error.condition!r}" if close.error else "")
-            )
+            self._leave(None, self._shared.events)
 
-    def _leave(self, error: AmqpError | None, reason: str) -> None:
-        if self.state is _RUNNING:
-            self.state, self._error = State.LEAVING, error
-            self._deadline_ms = self._shared.now_ms + LEAVING_TIMEOUT_MS
-            self._shared.events.append(ConnectionClosing(error, reason))
-
-    def close_later(self, error: AmqpError, deadline_ms: int) -> None:
-        """A connection that is already leaving keeps its reason, and one that is not open yet closes at once."""
-        if self.state is _RUNNING:
-            self.state, self._error = State.LEAVING, error
-        if self.state is State.LEAVING:
-            self._deadline_ms = min(self._deadline_ms, deadline_ms)
+    def _time_out(self, reason: str, events: Events) -> None:
+        if self.state is OPEN:
+            self._discard_input()
+            text = f"missed heartbeats from client, timeout: {self._options.heartbeat_s}s"
+            self._abort(ResourceError(text), events)
         else:
-            self.fail(error)
+            super()._time_out(reason, events)
 
-    def finish(self) -> None:
-        if self.state is State.LEAVING:
-            self._close(self._error)
-
-    def fail(self, error: AmqpError) -> None:
-        """Close with an error, in the words of the present layer, and emit no event."""
-        if self.state is State.FIRST_HEADER:
-            self.lose()
-        elif self.state in _IN_SASL:
+    def _say_farewell(self, error: AmqpError | None) -> int:
+        if self._step is Step.FIRST_HEADER:
+            return 0
+        if self._step in _IN_SASL:
             # The node's own trouble gets no outcome: even after "sys-temp", Proton and rhea try no other node.
             if isinstance(error, SoftError | FrameError | UnexpectedFrame):
                 self._write(p.SaslOutcome(p.SASL_AUTH))
-            self.lose()
-        elif self.state in _UNOPENED:
-            if self.state is State.SECOND_HEADER:
-                self._shared.chunks.append(AMQP_HEADER)
+            return 0
+        if self.state not in (OPEN, LEAVING):
+            if self._step is Step.SECOND_HEADER:
+                self._chunks.append(AMQP_HEADER)
             self._write_open(is_refusal=True)  # no `close` may come without it
-            self._discards_input = True
-            self._close(error)
-        elif self.state in _OPENED:
-            self._close(error)
-
-    def lose(self) -> None:
-        self._end(_CLOSED, NEVER_MS)
-
-    def _abort(self, error: AmqpError) -> None:
-        self.fail(error)
-        self._shared.events.append(ConnectionClosed(error.text))
-
-    def _close(self, error: AmqpError | None) -> None:
+            self._discard_input()
         self._shared.write_outcomes()
         self._write(p.Close(None if error is None else p.error_of(error)))
-        # Proton does not answer a forced close, and fails over only when the socket is closed.
-        if self._discards_input or isinstance(error, ConnectionForced):
-            self.lose()  # the shell lingers, so that the client can read why
-        else:
-            self._end(State.CLOSING, self._shared.now_ms + CLOSE_TIMEOUT_MS)
+        # Proton does not answer a forced close, and fails over only when the socket is closed. The shell lingers, so
+        # that the client can read why.
+        return 0 if self._discards_input or isinstance(error, ConnectionForced) else CLOSE_TIMEOUT_MS
 
-    def _on_deadline(self) -> None:
-        if self.state is State.LEAVING:
-            self.finish()
-            self._shared.events.append(ConnectionClosed("what came before its end was not answered in time"))
-            return
-        if self.state is not State.CLOSING:
-            self._shared.events.append(ConnectionClosed("handshake_timeout"))
-        self.lose()
-
-    def _end(self, state: State, deadline_ms: int) -> None:
-        self.state, self._deadline_ms = state, deadline_ms
-        self._heartbeats.begin(0, self._shared.now_ms)
+    def _release(self) -> None:
         for session in self.sessions.values():
             session.lose()
         self.sessions.clear()
-        if state is not State.CLOSING:
-            self._discards_input = True
-            self._buffer.clear()

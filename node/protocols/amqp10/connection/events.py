@@ -8,18 +8,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Generic, TypeVar
 
-from node.errors import AmqpError
-
 L = TypeVar("L")
-
-
-@dataclass(slots=True)
-class Login:
-    """Answer with `login_accepted`, `login_refused` or `fail`."""
-
-    mechanism: str
-    user: str
-    password: str
 
 
 @dataclass(slots=True)
@@ -57,18 +46,3 @@ class CreditChange(Enum):
 
     FLOW = auto()  # the client has set the credit, or drains it
     WINDOW = auto()  # the session can send again
-
-
-@dataclass(slots=True)
-class ConnectionClosing:
-    """Answer with `finish` when all earlier events are answered. `error` is None if the client has closed."""
-
-    error: AmqpError | None
-    reason: str
-
-
-@dataclass(slots=True)
-class ConnectionClosed:
-    """No event follows. `reason` is for the log."""
-
-    reason: str

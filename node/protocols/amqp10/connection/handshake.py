@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from node.connection.lifecycle import Login
 from node.errors import AccessRefused
 from node.limits import (
     AMQP10_IDLE_MS_MIN,
@@ -13,7 +14,6 @@ from node.limits import (
     HEARTBEATS_MISSED_MAX,
     MESSAGE_SIZE_BYTES_MAX_DEFAULT,
 )
-from node.protocols.amqp10.connection.events import Login
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
 from node.protocols.amqp10.wire.frames import FRAME_BYTES_MIN, encode_frame
 from node.protocols.amqp10.wire.performatives import Open

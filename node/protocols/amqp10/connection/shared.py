@@ -30,11 +30,11 @@ class Shared:
         "message_bytes_max", "now_ms", "outcomes", "partial_bytes",
     )  # fmt: skip
 
-    def __init__(self, *, message_bytes_max: int, now_ms: int) -> None:
+    def __init__(self, chunks: list[bytes], message_bytes_max: int) -> None:
         self.message_bytes_max = message_bytes_max
-        self.now_ms = now_ms
+        self.now_ms = 0
         self.frame_max = FRAME_BYTES_MIN
-        self.chunks: list[bytes] = []
+        self.chunks = chunks
         self.events: list[object] = []
         self.outcomes: list[tuple[int, int, int, Outcome]] = []
         self.leaving: dict[ChannelHandle, int] = {}

@@ -3,22 +3,15 @@
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any
 
+from node.connection.lifecycle import Login
 from node.errors import AmqpError, ResourceError
-from node.message.channel_events import ChannelClosed, ChannelClosing
 from node.message.content_header import ORIGINAL_PRIORITY
 from node.message.field_types import Table
-from node.protocols.amqp10.connection.connection import Connection, State
-from node.protocols.amqp10.connection.events import (
-    Attached,
-    ConnectionClosed,
-    ConnectionClosing,
-    Grown,
-    Login,
-    Opened,
-    Transfers,
-)
+from node.protocols.amqp10.connection.connection import Connection
+from node.protocols.amqp10.connection.events import Attached, Grown, Opened, Transfers
 from node.protocols.amqp10.connection.handshake import Amqp10Options
 from node.protocols.amqp10.connection.incoming import IncomingLink
 from node.protocols.amqp10.connection.link import Link
@@ -34,11 +27,9 @@ from node.protocols.amqp10.wire.performatives import Target
 from node.session.access import login
 from node.session.channels.channel import ClientChannel
 from node.session.channels.session import SessionWithChannels
-from node.session.clients.client import Handshake, Kind, Row
+from node.session.clients.client import Handshake, Row
 from node.session.context import SessionContext
 from node.session.flow_control import charges
-from node.session.interfaces import LoginRefused
-from node.session.monitoring.stats import connection_row
 from node.session.pending_requests import Runner, Script
 
 _LINK = charges.CHANNEL._replace(what="link")
@@ -60,7 +51,7 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
     core: Connection
     keeps_original = publishes_by_credit = renews_tokens = True
     default_priority = ORIGINAL_PRIORITY
-    protocol_label = "amqp10"
+    protocol, protocol_label = "AMQP 1-0", "amqp10"
 
     def __init__(
         self,
@@ -101,22 +92,14 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
         match event:
             case Attached(link):
                 self._attach(link)
-            case ChannelClosing(link) if link.session is not None:
-                link.session.handle(event)
-            case ChannelClosed(link) if link.session is not None:
-                link.session.lose()
             case Grown(size_bytes):
                 self._take(_LINK._replace(size_bytes=size_bytes))
-            case Login(mechanism, user, password):
-                self.requests.run(self._log_in, login.Credentials(mechanism, user, password), session=self)
+            case Login():
+                check = partial(login.authenticate, session=self, credentials=event, charge=charges.LOGIN)
+                self.log_in(check, self.core.login_accepted)
             case Opened(vhost):
-                self.requests.run(self._open, self._default_vhost if vhost is None else vhost, session=self)
-            case ConnectionClosing(error):
-                self._leave(is_clean=error is None)
-            case ConnectionClosed(reason):
-                if not self.vhost:
-                    self.context.outputs.append(LoginRefused(self.conn, self.user, reason))
-                self.lose()
+                vhost = self._default_vhost if vhost is None else vhost
+                self.log_in(partial(self._open, vhost=vhost), self.core.open_accepted)
 
     def _take(self, charge: charges.Charge) -> bool:
         """False: memory is short, and the connection is closed."""
@@ -124,39 +107,12 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
             self.fail(ResourceError(refusal))
         return not refusal
 
-    # The login
-
-    def _log_in(self, runner: Runner, credentials: login.Credentials) -> Script:
-        try:
-            yield from login.authenticate(runner, self, credentials, charges.LOGIN)
-        except login.LoginFailed:
-            self.core.login_refused()
-        except ResourceError as error:
-            self.fail(error)
-        else:
-            self.core.login_accepted()
-        self._read_on()
-
     def _open(self, runner: Runner, vhost: str) -> Script:
         for name, value in (self.core.peer_open.properties or {}).items():
             with suppress(AmqpError):  # they are only shown
                 self._properties |= to_table({name: value})
-        if not self._take(charges.LOGIN.with_table(self._properties)):
-            return
-        try:
-            yield from self.enter(runner, vhost)
-        except AmqpError as error:
-            error.drop_traceback()
-            # RabbitMQ's Python client dials again without showing the reason.
-            self.context.outputs.append(LoginRefused(self.conn, self.user, error.text))
-            self.fail(error)
-        else:
-            self.core.open_accepted()
-            self._read_on()
-
-    def _read_on(self) -> None:
-        self.receive(b"")
-        self._set_timer()
+        login.take(self, charges.LOGIN.with_table(self._properties))
+        yield from self.enter(runner, vhost)
 
     # Links
 
@@ -221,14 +177,11 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
             "{1,0}", core.mechanism, self._properties, self._timeout_s, core.frame_max, core.channel_max
         )
 
-    def rows(self, kind: Kind) -> Iterable[Row]:
-        core = self.core
-        if kind == "connections":
-            row = connection_row(
-                self, "AMQP 1-0", len(core.sessions), is_closing=core.state is not State.RUNNING
-            )
-            return [row | {"container_id": core.peer_open.container_id}]
-        return (row | {"channel_number": 0} for row in self.consumer_rows()) if kind == "consumers" else ()
+    def connection_details(self) -> Row:
+        return {"channels": len(self.core.sessions), "container_id": self.core.peer_open.container_id}
+
+    def consumer_rows(self) -> Iterator[Row]:
+        return (row | {"channel_number": 0} for row in super().consumer_rows())
 
     def session_rows(self) -> Iterable[Row]:
         return map(session_row, list(self.core.sessions.values()))

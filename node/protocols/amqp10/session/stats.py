@@ -5,6 +5,7 @@ from typing import Any
 
 from node.errors import AmqpError
 from node.limits import AMQP10_WINDOW_FRAMES
+from node.message.field_types import shown
 from node.protocols.amqp10.connection.incoming import IncomingLink
 from node.protocols.amqp10.connection.link import Link
 from node.protocols.amqp10.connection.outgoing import OutgoingLink
@@ -14,7 +15,6 @@ from node.protocols.amqp10.session.arguments import to_table
 from node.protocols.amqp10.session.publishing import PublishingLink
 from node.protocols.amqp10.wire.types import Described
 from node.session.clients.client import Row
-from node.session.monitoring.stats import shown
 
 _SETTLE_MODES = ("unsettled", "settled", "mixed")
 

@@ -18,7 +18,6 @@ from node.session.clients.connection import Flushable
 from node.session.clients.sequencer import Sequencer
 from node.session.context import SessionContext
 from node.session.flow_control import charges
-from node.session.interfaces import Fault, LoginRefused, RequestRefused
 from node.session.pending_requests import Script
 
 T = TypeVar("T")
@@ -69,12 +68,7 @@ class MqttClient(ClientSession):
 
     @property
     def protocol(self) -> str:
-        """As the HTTP API names it."""
         return "Web " * self.is_websocket + PROTOCOLS[self.mqtt.version]
-
-    @property
-    def is_logging_in(self) -> bool:
-        return self.mqtt.is_connecting
 
     @property
     def handshake(self) -> Handshake:
@@ -141,12 +135,7 @@ class MqttClient(ClientSession):
             self.context.stalled[self.conn] = self
 
     def log(self, reason: str) -> None:
-        if self.vhost:
-            self.context.outputs.append(
-                RequestRefused(self.conn, f"MQTT client {self.client_id[:100]!r}: {reason}")
-            )
-        else:
-            self.context.outputs.append(LoginRefused(self.conn, self.user, reason))
+        super().log(f"MQTT client {self.client_id[:100]!r}: {reason}" if self.vhost else reason)
 
     def leave(self, refusal: Refusal) -> None:
         """Close the connection. What the client has sent so far still takes effect."""
@@ -163,8 +152,7 @@ class MqttClient(ClientSession):
 
     def refusal_for(self, error: AmqpError) -> Refusal:
         if isinstance(error, InternalError):
-            error.add_note(f"MQTT client {self.peer}, user '{self.user}', vhost '{self.vhost}'")
-            self.context.outputs.append(Fault(self.conn, error))
+            self.report_fault(error)
             return Refusal(Reason.UNSPECIFIED_ERROR, error.text)
         if isinstance(error, ResourceError):
             return Refusal(Reason.QUOTA_EXCEEDED, error.text)

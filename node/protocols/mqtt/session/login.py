@@ -4,6 +4,7 @@ from collections.abc import Generator
 from typing import Any, Final
 from urllib.parse import unquote
 
+from node.connection.lifecycle import Login
 from node.errors import AmqpError, ResourceError
 from node.limits import NAME_BYTES_MAX
 from node.protocols.mqtt.connection.events import Connect
@@ -13,7 +14,6 @@ from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.access import login
 from node.session.access.access_control import vhost_error
-from node.session.access.login import Credentials
 from node.session.access.token_scopes import TryLater, is_token
 from node.session.flow_control.charges import LOGIN, Charge
 
@@ -57,21 +57,21 @@ def check_vhost(session: MqttClient, vhost: str) -> None:
         )
 
 
-def _credentials(session: MqttClient, connect: Connect) -> tuple[Credentials, str | None]:
+def _credentials(session: MqttClient, connect: Connect) -> tuple[Login, str | None]:
     """With the vhost that the user name has chosen, if any."""
     options = session.service.options
     if options.logs_in_by_certificate and session.certified_user:
-        return Credentials("EXTERNAL", session.certified_user, ""), None
+        return Login("EXTERNAL", session.certified_user, ""), None
     if not (connect.user or connect.password):
         if options.anonymous_login is None:
             error = login.refuse(
                 session, "anonymous clients are not allowed: give a user name and a password"
             )
             raise Refusal(Reason.NOT_AUTHORIZED, error.text, is_in_log=True)
-        return Credentials("PLAIN", *options.anonymous_login), None
+        return Login("PLAIN", *options.anonymous_login), None
     password = (connect.password or b"").decode("utf-8", "surrogateescape")
     vhost, user = _split_name(session, connect.user or "", password)
-    return Credentials("PLAIN", user, password), vhost
+    return Login("PLAIN", user, password), vhost
 
 
 def _split_name(session: MqttClient, name: str, password: str) -> tuple[str | None, str]:
@@ -92,7 +92,7 @@ def _split_name(session: MqttClient, name: str, password: str) -> tuple[str | No
     return next(stored, readings[0])
 
 
-def _default_vhost(session: MqttClient, credentials: Credentials) -> str:
+def _default_vhost(session: MqttClient, credentials: Login) -> str:
     lookups = [(VHOSTS_BY_CERTIFICATE, credentials.user)] if credentials.mechanism == "EXTERNAL" else []
     for name, key in (*lookups, (VHOSTS_BY_PORT, str(session.local.address.port))):
         parameter = session.node.metadata.parameters.get("", "", name)

@@ -2,8 +2,7 @@
 
 from typing import Final
 
-from node.errors import AmqpError
-from node.protocols.mqtt.wire.reasons import Reason
+from node.protocols.mqtt.wire.reasons import PacketError, Reason
 
 _TEMPORARY: Final = frozenset(
     (
@@ -17,12 +16,11 @@ _TEMPORARY: Final = frozenset(
 _ROUTINE: Final = _TEMPORARY - {Reason.SERVER_BUSY}
 
 
-class Refusal(AmqpError):
-    """It is an `AmqpError`, because that is how a script refuses its request. `is_in_log`: already."""
+class Refusal(PacketError):
+    """A script raises it to refuse its request. `is_in_log`: already."""
 
     def __init__(self, reason: Reason, text: str, *, is_in_log: bool = False) -> None:
-        super().__init__(text)
-        self.reason = reason
+        super().__init__(reason, text)
         self.is_logged = not is_in_log and reason not in _ROUTINE
 
     @property

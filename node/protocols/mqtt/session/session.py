@@ -12,6 +12,7 @@ from cluster.types import METADATA_GROUP
 from node.broker.effects import AskedToLeave, SessionOpened
 from node.broker.queues import commands
 from node.broker.topics.subscriptions import Subscription
+from node.connection.lifecycle import LOGGING_IN
 from node.errors import AmqpError
 from node.limits import SHUTDOWN_RELEASE_TIMEOUT_MS
 from node.protocols.mqtt.connection.events import (
@@ -23,7 +24,7 @@ from node.protocols.mqtt.connection.events import (
     Subscribe,
     Unsubscribe,
 )
-from node.protocols.mqtt.session import connecting, stats, takeover
+from node.protocols.mqtt.session import connecting, takeover
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.delivery.backlog import Backlog
 from node.protocols.mqtt.session.delivery.outbound import Outbound
@@ -36,12 +37,14 @@ from node.protocols.mqtt.session.subscribing.subscriptions import Subscriptions
 from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.access import readers
+from node.session.channels.holder import ConsumerOptions
 from node.session.clients import client_events
-from node.session.clients.client import EXPIRED, Kind, Row
+from node.session.clients.client import EXPIRED, Row
 from node.session.clients.sequencer import Sequencer
 from node.session.context import SessionContext
 from node.session.flow_control import charges
 from node.session.flow_control.accounting import EVENT_BYTES
+from node.session.monitoring.stats import consumer_row
 from node.session.pending_requests import NoReply, Runner, Script
 
 EARLY_PAUSE_BYTES: Final = 64 << 10
@@ -164,25 +167,30 @@ class MqttSession(MqttClient):
         self.received_bytes += len(data)
         self.read_count += 1
         mqtt = self.mqtt
-        events = mqtt.receive_data(data, self.node.now_ms(), self.node.cluster_ms())
+        mqtt.wall_ms = self.node.cluster_ms()
+        events = mqtt.receive_data(data, self.node.now_ms())
         if mqtt.partial_bytes != self.partial_bytes and not self.ended:
             self.context.input_budget.reserve(self, mqtt.partial_bytes)
-            if self.partial_bytes > EARLY_PAUSE_BYTES and self._end_pause is None and mqtt.is_connecting:
+            if (
+                self.partial_bytes > EARLY_PAUSE_BYTES
+                and self._end_pause is None
+                and mqtt.state is LOGGING_IN
+            ):
                 self._end_pause = self.context.pressure.pause_for_a_while(self)
         if mqtt.new_alias_bytes:
             self.context.memory.pace(self, charges.ALIAS.plus(mqtt.new_alias_bytes))
             mqtt.new_alias_bytes = 0
         if events:
-            self._handle(events)
+            self.handle(events)
         if mqtt.has_output:
             self.context.dirty[self.conn] = self
 
     def answer_ping(self, data: bytes) -> bytes:
         return self.mqtt.answer_ping(data, self.node.now_ms())
 
-    def _handle(self, events: Iterable[object]) -> None:
+    def handle(self, received: Iterable[object]) -> None:
         batch: Batch | None = None
-        for event in events:
+        for event in received:
             if self.ended:
                 return
             if type(event) is Publish:
@@ -276,6 +284,7 @@ class MqttSession(MqttClient):
         yield from self._kept.resume(opened)
 
     def _accept(self, packet: Connect, opened: SessionOpened) -> Script:
+        self.mqtt.now_ms = self.node.now_ms()
         self.mqtt.accept(
             is_present=opened.is_present,
             assigned_id="" if packet.client_id else self.client_id,
@@ -295,14 +304,6 @@ class MqttSession(MqttClient):
         self.touch()
         if opened.is_present and not self.mqtt.closing:
             yield from self._kept.rejoin_shares()
-
-    def on_timer(self, now_ms: int) -> None:
-        self._handle(self.mqtt.tick(now_ms))
-        if not self.mqtt.closing:
-            self.set_timer()
-
-    def set_timer(self) -> None:
-        self.context.timers.at(self.mqtt.due_ms, self)
 
     # Rights
 
@@ -408,9 +409,6 @@ class MqttSession(MqttClient):
 
     # For the node
 
-    def notify_blocked(self, _reason: str | None) -> bool:
-        return False
-
     @property
     def consumes(self) -> bool:
         return self._subscriptions is not None and self._subscriptions.has_consumers
@@ -419,5 +417,15 @@ class MqttSession(MqttClient):
         is_known = group in (METADATA_GROUP, self.home)
         return is_known or (self._subscriptions is not None and self._subscriptions.is_known_to(group))
 
-    def rows(self, kind: Kind) -> Iterable[Row]:
-        return stats.rows(self, self._subscriptions, kind)
+    def connection_details(self) -> Row:
+        return {
+            "client_id": self.client_id,
+            "clean_session": not self.is_kept,
+            "subscriptions": len(self.filters),
+        }
+
+    def consumer_rows(self) -> Iterable[Row]:
+        if (subscriptions := self._subscriptions) is not None:
+            for consumer in list(subscriptions.consumers()):
+                row = consumer_row(self, consumer, consumer.queue, ConsumerOptions({}))
+                yield row | {"prefetch_count": min(consumer.window, subscriptions.outbound.window)}

@@ -2,6 +2,8 @@
 
 from enum import IntEnum
 
+from node.errors import AmqpError
+
 
 class Reason(IntEnum):
     SUCCESS = 0x00
@@ -59,13 +61,15 @@ DISCONNECT_REASONS = frozenset(
 """Of both directions (3.14.2.1)."""
 
 
-class PacketError(Exception):
+class PacketError(AmqpError):
     """A client has broken a rule or a limit. Its connection ends."""
 
     def __init__(self, reason: Reason, text: str) -> None:
         super().__init__(text)
         self.reason = reason
-        self.text = text
+
+    def __str__(self) -> str:
+        return self.text
 
 
 def malformed(text: str) -> PacketError:

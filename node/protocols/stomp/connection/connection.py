@@ -1,26 +1,26 @@
 """One STOMP connection, from its first byte to its last frame.
 
-Its states follow each other in the order of `State`, and any but the last may be skipped. An error waits in LEAVING
-until the frames before it have their receipts. So the client knows which of its messages are stored.
+An error waits in LEAVING until the frames before it have their receipts. So the client knows which of its messages are
+stored.
 """
 
-from enum import Enum, auto
-from typing import Any, Final
+from typing import Any
 
-from node.connection.heartbeats import Heartbeats
-from node.errors import AmqpError, ConnectionForced, FrameError, PreconditionFailed
-from node.limits import (
-    HANDSHAKE_TIMEOUT_MS,
-    LEAVING_TIMEOUT_MS,
-    NEVER_MS,
-    STOMP_HEAD_BYTES_MAX,
-    STOMP_LOGIN_TIMEOUT_MS,
-    UNREAD_BYTES_MAX,
+from node.connection.lifecycle import (
+    CLOSED,
+    HANDSHAKE,
+    LEAVING,
+    LOGGING_IN,
+    OPEN,
+    Events,
+    ProtocolConnection,
+    State,
 )
-from node.protocols.stomp.connection.events import Closed, Disconnect
+from node.errors import AmqpError, ConnectionForced, FrameError, PreconditionFailed
+from node.limits import STOMP_HEAD_BYTES_MAX
+from node.protocols.stomp.connection.events import Disconnect
 from node.protocols.stomp.connection.handshake import Agreement, negotiate
 from node.protocols.stomp.connection.receipts import Receipts
-from node.protocols.stomp.connection.receive_buffer import ReceiveBuffer
 from node.protocols.stomp.connection.requests import Names, Requests
 from node.protocols.stomp.connection.subscriptions import Subscriptions
 from node.protocols.stomp.options import StompOptions
@@ -37,112 +37,59 @@ from node.protocols.stomp.wire.frames import (
 from node.protocols.stomp.wire.sends import scan_sends
 
 
-class State(Enum):
-    NEW = auto()
-    LOGGING_IN = auto()  # input is kept
-    RUNNING = auto()
-    LEAVING = auto()  # input is dropped, and earlier frames are still answered
-    CLOSED = auto()
+class Connection(ProtocolConnection):
+    """It is also the `ChannelHandle` of its only channel."""
 
+    __slots__ = ("_last_seq", "_options", "_requests", "agreement", "number", "receipts", "session")
 
-NEW, LOGGING_IN, RUNNING, LEAVING, CLOSED = State
-
-_TIMEOUTS: Final = {
-    NEW: "no CONNECT frame has come in time",
-    LOGGING_IN: "the login could not be checked in time",
-    LEAVING: "the last frames could not be completed in time",
-}
-
-
-class Connection:
-    """A `CoreWithChannels`, and the `ChannelHandle` of its only channel."""
-
-    __slots__ = (
-        "_buffer", "_deadline_ms", "_error", "_heartbeats", "_last_seq", "_now_ms", "_options", "_output",
-        "_requests", "agreement", "number", "reading_paused", "receipts", "session", "state",
-    )  # fmt: skip
-
-    client_closes_first = False
+    heartbeat_frame = HEARTBEAT
 
     def __init__(self, options: StompOptions, now_ms: int) -> None:
+        super().__init__(now_ms)
         self._options = options
-        self._now_ms = now_ms
-        self._deadline_ms = now_ms + HANDSHAKE_TIMEOUT_MS
-        self._buffer = ReceiveBuffer()
-        self._output: list[bytes] = []
-        self._heartbeats = Heartbeats()
-        self._requests: Requests | None = None  # only while RUNNING
-        self._error: AmqpError | None = None  # for `finish`
+        self._requests: Requests | None = None  # only while OPEN
         self._last_seq = 0  # of the frame that ends the connection; 0: none with a number does
-        self.state = NEW
         self.agreement = Agreement()
         self.receipts = Receipts()
         self.number = 0
         self.session: Any = None
-        self.reading_paused = False
-
-    @property
-    def arrived_bytes(self) -> int:
-        return self._buffer.size_bytes
-
-    @property
-    def partial_bytes(self) -> int:
-        return self._buffer.reserved_bytes
-
-    @property
-    def is_leaving(self) -> bool:
-        return self.state is LEAVING
-
-    @property
-    def closing(self) -> bool:
-        return self.state is CLOSED
 
     # Input
 
-    def receive_data(self, data: bytes, now_ms: int) -> list[object]:
-        self._now_ms = self._heartbeats.received_ms = now_ms
-        if (requests := self._requests) is not None:
-            self._read_requests(requests, self._buffer.take(data))
-            events, requests.events = requests.events, []
-            return events
-        if self.state is NEW:
-            try:
-                return self._read_connect(self._buffer.take(data))
-            except AmqpError as error:
-                return self._abort(error)
-        if self.state is LOGGING_IN:
-            self._buffer.keep(data)
-            if self.partial_bytes > UNREAD_BYTES_MAX:
-                return self._abort(FrameError(f"more than {UNREAD_BYTES_MAX} bytes came before CONNECTED"))
-        return []
-
-    def _read_connect(self, data: bytes) -> list[object]:
-        frame = self._read_frame(data, skip_gap(data, 0), None, STOMP_HEAD_BYTES_MAX)
+    def _shake_hands(self, data: bytes, offset: int, events: Events) -> int:
+        frame = self._read_frame(data, skip_gap(data, offset), None, STOMP_HEAD_BYTES_MAX)
         if frame is None:
-            return []
+            return len(data)
         self.agreement, connect = negotiate(frame, self._options.heartbeat_ms_min)
-        self._enter(LOGGING_IN, self._now_ms + STOMP_LOGIN_TIMEOUT_MS)
-        self._buffer.keep(data[skip_gap(data, frame.end) :])
-        return [connect]
+        self._enter(LOGGING_IN)
+        events.append(connect)
+        return skip_gap(data, frame.end)
 
-    def _read_requests(self, requests: Requests, data: bytes) -> None:
-        offset, receipt = 0, None
+    def _refuse_early_bytes(self, events: Events) -> None:
+        self._abort(FrameError(f"more than {self.early_bytes_max} bytes came before CONNECTED"), events)
+
+    def _read(self, data: bytes, events: Events) -> None:
+        requests, offset, receipt = self._requests, 0, None
+        assert requests is not None, "in any other state than OPEN, input is discarded"
         try:
             while True:
                 receipt = None
                 offset = self._read_plain(requests, data, skip_gap(data, offset))
                 frame = self._read_frame(data, offset, self.agreement.version, self._options.body_bytes_max)
                 if frame is None:
-                    return
+                    break
                 offset, receipt = frame.end, frame.headers.get(b"receipt")
                 if frame.command == b"DISCONNECT":
                     self._last_seq = requests.step(Disconnect(), receipt)
+                    self.leave()
                     break
                 requests.handle(frame)
         except AmqpError as error:
             error.drop_traceback()
             requests.step(error, receipt)
-        self._enter(LEAVING, self._now_ms + LEAVING_TIMEOUT_MS)
+            self.leave()
+        events += requests.events
+        requests.events = []
 
     def _read_plain(self, requests: Requests, data: bytes, offset: int) -> int:
         """The hot path. Returns the offset of the first frame that it does not take."""
@@ -164,38 +111,18 @@ class Connection:
             return None
         frame = read_frame(data, offset, version, bytes_max)
         if isinstance(frame, Incomplete):
-            self._buffer.keep(data[offset:], frame)
+            self._buffer.keep(data[offset:], *frame)
             return None
         return frame
 
-    # Time
-
-    @property
-    def due_ms(self) -> int:
-        return NEVER_MS if self.state is CLOSED else min(self._deadline_ms, self._heartbeats.due_ms)
-
-    def tick(self, now_ms: int) -> list[object]:
-        self._now_ms = now_ms
-        if now_ms >= self._deadline_ms:
-            return self._abort(self._error or ConnectionForced(_TIMEOUTS[self.state]))
-        if self.reading_paused:
-            self._heartbeats.received_ms = now_ms
-        if self._heartbeats.is_client_dead(now_ms):
-            interval_ms = self._heartbeats.interval_ms
-            return self._abort(ConnectionForced(f"missed heartbeats from client, interval: {interval_ms} ms"))
-        if self._heartbeats.is_due(now_ms):
-            self.send([HEARTBEAT])
-        return []
-
     # Output
 
-    def accept(self, names: Names, now_ms: int) -> Subscriptions:
+    def accept(self, names: Names) -> Subscriptions:
         """The client has logged in. Call `receive_data` next, for what it has sent meanwhile."""
         version, send_ms, receive_ms = self.agreement
-        self._now_ms = now_ms
-        self._enter(RUNNING, NEVER_MS)
+        self._enter(OPEN)
         self._requests = Requests(self, self.receipts, version, names)
-        self._heartbeats.begin(receive_ms, now_ms, send_ms=send_ms)
+        self._heartbeats.begin(receive_ms, self.now_ms, send_ms=send_ms)
         server, intervals_ms = self._options.server, (send_ms, receive_ms)
         self.send(
             [connected_frame(version, server=server, session=names.session_id, heartbeat_ms=intervals_ms)]
@@ -203,17 +130,12 @@ class Connection:
         return self._requests.subscriptions
 
     def send(self, frames: list[bytes]) -> None:
-        if frames and self.state is not CLOSED:
-            self._output += frames
-            self._heartbeats.sent_ms = self._now_ms
-
-    @property
-    def has_output(self) -> bool:
-        return bool(self._output)
+        if self.state is not CLOSED:
+            self._chunks += frames
 
     def data_to_send(self) -> list[bytes]:
         """On a WebSocket, each element is one frame."""
-        output, self._output = self._output, []
+        output = super().data_to_send()
         return output if self._options.is_websocket or not output else [b"".join(output)]
 
     def confirm(self, ranges: list[tuple[int, int]], *, ok: bool = True) -> None:
@@ -243,15 +165,10 @@ class Connection:
         if self._error is None or (seq and not 0 < self._last_seq <= seq):
             self._error, self._last_seq = error, seq
 
-    def leave(self, deadline_ms: int) -> None:
+    def leave(self) -> None:
         """Emit no more events, and wait for `finish`."""
-        if self.state is not CLOSED:
-            self._enter(LEAVING, min(deadline_ms, self._deadline_ms))
-
-    def close_later(self, error: AmqpError, deadline_ms: int) -> None:
-        if self.state is not LEAVING:
-            self.blame(error, 0)
-        self.leave(deadline_ms)
+        if self.state is OPEN:
+            self._enter(LEAVING)
 
     def finish(self) -> None:
         """The channel calls this before the session does. Only then are the client's private queues gone."""
@@ -264,21 +181,20 @@ class Connection:
             self.send([error_frame(self._error, receipt, self.agreement.version)])
         self.lose()
 
-    def fail(self, error: AmqpError) -> None:
+    def _say_farewell(self, error: AmqpError | None) -> int:
+        assert error is not None, "`finish` answers a DISCONNECT"
         self.send([error_frame(error, None, self.agreement.version)])
-        self.lose()
+        return 0
 
-    def lose(self) -> None:
-        self._enter(CLOSED, NEVER_MS)
+    def _time_out(self, reason: str, events: Events) -> None:
+        if self.state is HANDSHAKE:
+            reason = "no CONNECT frame has come in time"
+        elif self.state is OPEN:
+            reason = f"missed heartbeats from client, interval: {self.agreement.receive_ms} ms"
+        self._abort(self._error or ConnectionForced(reason), events)
 
-    def _abort(self, error: AmqpError) -> list[object]:
-        self.fail(error)
-        return [Closed(error.text.strip())]
-
-    def _enter(self, state: State, deadline_ms: int) -> None:
-        assert state.value >= self.state.value, (self.state, state)
-        self.state, self._deadline_ms = state, deadline_ms
+    def _enter(self, state: State, timeout_ms: int = 0) -> None:
+        super()._enter(state, timeout_ms)
         if state in (LEAVING, CLOSED):
             self._requests = None
-            self._heartbeats.interval_ms = 0  # the client may fall silent
-            self._buffer.clear()
+            self._discard_input()

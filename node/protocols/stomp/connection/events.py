@@ -15,12 +15,6 @@ class Connect(NamedTuple):
     host: str | None
 
 
-class Closed(NamedTuple):
-    """The connection has ended by itself. `reason` is for the log."""
-
-    reason: str
-
-
 class SendDetails(NamedTuple):
     """The `details` of a `Publish`; see `Sends`."""
 

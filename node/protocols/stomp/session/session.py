@@ -1,12 +1,11 @@
 """The session of one STOMP connection: its login, its stats and its end."""
 
-from collections.abc import Iterable
 from functools import partial
 
+from node.connection.lifecycle import Login
 from node.errors import AmqpError, NotAllowed
-from node.limits import LEAVING_TIMEOUT_MS
-from node.protocols.stomp.connection.connection import RUNNING, Connection
-from node.protocols.stomp.connection.events import Closed, Connect
+from node.protocols.stomp.connection.connection import Connection
+from node.protocols.stomp.connection.events import Connect
 from node.protocols.stomp.connection.requests import Names
 from node.protocols.stomp.options import StompOptions
 from node.protocols.stomp.session.channel import StompChannel
@@ -17,11 +16,9 @@ from node.session.access import login
 from node.session.access.access_control import vhost_error
 from node.session.channels.channel import ClientChannel
 from node.session.channels.session import SessionWithChannels
-from node.session.clients.client import Handshake, Kind, Row
+from node.session.clients.client import Handshake
 from node.session.context import SessionContext
 from node.session.flow_control import charges
-from node.session.interfaces import LoginRefused, RequestRefused
-from node.session.monitoring.stats import connection_row
 from node.session.pending_requests import Runner, Script
 from node.session.topology.declare import SERVER_NAME_PREFIX
 from node.session.topology.lookup import generate_name
@@ -30,7 +27,7 @@ from node.session.topology.lookup import generate_name
 class StompSession(SessionWithChannels[StompChannel]):
     """The `ClientSession` of STOMP. A client knows nothing of its one channel, so no limit or statistic counts it."""
 
-    __slots__ = ("_certified_user", "_mechanism", "_options")
+    __slots__ = ("_certified_user", "_mechanism", "_options", "_wanted_vhost")
 
     core: Connection
 
@@ -48,10 +45,10 @@ class StompSession(SessionWithChannels[StompChannel]):
         super().__init__(context, conn, peer=peer, is_loopback=is_loopback, core=core)
         self._options = options
         self._certified_user = certified_user
-        self._mechanism = "PLAIN"
+        self._mechanism, self._wanted_vhost = "PLAIN", options.vhost
 
     @property
-    def _protocol(self) -> str:
+    def _family(self) -> str:
         return "Web STOMP" if self._options.is_websocket else "STOMP"
 
     @property
@@ -61,75 +58,57 @@ class StompSession(SessionWithChannels[StompChannel]):
     @property
     def handshake(self) -> Handshake:
         version, _, receive_ms = self.core.agreement
-        term = f"{{'{self._protocol}',\"{version}\"}}"
+        term = f"{{'{self._family}',\"{version}\"}}"
         return Handshake(term, self._mechanism, {"product": "STOMP client"}, receive_ms // 1000)
 
-    def rows(self, kind: Kind) -> Iterable[Row]:
-        if kind == "connections":
-            protocol = f"{self._protocol} {self.core.agreement.version}"
-            return [connection_row(self, protocol, 0, is_closing=self.core.state is not RUNNING)]
-        return self.consumer_rows() if kind == "consumers" else []
-
-    def notify_blocked(self, _reason: str | None) -> bool:
-        return False
+    @property
+    def protocol(self) -> str:
+        return f"{self._family} {self.core.agreement.version}"
 
     def receive(self, data: bytes) -> None:
         super().receive(data)
         if self.core.session is not None:
             self.core.session.charge_receipts()
         if self.core.is_leaving:
-            self._set_timer()
-
-    def _control(self, event: object) -> None:
-        match event:
-            case Connect():
-                self.requests.run(self._log_in, event, session=self)
-            case Closed(reason):
-                line = (
-                    RequestRefused(self.conn, reason)
-                    if self.vhost
-                    else LoginRefused(self.conn, self.user, reason)
-                )
-                self.context.outputs.append(line)
-                self.lose()
+            self.set_timer()
 
     # The login
 
-    def _log_in(self, runner: Runner, connect: Connect) -> Script:
-        vhost = connect.host or self._options.vhost
+    def _control(self, event: object) -> None:
+        if isinstance(event, Connect):
+            self.log_in(partial(self._check, connect=event), self._open)
+
+    def _check(self, runner: Runner, connect: Connect) -> Script:
+        vhost = self._wanted_vhost = connect.host or self._options.vhost
         charge = charges.LOGIN.plus(charges.CHANNEL.size_bytes + sum([len(each or "") for each in connect]))
-        try:
-            credentials = self._credentials(connect, vhost)
-            self._mechanism = credentials.mechanism
-            yield from login.authenticate(runner, self, credentials, charge)
-            yield from self.enter(runner, vhost)
-        except login.LoginFailed:
+        credentials = self._credentials(connect, vhost)
+        self._mechanism = credentials.mechanism
+        yield from login.authenticate(runner, self, credentials, charge)
+        yield from self.enter(runner, vhost)
+
+    def _word_refusal(self, error: AmqpError) -> AmqpError:
+        if isinstance(error, login.LoginFailed):
             text = (
                 f"Access refused for user '{self.user}'"
                 if self.user
                 else "Missing login or passcode header(s)"
             )
-            self.fail(StompError("Bad CONNECT", text))
-        except NotAllowed as error:
-            error.drop_traceback()
-            self.context.outputs.append(LoginRefused(self.conn, self.user, error.text))
+        elif isinstance(error, NotAllowed):
+            vhost = self._wanted_vhost
             text = f"Virtual host '{vhost}' access denied" if vhost_error(self, vhost) else error.text
-            self.fail(StompError("Bad CONNECT", text))
-        except AmqpError as error:
-            error.drop_traceback()
-            self.fail(error)
         else:
-            self._open()
+            return error
+        return StompError("Bad CONNECT", text)
 
-    def _credentials(self, connect: Connect, vhost: str) -> login.Credentials:
+    def _credentials(self, connect: Connect, vhost: str) -> Login:
         """A token needs no login. Raises LoginFailed."""
         if not connect.login and self._options.logs_in_by_certificate and self._certified_user:
-            return login.Credentials("EXTERNAL", self._certified_user, "", vhost)
+            return Login("EXTERNAL", self._certified_user, "", vhost)
         if connect.login or connect.passcode:
-            return login.Credentials("PLAIN", connect.login or "", connect.passcode or "", vhost)
+            return Login("PLAIN", connect.login or "", connect.passcode or "", vhost)
         if self._options.anonymous_login is None:
             raise login.refuse(self, "anonymous clients are not allowed: give a login and a passcode")
-        return login.Credentials("PLAIN", *self._options.anonymous_login, vhost)
+        return Login("PLAIN", *self._options.anonymous_login, vhost)
 
     def _open(self) -> None:
         names = Names(
@@ -138,22 +117,21 @@ class StompSession(SessionWithChannels[StompChannel]):
         channel = StompChannel(
             self,
             self.core,
-            self.core.accept(names, self.node.now_ms()),
+            self.core.accept(names),
             prefetch=self._options.prefetch,
             start=start,
             leave=self._leave_in_order,
             on_end=self.channel_closed,
         )
         self.core.session = self.channels[channel.id] = channel
-        self._set_timer()
-        self.receive(b"")
 
     # The end
 
     def _leave_in_order(self) -> None:
-        self.core.leave(self.node.now_ms() + LEAVING_TIMEOUT_MS)
-        self._set_timer()
+        self.core.now_ms = self.node.now_ms()
+        self.core.leave()
+        self.set_timer()
         self._leave(is_clean=True)
 
     def _forget_channel(self, channel: ClientChannel) -> None:
-        """It was never counted."""
+        """STOMP's one channel counts for no limit."""

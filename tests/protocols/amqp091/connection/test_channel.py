@@ -4,13 +4,13 @@ import struct
 
 import pytest
 
+from node.connection.lifecycle import ConnectionClosing, State
 from node.errors import NotAllowed, NotFound, PreconditionFailed
 from node.message.channel_events import ChannelClosing, Disposition, Publish, Request, Settle
 from node.message.published_run import PublishedRun
 from node.protocols.amqp091.connection.content import parse_publish
-from node.protocols.amqp091.connection.events import ChannelOpened, ConnectionClosing, Event
+from node.protocols.amqp091.connection.events import ChannelOpened, Event
 from node.protocols.amqp091.connection.handshake import AmqpOptions
-from node.protocols.amqp091.connection.states import ConnectionState
 from node.protocols.amqp091.wire.methods import (
     AccessRequest,
     BasicAck,
@@ -338,7 +338,7 @@ def test_unfinished_contents_are_bounded() -> None:
             moved = piece[:1] + struct.pack(">H", number) + piece[3:]
             # The heartbeat after it makes the codec hand out what it would else keep until the body is there.
             pair.receive(moved + b"\x08\0\0\0\0\0\0\xce")
-        if pair.server.state is ConnectionState.CLOSING:
+        if pair.server.state is State.CLOSING:
             break
     assert number < 20
     (gone,) = pair.to_client()

@@ -5,10 +5,10 @@ from types import FrameType
 
 import pytest
 
+from node.connection.lifecycle import ConnectionClosed, ConnectionClosing, State
 from node.errors import ConnectionForced, NotFound
 from node.message.channel_events import ChannelClosed, ChannelClosing, Request
-from node.protocols.amqp091.connection.events import ChannelOpened, ConnectionClosed, ConnectionClosing
-from node.protocols.amqp091.connection.states import ConnectionState
+from node.protocols.amqp091.connection.events import ChannelOpened
 from node.protocols.amqp091.wire.methods import (
     BasicAck,
     ChannelClose,
@@ -184,8 +184,8 @@ def test_answers_go_before_connection_close_ok() -> None:
     pair.client.close()
     pair.client.open_channel(2)
     *_, closing = pair.to_server()
-    assert closing == ConnectionClosing(None, "closed by the client: 200 Goodbye")
-    assert pair.server.state is ConnectionState.LEAVING
+    assert closing == ConnectionClosing(None)
+    assert pair.server.state is State.LEAVING
     assert pair.receive(b"more") == pair.server.tick(pair.now_ms + 9_999) == pair.to_client() == []
     channel.send(DECLARED)
     pair.server.finish()
@@ -202,7 +202,7 @@ def test_answers_go_before_the_error_that_ends_the_connection() -> None:
     channel.send(DECLARED)
     pair.server.finish()
     assert pair.to_client() == [Replied(1, DECLARED), UNKNOWN_METHOD]
-    assert pair.server.state is ConnectionState.CLOSING
+    assert pair.server.state is State.CLOSING
     pair.to_server()
     assert pair.server.closing
 

@@ -4,20 +4,13 @@ import random
 
 import pytest
 
-from node.errors import ConnectionForced, NotAllowed
+from node.connection.lifecycle import ConnectionClosed, ConnectionClosing, Login, State
+from node.errors import AccessRefused, ConnectionForced, NotAllowed
 from node.message.channel_events import Disposition, Publish, Settle
 from node.message.codec import skip
 from node.protocols.amqp091.connection.connection import Connection
-from node.protocols.amqp091.connection.events import (
-    ChannelOpened,
-    ConnectionClosed,
-    ConnectionClosing,
-    Event,
-    Login,
-    Open,
-)
+from node.protocols.amqp091.connection.events import ChannelOpened, Event, Open
 from node.protocols.amqp091.connection.handshake import AmqpOptions
-from node.protocols.amqp091.connection.states import ConnectionState
 from node.protocols.amqp091.wire.methods import (
     ConnectionBlocked,
     ConnectionStartOk,
@@ -56,7 +49,7 @@ def test_handshake_shows_what_the_server_can() -> None:
 def test_client_properties_are_kept() -> None:
     """For the stats: it may be anything."""
     properties = {"product": "probe", "connection_name": "one", "capabilities": "none", "nested": {"a": [1]}}
-    server = Connection(AmqpOptions())
+    server = Connection(AmqpOptions(), 0)
     server.receive_data(b"AMQP\0\0\x09\x01", 0)
     response = b"\0guest\0guest"
     (login,) = server.receive_data(
@@ -84,13 +77,13 @@ def test_bytes_wait_until_the_session_answers() -> None:
     recorded.publish(1, "", "q", bytes(20_000))
     sent += recorded.data_to_send()
 
-    server = Connection(AmqpOptions())
+    server = Connection(AmqpOptions(), 0)
     assert [type(event) for event in server.receive_data(sent, 1)] == [Login]
-    server.login_accepted("guest")
+    server.login_accepted()
     assert [type(event) for event in server.receive_data(b"", 1)] == [Open]
     server.open_accepted()
     assert [type(event) for event in server.receive_data(b"", 2)] == [ChannelOpened, Publish]
-    assert pair.server.state is ConnectionState.RUNNING
+    assert pair.server.state is State.OPEN
 
 
 def test_bytes_that_wait_are_bounded() -> None:
@@ -100,7 +93,7 @@ def test_bytes_that_wait_are_bounded() -> None:
     pair.to_server()
     pair.to_client()
     pair.to_server()
-    assert pair.server.state is ConnectionState.SECURING
+    assert pair.server.state is State.LOGGING_IN
     events: list[Event] = []
     for _ in range(20):
         events += pair.server.receive_data(bytes(100_000), pair.now_ms)
@@ -112,7 +105,7 @@ def test_refused_login_is_reported_to_clients_with_the_capability() -> None:
     pair.accept = False
     pair.client.open()
     pair.exchange()
-    pair.server.login_refused()
+    pair.server.fail(AccessRefused("no"))
     assert pair.to_client() == [
         ConnectionGone(
             403,
@@ -129,7 +122,7 @@ def test_refused_login_is_silent_for_others() -> None:
     pair.accept = False
     pair.client.open()
     pair.exchange()
-    pair.server.login_refused()
+    pair.server.fail(AccessRefused("no"))
     assert pair.server.data_to_send() == []
     assert not pair.server.closing
     pair.server.tick(pair.now_ms + 2999)
@@ -143,7 +136,7 @@ def test_refused_vhost_closes_the_connection() -> None:
     pair.accept = False
     pair.client.open()
     pair.exchange()
-    pair.server.login_accepted("guest")
+    pair.server.login_accepted()
     events, _ = pair.exchange()
     assert events == [Open("/")]
     pair.server.fail(NotAllowed("vhost / not found", 10, 40))
@@ -152,7 +145,7 @@ def test_refused_vhost_closes_the_connection() -> None:
 
 
 def test_handshake_times_out() -> None:
-    server = Connection(AmqpOptions())
+    server = Connection(AmqpOptions(), 5_000)
     assert server.tick(5_000) == []
     server.receive_data(b"AMQP", 6_000)
     assert server.tick(14_999) == []
@@ -203,9 +196,11 @@ def test_heartbeats_go_out_while_the_client_waits(waits_for: str) -> None:
         pair.client.close()
         pair.exchange()
     else:
+        pair.accept = False
         pair.client.open()
         pair.exchange()
-        pair.server.state = ConnectionState.OPENED
+        pair.server.login_accepted()
+        assert pair.exchange()[0] == [Open("/")]
     pair.server.data_to_send()
     assert pair.server.due_ms == pair.now_ms + 500
     assert _tick_at(pair, 500) == []
@@ -225,7 +220,7 @@ def test_client_closes_the_connection() -> None:
     pair = Pair().opened(1)
     channel = pair.channel(1)
     pair.client.close()
-    assert pair.to_server() == [ConnectionClosing(None, "closed by the client: 200 Goodbye")]
+    assert pair.to_server() == [ConnectionClosing(None)]
     assert pair.to_client() == [ConnectionGone(0, "")]
     assert pair.server.closing and not channel.is_open
     assert pair.server.receive_data(b"more", 1) == []
@@ -244,7 +239,7 @@ def test_closing_waits_for_close_ok_but_not_for_ever() -> None:
 
 
 def test_fail_before_the_header_sends_nothing() -> None:
-    server = Connection(AmqpOptions())
+    server = Connection(AmqpOptions(), 0)
     server.fail(ConnectionForced("shutdown"))
     assert server.closing
     assert server.data_to_send() == []

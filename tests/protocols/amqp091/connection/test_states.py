@@ -2,24 +2,26 @@
 
 import pytest
 
+from node.connection.lifecycle import RULES, State
 from node.protocols.amqp091.connection.channel import Channel
 from node.protocols.amqp091.connection.connection import Connection
-from node.protocols.amqp091.connection.states import CONNECTION_STEPS, ChannelState, ConnectionState
+from node.protocols.amqp091.connection.states import ChannelState, Step
 from node.protocols.amqp091.session.channel import AmqpChannel
 from node.protocols.amqp091.session.session import AmqpSession
 
 
-@pytest.mark.parametrize("state", [*ConnectionState, *ChannelState])
-def test_state_has_one_name(state: ConnectionState | ChannelState) -> None:
+@pytest.mark.parametrize("state", [*Step, *ChannelState])
+def test_state_has_one_name(state: Step | ChannelState) -> None:
     assert state.name == state.value.upper()
 
 
 def test_each_state_has_its_transitions() -> None:
-    assert set(CONNECTION_STEPS) == set(ConnectionState)
+    assert set(RULES) == set(State)
 
 
 @pytest.mark.parametrize("owner", [Connection, Channel, AmqpSession, AmqpChannel])
 @pytest.mark.parametrize("step", ["leave", "finish", "fail", "end"])
 def test_end_goes_by_the_steps_that_the_states_describe(owner: type, step: str) -> None:
-    """See `node.protocols.amqp091.connection.states`. A step that others do not call is private."""
+    """See docs/internals/connections.md. A step that others do not call is private."""
+    step = "release" if (owner, step) == (Connection, "end") else step
     assert hasattr(owner, step) or hasattr(owner, f"_{step}")

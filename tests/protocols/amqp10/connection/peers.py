@@ -2,11 +2,12 @@
 
 from typing import Any, TypeVar
 
+from node.connection.lifecycle import ConnectionClosing, Login
 from node.message.channel_events import ChannelClosing
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
 from node.protocols.amqp10.connection.connection import Connection
-from node.protocols.amqp10.connection.events import Attached, ConnectionClosing, Login, Opened
+from node.protocols.amqp10.connection.events import Attached, Opened
 from node.protocols.amqp10.connection.handshake import Amqp10Options
 from node.protocols.amqp10.connection.incoming import IncomingLink
 from node.protocols.amqp10.connection.outgoing import OutgoingLink

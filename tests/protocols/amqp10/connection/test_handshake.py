@@ -4,20 +4,15 @@ from typing import Any
 
 import pytest
 
-from node.errors import ConnectionForced, NotAllowed, ResourceError
+from node.connection.lifecycle import ConnectionClosed, ConnectionClosing, Login
+from node.errors import AccessRefused, ConnectionForced, NotAllowed, ResourceError
 from node.limits import (
     CLOSE_TIMEOUT_MS,
     HANDSHAKE_TIMEOUT_MS,
     LEAVING_TIMEOUT_MS,
     UNREAD_BYTES_MAX,
 )
-from node.protocols.amqp10.connection.events import (
-    Attached,
-    ConnectionClosed,
-    ConnectionClosing,
-    Login,
-    Opened,
-)
+from node.protocols.amqp10.connection.events import Attached, Opened
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.frames import AMQP_HEADER, EMPTY_FRAME, SASL_HEADER, encode_frame
 from tests.protocols.amqp10.connection.peers import Peers
@@ -108,7 +103,7 @@ def test_bad_login_is_refused_by_sasl(mechanism: str, response: bytes) -> None:
 def test_refused_login_discards_what_was_pipelined() -> None:
     peers = Peers()
     peers.unanswered = {Login}
-    peers.connected().core.login_refused()
+    peers.connected().core.fail(AccessRefused("no"))
     peers.core.login_accepted()
     assert peers.talk() == [p.SaslOutcome(p.SASL_AUTH)]
     assert peers.core.closing

@@ -5,6 +5,7 @@ from contextlib import suppress
 from typing import Any, Final
 from uuid import UUID
 
+from node.message.field_types import shown
 from node.message.properties import ORIGINAL_HEADER, BasicProperties
 from node.protocols.amqp10.wire import encoded, layout
 from node.protocols.amqp10.wire.codec import find_sections
@@ -13,7 +14,6 @@ from node.protocols.amqp10.wire.sections import Properties
 from node.protocols.amqp10.wire.to_record import ENCODED_TYPE
 from node.protocols.amqp10.wire.types import Described, Uuid, decode
 from node.session.clients.client import Row
-from node.session.monitoring.stats import shown
 
 DECODED_BYTES_MAX: Final = 16 << 10
 """Of the properties, and of a body that is no string. Each byte may be a value, which takes a microsecond or two."""

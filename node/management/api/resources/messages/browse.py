@@ -22,8 +22,8 @@ from node.management.api.resources.messages.amqp10 import show_amqp10
 from node.management.api.resources.messages.history_search import local_search
 from node.management.api.resources.messages.remote_search import RemoteSearch
 from node.management.api.resources.messages.search import Cursor, Filters, FoundMessage, Search, SearchParams
+from node.message.field_types import shown
 from node.message.properties import BasicProperties
-from node.session.monitoring.stats import shown
 from node.system.cooperative import yield_if_due
 
 COUNT_DEFAULT = 50

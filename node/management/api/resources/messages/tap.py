@@ -21,13 +21,13 @@ from node.management.api.resources.messages.amqp10 import show_amqp10
 from node.management.api.resources.messages.browse import show_payload, shown_properties
 from node.management.api.resources.topology.exchanges import find_exchange
 from node.management.tap_queries import ReadTap
+from node.message.field_types import shown
 from node.message.records import Record
 from node.session.access.access_control import access_error, permission_error, topic_error
 from node.session.access.remote_grant import RemoteGrant
 from node.session.access.token_scopes import Grant, Identity
 from node.session.clients.client import Row
 from node.session.interfaces import NodeInterface
-from node.session.monitoring.stats import shown
 from node.session.monitoring.taps import Copy
 from node.session.topology.declare import SERVER_NAME_PREFIX
 from node.system.cooperative import map_cooperatively, yield_if_due

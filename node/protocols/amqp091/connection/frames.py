@@ -1,4 +1,4 @@
-"""The errors for frames that are out of sequence, such as a body without a header."""
+"""Frames that a connection cannot take: where an incomplete one ends, and the error for one out of sequence."""
 
 from typing import Final
 
@@ -9,6 +9,27 @@ from node.protocols.amqp091.wire.scan_items import ACK, BODY, HEADER, HEARTBEAT,
 
 FRAME_TYPES: Final = {METHOD: 1, PUBLISH: 1, ACK: 1, HEADER: 2, BODY: 3, HEARTBEAT: 8}
 """The first octet of a frame, by the kind of item that `scan` makes of the frame."""
+_FRAME_HEAD_BYTES: Final = 7
+_FRAMES_SCANNED_MAX: Final = 4
+
+
+def needed_bytes(data: bytes) -> int:
+    """How many bytes must be there until the first incomplete frame is complete."""
+    offset = 0
+    for _ in range(_FRAMES_SCANNED_MAX):
+        end = frame_end(data, offset)
+        if end > len(data):
+            return end
+        offset = end
+    return len(data) + 1
+
+
+def frame_end(data: bytes, offset: int) -> int:
+    """The offset after the frame at `offset`. If not even its first 7 bytes are there, the offset after those."""
+    body = offset + _FRAME_HEAD_BYTES
+    if body > len(data):
+        return body
+    return body + int.from_bytes(data[offset + 3 : body], "big") + 1
 
 
 def unexpected(item: Item) -> UnexpectedFrame:

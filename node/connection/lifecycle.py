@@ -1,0 +1,305 @@
+"""The life of a client's connection, whatever protocol it speaks; see docs/internals/connections.md.
+
+    HANDSHAKE <-> LOGGING_IN -> OPEN -> LEAVING -> CLOSING -> CLOSED
+
+It does no IO, and knows no queue. A protocol adds the steps of its handshake, its parser and its farewell.
+"""
+
+from abc import ABC, abstractmethod
+from dataclasses import dataclass
+from enum import Enum, auto
+from typing import Any, ClassVar, Final, NamedTuple
+
+from node.connection.heartbeats import Heartbeats
+from node.connection.receive_buffer import ReceiveBuffer
+from node.errors import AmqpError, ResourceError
+from node.limits import (
+    CLOSE_TIMEOUT_MS,
+    HANDSHAKE_TIMEOUT_MS,
+    LEAVING_TIMEOUT_MS,
+    LOGIN_TIMEOUT_MS,
+    NEVER_MS,
+    UNREAD_BYTES_MAX,
+)
+
+
+class State(Enum):
+    HANDSHAKE = auto()  # the client must send the next step
+    LOGGING_IN = auto()  # the session decides on a step, and further input waits
+    OPEN = auto()
+    LEAVING = auto()  # the end is certain, and the session answers the earlier requests
+    CLOSING = auto()  # the farewell is sent, and the client has some time to read and answer it
+    CLOSED = auto()  # the socket must be closed when all output is sent
+
+
+HANDSHAKE, LOGGING_IN, OPEN, LEAVING, CLOSING, CLOSED = State  # enum attribute access is slow
+ENDED: Final = (CLOSING, CLOSED)
+"""The states in which the node sends nothing more."""
+ENDING: Final = (LEAVING, *ENDED)
+"""The states in which no request of the client counts."""
+
+
+class Rule(NamedTuple):
+    """What may follow a state, how long it may last, and what the log says if it has lasted for so long."""
+
+    successors: tuple[State, ...]
+    timeout_ms: int = NEVER_MS
+    timeout_reason: str = ""
+
+
+RULES: Final = {
+    HANDSHAKE: Rule((HANDSHAKE, LOGGING_IN, *ENDING), HANDSHAKE_TIMEOUT_MS, "handshake_timeout"),
+    LOGGING_IN: Rule((HANDSHAKE, OPEN, *ENDING), LOGIN_TIMEOUT_MS, "the login could not be checked in time"),
+    OPEN: Rule(ENDING),
+    LEAVING: Rule(ENDED, LEAVING_TIMEOUT_MS, "the last frames could not be completed in time"),
+    CLOSING: Rule(ENDED, CLOSE_TIMEOUT_MS),
+    CLOSED: Rule((CLOSED,)),
+}
+
+Events = list[Any]
+
+
+class Login(NamedTuple):
+    """`password` may be a token or a ticket. `vhost` is empty unless the protocol tells it with the password."""
+
+    mechanism: str
+    user: str
+    password: str
+    vhost: str = ""
+
+
+@dataclass(slots=True)
+class ConnectionClosing:
+    """Answer with `finish` when all earlier events are answered. Only `ConnectionClosed` may follow.
+
+    `error` is None if the client has closed the connection.
+    """
+
+    error: AmqpError | None
+
+
+@dataclass(slots=True)
+class ConnectionClosed:
+    """The connection has timed out, or was closed at once for a fault. No event follows. `reason` is for the log."""
+
+    reason: str
+
+
+class ProtocolConnection(ABC):
+    """The bytes of a client become events, and the answers of its session become bytes.
+
+    After each call, take the output with `data_to_send`. Whatever a client sends, `receive_data` raises nothing.
+
+    Attributes:
+        now_ms: monotonic. Deadlines count from it, so set it before you accept a login.
+        reading_paused: the node does not read the socket, so the client's silence does not count.
+        client_closes_first: the client has asked for the end, and should be the one who closes the socket.
+    """
+
+    __slots__ = (
+        "_buffer", "_chunks", "_deadline_ms", "_discards_input", "_error", "_heartbeats", "client_closes_first",
+        "now_ms", "reading_paused", "state",
+    )  # fmt: skip
+
+    heartbeat_frame: ClassVar = b""
+    early_bytes_max: ClassVar = UNREAD_BYTES_MAX
+    """How much input may wait while the connection is LOGGING_IN."""
+
+    def __init__(self, now_ms: int) -> None:
+        self.state = HANDSHAKE
+        self.now_ms = now_ms
+        self.reading_paused = self.client_closes_first = self._discards_input = False
+        self._deadline_ms = now_ms + HANDSHAKE_TIMEOUT_MS  # of the present state
+        self._heartbeats = Heartbeats()
+        self._buffer = ReceiveBuffer()
+        self._chunks: list[bytes] = []  # the output; always the same list, so that channels can share it
+        self._error: AmqpError | None = None  # for `finish`
+
+    # What the subclass of a protocol does
+
+    @abstractmethod
+    def _shake_hands(self, data: bytes, offset: int, events: Events) -> int:
+        """Parse one step of the handshake, and return the offset behind it. An AmqpError aborts the connection.
+
+        An incomplete step goes into the buffer, and counts as parsed.
+        """
+
+    @abstractmethod
+    def _read(self, data: bytes, events: Events) -> None:
+        """Parse all complete frames behind the handshake, and put the rest into the buffer. It may raise likewise."""
+
+    @abstractmethod
+    def _say_farewell(self, error: AmqpError | None) -> int:
+        """Write the last frames, in the words of the present state. Returns how long the socket stays open."""
+
+    def _release(self) -> None:  # noqa: B027 - not every protocol holds something
+        """Let go of channels and the like, because nothing more is sent. It may be called again."""
+
+    def _refuse_early_bytes(self, events: Events) -> None:
+        text = f"more than {self.early_bytes_max} bytes came before the connection was open"
+        self._abort(ResourceError(text), events)
+
+    def _time_out(self, reason: str, events: Events) -> None:
+        """By default, only a client that is LEAVING is told something."""
+        if self.state is LEAVING:
+            self.finish()
+        else:
+            self.lose()
+        events.append(ConnectionClosed(reason))
+
+    # Input
+
+    @property
+    def arrived_bytes(self) -> int:
+        """What has come so far of the messages that the client has begun to send."""
+        return self._buffer.size_bytes
+
+    @property
+    def partial_bytes(self) -> int:
+        """The full size of these messages, or what waits for the login; 0 between messages."""
+        return self._buffer.reserved_bytes
+
+    def receive_data(self, data: bytes, now_ms: int) -> Events:
+        """Parse bytes from the client into events, in order. After a step of the login, call it again with b""."""
+        events: Events = []
+        self.now_ms = now_ms
+        if data:
+            self._heartbeats.received_ms = now_ms
+        if self._discards_input:
+            return events
+        try:
+            if self.state is OPEN:
+                self._read(self._buffer.take(data) if self._buffer.size_bytes else data, events)
+            else:
+                self._receive_unopened(data, events)
+        except AmqpError as error:
+            error.drop_traceback()
+            self._abort(error, events)
+        return events
+
+    def _receive_unopened(self, data: bytes, events: Events) -> None:
+        if self.state is LOGGING_IN:
+            self._buffer.add(data)
+            if self._buffer.size_bytes > self.early_bytes_max:
+                self._refuse_early_bytes(events)
+            return
+        data, offset = self._buffer.take(data), 0
+        while self.state is HANDSHAKE and offset < len(data):  # what follows a step may have to wait
+            offset = self._shake_hands(data, offset, events)
+        if self.state in (LEAVING, CLOSING) and not self._discards_input:
+            self._read(data[offset:], events)
+        elif not self._discards_input and offset < len(data):
+            self._buffer.keep(data[offset:])
+
+    def _discard_input(self) -> None:
+        self._discards_input = True
+        self._buffer.keep(b"")
+
+    # Output
+
+    @property
+    def has_output(self) -> bool:
+        """Whether there is anything to send, or the socket is to be closed."""
+        return bool(self._chunks) or self.state is CLOSED
+
+    def data_to_send(self) -> list[bytes]:
+        """All output since the last call, in order."""
+        chunks = self._chunks[:]
+        if chunks:
+            del self._chunks[:]
+            self._heartbeats.sent_ms = self.now_ms
+        return chunks
+
+    # Time
+
+    @property
+    def due_ms(self) -> int:
+        """When to call `tick` next. Ask again after each change of the state."""
+        return min(self._deadline_ms, self._heartbeats.due_ms)
+
+    def tick(self, now_ms: int) -> Events:
+        """Send a heartbeat that is due, and end a connection whose client or session was silent for too long."""
+        events: Events = []
+        self.now_ms, heartbeats = now_ms, self._heartbeats
+        if self.reading_paused and self.state is HANDSHAKE:
+            self._enter(HANDSHAKE)
+        if self.reading_paused or self.state is not OPEN:
+            heartbeats.received_ms = now_ms
+        if heartbeats.is_client_dead(now_ms):
+            self._time_out(
+                f"missed heartbeats from client, timeout: {heartbeats.interval_ms // 1000}s", events
+            )
+        elif now_ms >= self._deadline_ms and self.state is CLOSING:
+            self.lose()
+        elif now_ms >= self._deadline_ms:
+            self._time_out(RULES[self.state].timeout_reason, events)
+        elif heartbeats.is_due(now_ms):
+            heartbeats.sent_ms = now_ms
+            self._chunks.append(self.heartbeat_frame)
+        return events
+
+    def _enter(self, state: State, timeout_ms: int = 0) -> None:
+        """`timeout_ms` takes the place of that in `RULES`."""
+        assert state in RULES[self.state].successors, (self.state, state)
+        self.state = state
+        self._deadline_ms = min(self.now_ms + (timeout_ms or RULES[state].timeout_ms), NEVER_MS)
+        if state in ENDED:
+            self._heartbeats.begin(0, self.now_ms, send_ms=0)
+            self._release()
+
+    # The end
+
+    @property
+    def is_leaving(self) -> bool:
+        """Whether the connection waits for `finish`."""
+        return self.state is LEAVING
+
+    @property
+    def closing(self) -> bool:
+        """True: close the socket when all output is sent."""
+        return self.state is CLOSED
+
+    def close_later(self, error: AmqpError, deadline_ms: int) -> None:
+        """Take no more requests, and emit no event. Close with an error at `finish`, or at the deadline.
+
+        A connection that is already leaving keeps its reason, and one that is not open yet closes at once.
+        """
+        if self.state is OPEN:
+            self._enter(LEAVING)
+            self._error, self._deadline_ms = self._error or error, deadline_ms
+        elif self.state is LEAVING:
+            self._deadline_ms = min(self._deadline_ms, deadline_ms)
+        else:
+            self.fail(error)
+
+    def finish(self) -> None:
+        """All earlier requests of a connection that is LEAVING are answered."""
+        if self.state is LEAVING:
+            self._close(self._error)
+
+    def fail(self, error: AmqpError) -> None:
+        """Close the connection with an error now, and emit no event."""
+        if self.state not in ENDED:
+            self._close(error)
+
+    def lose(self) -> None:
+        """Close the connection without a word or an event, for example because the socket is gone."""
+        self._enter(CLOSED)
+        self._discard_input()
+
+    def _leave(self, error: AmqpError | None, events: Events) -> None:
+        """Close once the session has answered all earlier events. The first reason counts."""
+        if self.state not in ENDING:
+            self._enter(LEAVING)
+            self._error = error
+            events.append(ConnectionClosing(error))
+
+    def _abort(self, error: AmqpError, events: Events) -> None:
+        self.fail(error)
+        events.append(ConnectionClosed(error.text.strip()))
+
+    def _close(self, error: AmqpError | None) -> None:
+        if wait_ms := self._say_farewell(error):
+            self._enter(CLOSING, wait_ms)
+        else:
+            self.lose()
