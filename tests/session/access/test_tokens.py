@@ -153,8 +153,8 @@ def test_nothing_of_a_token_remains_when_its_client_has_gone() -> None:
     client = broker.connect().login(user=TOKEN).open()
     client.write(PUBLISH)
     broker.lose(client)
-    assert broker.frontend._context._token_plans == {}
-    assert "anna" not in str(broker.frontend._context._plans.keys())
+    assert broker.frontend._context.router._token_plans == {}
+    assert "anna" not in str(broker.frontend._context.router._plans.keys())
 
 
 @pytest.mark.parametrize(("user", "is_let_in"), [("anna", True), ("guest", False)])
