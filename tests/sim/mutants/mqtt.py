@@ -245,5 +245,5 @@ MUTANTS = [
 
 SLOW_LINK_MUTANTS = [
     (a_copy_follows_a_newer_value, 19),
-    (suback_comes_before_the_peers_know, 10),
+    (suback_comes_before_the_peers_know, 58),
 ]

@@ -2,6 +2,7 @@
 
 import pytest
 
+from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire.methods import BasicReturn, ExchangeBind
@@ -346,3 +347,22 @@ def test_retained_value_is_not_newer_than_the_messages_that_wait_behind_it(
     resumed.fire()
     got = [(each.payload, each.retain) for each in new.send(wire.PINGREQ) if each.kind == "PUBLISH"]
     assert got == [*[(each, True) for each in retained], (first, False), (b"2", False)]
+
+
+@pytest.mark.parametrize(("is_kept", "topic_filter"), [(False, "t"), (True, "t"), (False, "$share/g/t")])
+def test_message_behind_a_suback_arrives_from_a_node_that_lags(
+    fleet: Fleet, is_kept: bool, topic_filter: str
+) -> None:
+    lagging = 3 if fleet.cores[2].leads(METADATA_GROUP) else 2
+    sender, device = fleet.connect(node=lagging), fleet.kept("a") if is_kept else fleet.connect()
+    for (_, target), rule in fleet.world.rules.items():
+        if target == lagging:
+            rule.delay_ms = (100, 100)
+    device.socket.send(wire.subscribe(1, (topic_filter, 0)))
+    for _ in range(2_000):
+        if not device.socket.packets:
+            fleet.wait(1)
+    assert [each.kind for each in device.take()] == ["SUBACK"]
+    sender.publish("t")
+    fleet.wait(500)
+    assert device.messages() == [("t", b"x")]
