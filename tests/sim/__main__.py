@@ -1,13 +1,15 @@
 """`python -m tests.sim`: run simulated clusters by workload and seed; see --help."""
 
 import argparse
+import gc
 import multiprocessing
 import sys
 import time
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Sequence, Set
 from functools import partial
 
+from tests.sim import swarm
 from tests.sim.known_failures import KNOWN_FAILURES, surprise
 from tests.sim.run import Report
 from tests.sim.trace import LINES_KEPT, digest, format_line
@@ -43,7 +45,7 @@ def _parser() -> argparse.ArgumentParser:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument(
-        "--workload", nargs="+", choices=(*WORKLOADS, "all"), default=["queues"], metavar="NAME"
+        "--workload", nargs="+", choices=(*WORKLOADS, "all"), default=["swarm"], metavar="NAME"
     )
     parser.add_argument("--seeds", type=seeds, default="1", help="FIRST-LAST, or one seed")
     parser.add_argument("--mode", choices=(*MODES, "both"), default="both")
@@ -64,6 +66,7 @@ def seeds(text: str) -> range:
 def _run_batch(cases: list[Case], processes: int, *, is_traced: bool) -> list[Case]:
     """Run the seeds of one workload and mode, and print what has happened in them. Returns the wrong ones."""
     title, begun_s = f"{cases[0].workload}, {cases[0].mode}", time.monotonic()
+    acted: list[Set[str]] = []
     failed, totals = [], {kind: Counter[str]() for kind in ("totals", "faults", "seen")}
     reports = _reports(cases, processes, is_traced=is_traced)
     for done, (case, report) in enumerate(zip(cases, reports, strict=True), 1):
@@ -76,6 +79,7 @@ def _run_batch(cases: list[Case], processes: int, *, is_traced: bool) -> list[Ca
         elif report.failure:
             print(f"{title}, seed {case.seed} fails as known: {KNOWN_FAILURES[case].cause}", flush=True)
         totals["totals"].update({name: getattr(report, name) for name in SUMMED})
+        acted.append(report.features)
         totals["faults"].update(report.faults)
         totals["seen"].update(report.changes)
         if done % PROGRESS_SEEDS == 0 and done < len(cases):
@@ -86,6 +90,8 @@ def _run_batch(cases: list[Case], processes: int, *, is_traced: bool) -> list[Ca
     for kind, counts in totals.items():
         if +counts:
             print(f"  {kind}: " + ", ".join(f"{name} {count}" for name, count in sorted((+counts).items())))
+    for line in swarm.coverage(acted) if any(acted) else ():
+        print(f"  {line}")
     return failed
 
 
@@ -107,4 +113,6 @@ def _print_trace(report: Report, *, is_whole: bool) -> None:
 
 
 if __name__ == "__main__":
+    gc.freeze()
+    gc.set_threshold(50_000)  # a run has few cycles to collect
     sys.exit(main())

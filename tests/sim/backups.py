@@ -26,12 +26,11 @@ from tests.sim.clients.actors import Actor
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.disk import GroupImage
 from tests.sim.features.base import FeaturePublisher, Plain
-from tests.sim.run import Report, Run
+from tests.sim.part import Part
+from tests.sim.run import Run
 from tests.sim.scenarios.test_partitions import client_of, publish, wait
 from tests.sim.world import SimNode
 
-EVENTS = 3_000
-RELAYS = 2
 RESTORES_MAX = 3
 
 
@@ -106,15 +105,54 @@ class Relay(Plain):
     def arguments(self) -> Table:
         return {"x-message-ttl": self.rng.choice((0, 20))}
 
+    def prepare(self) -> None:
+        """Its dead letters are no source."""
+
     def cast(self) -> list[Actor]:
         return [FeaturePublisher(self)]
+
+    def check_restore(self, cluster: SimCluster, client: SimClient, taken: Taken) -> None:
+        require(publish(cluster, client, self.name) == [True], "restore does not serve", self.name)
+        client.amqp.consume(1, self.dead_letter_queue, self.name, no_ack=True)
+        client.flush()
+        found, arrived = self._receive_all(cluster, client.events), self._arrived(taken)
+        confirmed = {each for each in taken.confirmed if self.run.history.targets[each] == (self.name,)}
+        require(confirmed <= arrived, "restore is not the cut", f"{self.name} lacks confirmed messages")
+        expected = Counter([b"x", *[b"<%d:%d>" % message for message in arrived]])
+        difference = f"{self.name}: missing {expected - found}, extra {found - expected}"
+        require(found == expected, "restore is not the cut", difference)
+
+    def _receive_all(self, cluster: SimCluster, events: list[object]) -> Counter[bytes]:
+        core = cluster.cores[FOUNDER]
+        records = [core.metadata.topology.queue("/", name) for name in (self.name, self.dead_letter_queue)]
+        for _ in range(100):
+            wait(cluster, 200)
+            if not any(
+                sum(core.queues[each.group].counts(each.uid)[:2])
+                + sum(core.queues[each.group].waiting(each.uid))
+                for each in records
+                if each is not None
+            ):
+                break
+        return Counter([event.body.rstrip(b".") for event in events if isinstance(event, Received)])
+
+    def _arrived(self, taken: Taken) -> set[Message]:
+        """What publishers had got into the relay by the cut, as the committed logs say."""
+        run = self.run
+        return {
+            message
+            for gid, cut in enumerate(taken.header.groups)
+            if gid in run.homes[self.name]
+            for message, places in run.model.groups[gid].messages.items()
+            if run.history.targets[message] == (self.name,) and places[0][0] <= cut.index
+        }
 
 
 class BackupClient:
     """Takes one backup after the other, from any node. It reads at its own pace, and sometimes goes away."""
 
-    def __init__(self, run: "BackupRun", name: str) -> None:
-        self.run, self.rng = run, random.Random(f"{name} of {run.seed}")
+    def __init__(self, part: "Backups", name: str) -> None:
+        self.part, self.run, self.rng = part, part.run, random.Random(f"{name} of {part.run.seed}")
         self.is_stopped = False
         self._base: Taken | None = None
         self._begin()
@@ -161,7 +199,7 @@ class BackupClient:
         for _ in range(4):
             record = self._manager.read(backup)
             if record is None:
-                self.run.check(taken, begun_step)
+                self.part.check_backup(taken, begun_step)
                 self._base = None if taken.lost else taken
                 return True
             if not isinstance(record, Pause):
@@ -169,73 +207,44 @@ class BackupClient:
         return False
 
 
-class BackupRun(Run):
-    def __init__(
-        self, seed: int, events: int = EVENTS, *, keep_trace: bool = False, has_fixed_members: bool = False
-    ) -> None:
-        super().__init__(seed, events, keep_trace=keep_trace, has_fixed_members=has_fixed_members)
-        self.backup_clients: tuple[str, ...] = ("first", "second")
+class Backups(Part):
+    """Each of `clients` takes backups. In the end `restores` of them are restored, and all parts check those."""
+
+    def __init__(self, run: Run, clients: tuple[str, ...] = ("first",), restores: int = RESTORES_MAX) -> None:
+        super().__init__(run)
+        self._names, self._restores = clients, restores
         self._restorable: list[Taken] = []
-        rng = random.Random(f"relays of {seed}")
-        self.shards = 3
-        self.relays = [Relay(self, rng, f"relay{number}") for number in range(RELAYS)]
-        self.features = [*self.features[:1], *self.relays]
         self.taken: list[Taken] = []
         self._committed: dict[tuple[int, int], tuple[int, Entry]] = {}  # with the step at which it was known
 
-    def execute_and_restore(self) -> Report:
-        """The run, and then the restores of its backups."""
-        report = self.execute()
-        self.changes["backups"] = len(self.taken)
-        if not report.failure:
-            try:
-                self.check_restores()
-            except Violation as violation:
-                report.failure = str(violation)
-        report.changes = +self.changes
-        return report
-
-    def _watch(self) -> None:
-        super()._watch()
-        self.model.on_commit.append(
-            lambda group, entry: self._committed.update({(group, entry.index): (self.world.steps, entry)})
+    def watch(self) -> None:
+        self.run.model.on_commit.append(
+            lambda group, entry: self._committed.update({(group, entry.index): (self.run.world.steps, entry)})
         )
 
-    def _create_clients(self) -> None:
-        super()._create_clients()
-        self._begin_backups()
+    def begin(self) -> None:
+        self._clients = [BackupClient(self, name) for name in self._names]
 
-    def _begin_backups(self) -> None:
-        self._clients = [BackupClient(self, name) for name in self.backup_clients]
-
-    def _drain(self) -> dict[str, int]:
-        self._end_backups()
-        return super()._drain()
-
-    def _end_backups(self) -> None:
+    def finish(self) -> None:
         """The faults have stopped, so a backup succeeds. Those during the drain would lack dead letters."""
-        if all(client.is_stopped for client in self._clients):
-            return
         count = len(self.taken)
-        self._until(lambda: len(self.taken) > count, "a backup succeeds")
+        self.run.until(lambda: len(self.taken) > count, "a backup succeeds")
         self._restorable = [taken for taken in self.taken if not taken.lost]
         for client in self._clients:
             client.is_stopped = True
 
-    def _execute(self) -> None:
-        super()._execute()
-        if self.seed % 4:  # the others end with nodes that have halted
-            self._until(self._holds_nothing, "all backups are released")
+    def check(self) -> None:
+        self.run.until(self._holds_nothing, "all backups are released")
 
     def _holds_nothing(self) -> bool:
         compactors = [
-            group.compactor for core in self.cluster.cores.values() for group in core.host.groups.values()
+            group.compactor for core in self.run.cluster.cores.values() for group in core.host.groups.values()
         ]
         return not any(
             each.checkpoint_pins or each._pinned_indexes or each._pinned_trims for each in compactors
         )
 
-    def check(self, taken: Taken, begun_step: int) -> None:
+    def check_backup(self, taken: Taken, begun_step: int) -> None:
         self._check_instant(taken.header, begun_step)
         groups = {group for (group, _), (step, _) in self._committed.items() if step < begun_step}
         require(groups <= set(taken.rows), "backup is not the cut", f"of {groups} it has {set(taken.rows)}")
@@ -247,7 +256,7 @@ class BackupRun(Run):
             except (ValueError, LookupError, AssertionError) as error:
                 raise Violation("backup is not the cut", f"rows of g{group}: {error!r}") from error
             state, live = state_of(machine), taken.live.get(group, [])
-            known = self.queue_checks._states.get((group, position.index), state)
+            known = self.run.queue_checks._states.get((group, position.index), state)
             require(state == known, "backup is not the cut", f"state of g{group} at {position.index}")
             counts = (sorted(machine.live()), len(live), sum(machine.live().values()) - _being_read(machine))
             require(
@@ -261,6 +270,7 @@ class BackupRun(Run):
                 )
                 require(is_right, "backup is not the cut", f"entry {key}")
         self.taken.append(taken)
+        self.run.changes["backups"] += 1
 
     def _check_instant(self, header: Header, begun_step: int) -> None:
         """At some step since the backup began, the cut's entries were known to be committed, and no others."""
@@ -272,74 +282,29 @@ class BackupRun(Run):
                     "cut is no instant", f"{ends}: g{group} went on at step {after[0]}, before {first}"
                 )
 
-    def check_restores(self) -> None:
-        rng = random.Random(self.seed)
-        with self.limits.applied():
-            for taken in rng.sample(self._restorable, min(RESTORES_MAX, len(self._restorable))):
-                self._check_restore(taken)
+    def conclude(self) -> None:
+        rng = random.Random(self.run.seed)
+        for taken in rng.sample(self._restorable, min(self._restores, len(self._restorable))):
+            self._restore(taken)
 
-    def _check_restore(self, taken: Taken) -> None:
+    def _restore(self, taken: Taken) -> None:
         cluster = RestoredCluster(taken)
         core = cluster.cores[FOUNDER]
         require(core.host.roster == cluster.first_roster, "restore keeps old members", f"{core.host.roster}")
         wait(cluster, 1_500)
-        consumers = [key for machine in core.queues.values() for key in machine._engine.consumers.by_key]
+        # What MQTT's sessions and links had not acked is reserved for them, under the node 0.
+        consumers = [key for each in core.queues.values() for key in each._engine.consumers.by_key if key[0]]
         exclusive = [
             record.name for record in core.metadata.topology.queues() if record.group not in core.shards
         ]
         require(not consumers and not exclusive, "restore keeps old sessions", f"{consumers} {exclusive}")
-        self._check_restored(cluster, client_of(cluster, FOUNDER), taken)
-
-    def _check_restored(self, cluster: SimCluster, client: SimClient, taken: Taken) -> None:
-        for relay in self.relays:
-            require(publish(cluster, client, relay.name) == [True], "restore does not serve", relay.name)
-            client.amqp.consume(1, relay.dead_letter_queue, relay.name, no_ack=True)
-            client.flush()
-            found = self._receive_all(cluster, client.events, relay)
-            arrived = self._arrived(taken, relay)
-            confirmed = {
-                message for message in taken.confirmed if self.history.targets[message] == (relay.name,)
-            }
-            require(confirmed <= arrived, "restore is not the cut", f"{relay.name} lacks confirmed messages")
-            expected = Counter([b"x", *[b"<%d:%d>" % message for message in arrived]])
-            difference = f"{relay.name}: missing {expected - found}, extra {found - expected}"
-            require(found == expected, "restore is not the cut", difference)
-
-    def _receive_all(self, cluster: SimCluster, events: list[object], relay: Relay) -> Counter[bytes]:
-        core = cluster.cores[FOUNDER]
-        records = [core.metadata.topology.queue("/", name) for name in (relay.name, relay.dead_letter_queue)]
-        for _ in range(100):
-            wait(cluster, 200)
-            if not any(
-                sum(core.queues[each.group].counts(each.uid)[:2])
-                + sum(core.queues[each.group].waiting(each.uid))
-                for each in records
-                if each is not None
-            ):
-                break
-        return Counter([event.body.rstrip(b".") for event in events if isinstance(event, Received)])
-
-    def _arrived(self, taken: Taken, relay: Relay) -> set[Message]:
-        """What publishers had got into the relay by the cut, as the committed log says."""
-        end = taken.header.groups[self.groups[relay.name]].index
-        return {
-            message
-            for message, places in relay.model.messages.items()
-            if self.history.targets[message] == (relay.name,) and places[0][0] <= end
-        }
+        for part in self.run.parts:
+            if type(part).check_restore is not Part.check_restore:
+                part.check_restore(cluster, client_of(cluster, FOUNDER), taken)
+        self.run.changes["restores"] += 1
 
 
 def _being_read(machine: QueueMachine | MetadataMachine) -> int:
     queues = machine._queues.values() if isinstance(machine, QueueMachine) else ()
     readers = [each for queue in queues if queue.stream for each in queue.consumers.by_key.values()]
     return sum(run[3] for each in readers for chunk in each.chunks.values() for _, run in chunk if run[0])
-
-
-def run(seed: int, *, keep_trace: bool = False) -> Report:
-    return BackupRun(seed, keep_trace=keep_trace).execute_and_restore()
-
-
-def failure(seed: int) -> str:
-    """What a seed violates; empty if nothing."""
-    report = run(seed)
-    return f"{report.failure}\n{report.where}".strip()

@@ -4,7 +4,7 @@ import argparse
 import multiprocessing
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import count, islice
 from typing import Any, NamedTuple
 
@@ -14,11 +14,8 @@ from tests.cluster import upgrade_mutants
 from tests.cluster.raft import mutants as raft_mutants
 from tests.cluster.raft.simulation import Simulation
 from tests.cluster.upgrades import failure as upgrade_failure
-from tests.sim.backups import failure as backup_failure
-from tests.sim.links.run import failure as link_failure
-from tests.sim.moves import failure as move_failure
-from tests.sim.mqtt.run import failure as mqtt_failure
-from tests.sim.mqtt.run import slow_link_failure
+from tests.sim import swarm, workloads
+from tests.sim.features import chosen
 from tests.sim.mutants import (
     backups,
     clocks,
@@ -42,10 +39,8 @@ from tests.sim.mutants import (
     stalls,
     streams,
 )
-from tests.sim.recovery import failure as recovery_failure
-from tests.sim.run import EVENTS, Run
+from tests.sim.run import Run
 from tests.sim.scripts import SCRIPTS
-from tests.sim.streams.run import failure as stream_failure
 from tests.sim.workloads import Case
 
 MUTANTS = {
@@ -70,8 +65,7 @@ MUTANTS = {
     "relay": relay.MUTANTS,
     "moves": moves.MUTANTS,
     "streams": [*streams.MUTANTS, *key_order.MUTANTS, *replay.MUTANTS],
-    "hollowing": hollowing.MUTANTS,
-    "protocols": protocols.MUTANTS,
+    "swarm": [*hollowing.MUTANTS, *protocols.MUTANTS],
     "links": links.MUTANTS,
     "mqtt": mqtt.MUTANTS,
     "mqtt-lag": mqtt.SLOW_LINK_MUTANTS,
@@ -104,13 +98,21 @@ class HuntResult(NamedTuple):
     seconds: float
 
 
-def _cluster_failure(seed: int) -> str:
-    return Run(seed, EVENTS, has_fixed_members=True).execute().failure
+def _failure_of(workload: str, mode: str = "safety") -> Callable[[int], str]:
+    return lambda seed: Case(workload, mode, seed).run().failure
+
+
+def _slow_link_failure(seed: int) -> str:
+    """MQTT's connections last, but the nodes learn of things at different times."""
+    run = workloads.mqtt(2 * seed + 1)
+    run.parts[0].casts, run.parts[0].crash_ratio = ["sessions", "retained"], 0.002
+    run.limits.faults, run.limits.fault_ms = {"slow_link_to": 1}, 400
+    return run.execute().failure
 
 
 def _relay_failure(seed: int) -> str:
     """Gateways that get far, although their frames are lost or late."""
-    run = Run(seed, EVENTS, has_fixed_members=True, nodes=4)
+    run = workloads.fixed(seed, nodes=4)
     run.limits.faults, run.limits.relay_trouble = {"transfer": 1}, 40
     return run.execute().failure
 
@@ -127,35 +129,32 @@ def _core_failure(seed: int) -> str:
 
 def _replica_failure(seed: int) -> str:
     """Only what the replicas find out by themselves counts, and only if they name the one that is wrong."""
-    failure = _cluster_failure(seed)
+    failure = RUNS["cluster"](seed)
     return failure if failure.startswith(STALE) or divergence.FOUND in failure else ""
 
 
 RUNS = {
-    "cluster": _cluster_failure,
-    "liveness": lambda seed: Run(seed, EVENTS, "liveness", has_fixed_members=True).execute().failure,
-    "members": lambda seed: Run(seed, EVENTS).execute().failure,
+    "swarm": _failure_of("swarm"),
+    "cluster": _failure_of("fixed"),
+    "liveness": _failure_of("fixed", "liveness"),
+    "members": _failure_of("queues"),
     **{name: lambda seed, script=script: script(seed).execute().failure for name, script in SCRIPTS.items()},
-    "moves": move_failure,
-    "streams": stream_failure,
-    "hollowing": lambda seed: Case("hollowing", "safety", seed).run().failure,
-    "protocols": lambda seed: Case("protocols", "safety", seed).run().failure,
-    "links": link_failure,
-    "mqtt": mqtt_failure,
-    "mqtt-lag": slow_link_failure,
+    **{name: _failure_of(name) for name in ("moves", "streams", "links", "mqtt", "recovery")},
+    "mqtt-lag": _slow_link_failure,
     "relay": _relay_failure,
-    "backup": backup_failure,
+    "backup": _failure_of("backups"),
     "core": _core_failure,
     "upgrade": upgrade_failure,
     "replica": _replica_failure,
-    "recovery": recovery_failure,
 }
 
 
 def has_feature(mutant: Any, seed: int) -> bool:
-    """Whether a seed has the feature into which the bug is planted, if it names one."""
-    needed = getattr(mutant, "needs", None)
-    return needed is None or any(type(each) is needed for each in Run(seed, has_fixed_members=True).features)
+    """Whether a seed has what the bug needs, if it names anything: features of `swarm`, or one of `chosen`."""
+    needed = getattr(mutant, "needs", set())
+    if isinstance(needed, set):
+        return needed <= swarm.drawn(seed)
+    return any(type(each) is needed for each in chosen(Run(seed, has_fixed_members=True)))
 
 
 def _seeds(mutant: Any, known_seed: int) -> Iterator[int]:

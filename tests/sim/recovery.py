@@ -321,7 +321,7 @@ class Story:
 
 
 def tell(seed: int, *, keep_trace: bool = False) -> Report:
-    story, report = Story(seed), Report(seed, events=0)
+    story, report = Story(seed), Report(seed)
     world = story.cluster.world
     if keep_trace:
         world.trace = deque(world.trace)

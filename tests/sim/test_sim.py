@@ -10,10 +10,9 @@ from pathlib import Path
 import pytest
 
 from tests.sim.hunt import PLANTED, hunt
-from tests.sim.run import Run
 from tests.sim.scripts import SCRIPTS
 from tests.sim.trace import digest
-from tests.sim.workloads import MODES, Case
+from tests.sim.workloads import MODES, Case, fixed, queues
 from tests.sweeps import sweep
 
 SEEDS = 30
@@ -29,13 +28,13 @@ QUICK_TO_FIND = {(where, 0) for where in ("cluster", "core", "replica", "upgrade
 
 @pytest.mark.parametrize("seed", sweep(range(1, SEEDS + 1), sample=[8]))
 def test_nothing_is_violated_whatever_fails(seed: int) -> None:
-    report = Run(seed, EVENTS, has_fixed_members=True).execute()
+    report = fixed(seed, events=EVENTS).execute()
     assert not report.failure, f"{report.failure}\n{report.where}"
 
 
 @pytest.mark.parametrize("seed", sweep(range(1, LIVENESS_SEEDS + 1), sample=[1]))
 def test_a_quorum_in_good_health_serves(seed: int) -> None:
-    report = Run(seed, EVENTS, "liveness", has_fixed_members=True).execute()
+    report = fixed(seed, "liveness", events=EVENTS).execute()
     assert not report.failure, f"{report.failure}\n{report.where}"
 
 
@@ -45,7 +44,7 @@ def test_nothing_is_violated_while_the_members_change(mode: str) -> None:
     """It runs seeds until each kind of change has happened; `make sim` goes on from there."""
     changes: Counter[str] = Counter()
     for seed in range(1, SEEDS + 1):
-        report = Run(seed, mode=mode).execute()
+        report = queues(seed, mode).execute()
         assert not report.failure, f"seed {seed}: {report.failure}\n{report.where}"
         changes += report.changes
         is_covered = changes["joined"] and changes["joint changes"] and changes["stopped as removed"]
@@ -78,10 +77,10 @@ def test_each_fixed_bug_keeps_more_than_its_seed() -> None:
 @pytest.mark.parametrize("seed", sweep([7, 8], sample=[8]))
 def test_a_seed_always_gives_the_same_trace(seed: int) -> None:
     """Twice here, and once each under two orders of hashes."""
-    digests = {digest(Run(seed, EVENTS, keep_trace=True).execute().trace) for _ in range(2)}
+    digests = {digest(Case("swarm", "safety", seed).run(keep_trace=True).trace) for _ in range(2)}
     command = (
-        "from tests.sim.run import Run; from tests.sim.trace import digest;"
-        f"print(digest(Run({seed}, {EVENTS}, keep_trace=True).execute().trace))"
+        "from tests.sim.swarm import run; from tests.sim.trace import digest;"
+        f"print(digest(run({seed}, keep_trace=True).trace))"
     )
     for hash_seed in ("1", "2"):
         environment = {**os.environ, "PYTHONHASHSEED": hash_seed}

@@ -1,17 +1,89 @@
-"""The kinds of random runs, each by the name that `python -m tests.sim --workload` takes."""
+"""The kinds of random runs, each by the name that `python -m tests.sim --workload` takes.
 
+`swarm` draws any mix of parts. The other mixes are fixed: they dwell on one subject, and planted bugs have their seeds.
+"""
+
+import random
 from collections.abc import Callable
+from functools import partial
 from typing import NamedTuple
 
-from tests.sim import backups, hollowing, recovery
-from tests.sim.links.run import LinksRun
-from tests.sim.moves import MovingRun
-from tests.sim.mqtt.run import MqttRun
-from tests.sim.protocols import run as protocols
-from tests.sim.run import CALM_EVERY, Report, Run
-from tests.sim.streams import run as streams
+from tests.sim import recovery, swarm
+from tests.sim.backups import Backups, Relay
+from tests.sim.features import chosen
+from tests.sim.features.key_order import KeyOrder
+from tests.sim.features.replay import Replays
+from tests.sim.links.hops import Shovel
+from tests.sim.links.part import Links
+from tests.sim.moves import Moves
+from tests.sim.mqtt.part import Mqtt
+from tests.sim.part import Part
+from tests.sim.play import Play
+from tests.sim.queues import Amqp091, Declarations, ExclusiveQueues, OneQueue, Purges, Queues, SteadyConsumers
+from tests.sim.run import Report, Run
+from tests.sim.streams.part import Streams
 
 MODES = ("safety", "liveness")
+EVENTS = 2_000
+
+
+def _plain(run: Run) -> list[Part]:
+    parts = [Queues(run), Amqp091(run), Purges(run), ExclusiveQueues(run, 0.6), Declarations(run, 0.6)]
+    return [*parts, SteadyConsumers(run)] if run.mode == "liveness" else parts
+
+
+def queues(
+    seed: int, mode: str = "safety", *, events: int = EVENTS, has_fixed_members: bool = False, nodes: int = 0
+) -> Run:
+    run = Run(seed, mode, has_fixed_members=has_fixed_members, nodes=nodes)
+    run.parts = [*_plain(run), *chosen(run), Play(run, events)]
+    return run
+
+
+fixed = partial(queues, has_fixed_members=True)
+
+
+def moves(seed: int, mode: str = "safety") -> Run:
+    """No move succeeds while a node is away, so the quiet time is long."""
+    run = Run(seed, mode, has_fixed_members=seed % 2 == 1)
+    run.parts = [*_plain(run), *chosen(run), Moves(run), Play(run, EVENTS, quiet_ms=700)]
+    return run
+
+
+def mqtt(seed: int, mode: str = "safety") -> Run:
+    run = Run(seed, mode, has_fixed_members=seed % 2 == 1)
+    run.is_upgraded = False
+    run.parts = [Mqtt(run), OneQueue(run), Play(run, (1_500, 6_000)[seed % 2], quiet_ms=150)]
+    return run
+
+
+def backups(seed: int, mode: str = "safety") -> Run:
+    run, rng = Run(seed, mode), random.Random(f"relays of {seed}")
+    run.shards = 3
+    relays = [Relay(run, rng, f"relay{number}") for number in range(2)]
+    run.parts = [*_plain(run), *chosen(run)[:1], *relays, Backups(run, ("first", "second")), Play(run, 3_000)]
+    return run
+
+
+def streams(seed: int, mode: str = "safety") -> Run:
+    run, rng = Run(seed, mode, has_fixed_members=seed % 5 > 0), random.Random(f"streams of {seed}")
+    run.is_upgraded, run.shards = False, rng.choice((1, 2))
+    run.limits.actor_ms = max(run.limits.actor_ms, 30)  # or few faults would fit into the events
+    run.parts = [Streams(run, rng), (Replays, KeyOrder)[seed // 2 % 2](run, rng)]
+    run.parts += [*([] if seed % 3 else [Backups(run)]), Play(run, 1_500, quiet_events=500)]
+    return run
+
+
+def links(seed: int, mode: str = "safety") -> Run:
+    """The clusters fail seldom enough for the links to get somewhere between their own faults."""
+    rng = random.Random(f"links of {seed}")
+    nodes, second = rng.choice(((3, 3), (3, 1), (3, 1), (3, 1), (4, 1), (1, 1)))
+    run = Run(seed, mode, has_fixed_members=True, nodes=nodes, traits=set())
+    limits = run.limits
+    limits.faults["crash"], limits.fault_ms, limits.actor_ms = 6, rng.choice((200, 400, 800)), 40
+    limits.election_ticks, limits.heartbeat_ticks, limits.silent_ms_max = 5, 2, rng.choice((400, 1_000))
+    run.parts = [Links(run, rng, [[Shovel] * rng.choice((1, 2, 2, 2, 3))], second), Play(run, ms=1_500)]
+    return run
 
 
 class Workload(NamedTuple):
@@ -19,66 +91,30 @@ class Workload(NamedTuple):
 
     about: str
     run: Callable[[int, str, bool], Report]
-    modes: tuple[str, ...] = MODES
+    modes: tuple[str, ...] = ("safety",)
 
 
-def _with_hollowing(seed: int, mode: str, keep_trace: bool) -> Report:
-    """No run may be calm, because that needs a log of the usual length. So those seeds have fixed members."""
-    names = ("fixed", "queues", "gateways", "backups", "streams", "mqtt", "recovery")
-    assert len(names) == CALM_EVERY
-    with hollowing.eager():
-        return WORKLOADS[names[seed % len(names)]].run(seed, mode, keep_trace)
+def _mix(about: str, staged: Callable[[int, str], Run], modes: tuple[str, ...] = ("safety",)) -> Workload:
+    return Workload(about, lambda seed, mode, keep: staged(seed, mode).execute(keep_trace=keep), modes)
 
 
 WORKLOADS: dict[str, Workload] = {
-    "queues": Workload(
-        "every feature of queues, while the members change",
-        lambda seed, mode, keep: Run(seed, mode=mode, keep_trace=keep).execute(),
+    "swarm": Workload(
+        "each seed draws its own mix of all features, and its mode",
+        lambda seed, _, keep: swarm.run(seed, keep_trace=keep),
     ),
-    "fixed": Workload(
-        "the same with fixed members, and denser faults",
-        lambda seed, mode, keep: Run(seed, mode=mode, keep_trace=keep, has_fixed_members=True).execute(),
+    "queues": _mix("the features of queues, while the members change", queues, MODES),
+    "fixed": _mix("the same with fixed members, and denser faults", fixed, MODES),
+    "mqtt": _mix("MQTT's clients; odd seeds have fixed members", mqtt, MODES),
+    "moves": _mix("queues move all the time; odd seeds have fixed members", moves, MODES),
+    "streams": _mix(
+        "streams, order by key and replay, with backups; every fifth seed changes its members", streams
     ),
-    "gateways": Workload(
-        "five fixed members, so that each shard has two gateways",
-        lambda seed, mode, keep: Run(
-            seed, mode=mode, keep_trace=keep, has_fixed_members=True, nodes=5
-        ).execute(),
-    ),
-    "mqtt": Workload(
-        "MQTT's clients; odd seeds have fixed members",
-        lambda seed, mode, keep: MqttRun(seed, mode, keep_trace=keep).execute(),
-    ),
-    "protocols": Workload(
-        "clients of AMQP 1.0 and STOMP; odd seeds have fixed members, and every third moves queues",
-        lambda seed, mode, keep: protocols.run(seed, mode, keep_trace=keep),
-    ),
-    "moves": Workload(
-        "queues move all the time; odd seeds have fixed members",
-        lambda seed, mode, keep: MovingRun(seed, mode, keep_trace=keep).execute(),
-    ),
-    "streams": Workload(
-        "streams, order by key and replay, with backups; every fifth seed changes its members",
-        lambda seed, _, keep: streams.run(seed, keep_trace=keep),
-        ("safety",),
-    ),
-    "links": Workload(
-        "a chain of shovels in two clusters",
-        lambda seed, _, keep: LinksRun(seed, keep_trace=keep).execute(),
-        ("safety",),
-    ),
-    "backups": Workload(
-        "backups during the faults, and their restores",
-        lambda seed, _, keep: backups.run(seed, keep_trace=keep),
-        ("safety",),
-    ),
+    "links": _mix("a chain of shovels in two clusters", links),
+    "backups": _mix("backups during the faults, and their restores", backups),
     "recovery": Workload(
         "a majority is lost, and an operator recovers",
         lambda seed, _, keep: recovery.tell(seed, keep_trace=keep),
-        ("safety",),
-    ),
-    "hollowing": Workload(
-        "other workloads in turn, while all old entries are hollowed", _with_hollowing, ("safety",)
     ),
 }
 

@@ -25,6 +25,8 @@ def require(holds: bool, name: str, text: str) -> None:
 
 
 class History:
+    form = b"<%d:%d>"
+
     def __init__(self) -> None:
         self.targets: dict[Message, tuple[str, ...]] = {}  # queues that each message was sent to
         self.sizes: dict[Message, int] = {}
@@ -57,7 +59,7 @@ class History:
     def publish(self, message: Message, queues: tuple[str, ...], body_bytes: int) -> bytes:
         """A client publishes; returns the body."""
         self.targets[message] = queues
-        body = b"<%d:%d>" % message
+        body = self.form % message
         body += b"." * (body_bytes - len(body))
         self.sizes[message] = len(body)
         return body

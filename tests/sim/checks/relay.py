@@ -111,13 +111,17 @@ def watching(run: "Run") -> Iterator[None]:
     """A turn does not say to which epoch its effects belong, so they are noted as they enter it."""
     dispatch_batches, on_take_over = GroupRunner.dispatch_batches, ReplicaSet.on_take_over
 
+    def is_own(replicas: ReplicaSet) -> bool:
+        """A part may have another cluster."""
+        return any(core.host.replicas is replicas for core in run.cluster.cores.values())
+
     def dispatch(runner: GroupRunner, gid: int, output: GroupOutput) -> None:
-        if run.relay_checks is not None:
+        if run.relay_checks is not None and output.effects and is_own(runner._replicas):
             run.relay_checks.note(runner._replicas.handles[gid], output)
         dispatch_batches(runner, gid, output)
 
     def count(replicas: ReplicaSet, group: Group) -> None:
-        run.changes["take-overs"] += 1
+        run.changes["take-overs"] += is_own(replicas)
         on_take_over(replicas, group)
 
     with (

@@ -136,22 +136,23 @@ class Actor:
 
 
 class QueueCreator(Actor):
-    """Declares a durable queue, and binds it to the exchange `fan` if its name begins with an f."""
+    """Declares a durable queue, and binds it to its exchange in `Run.bindings`."""
 
     def __init__(self, run: "Run", queue: str, arguments: Table | None = None) -> None:
         super().__init__(run, f"founder-{queue}")
         self.queue, self.arguments = queue, arguments
+        self.exchange = run.bindings.get(queue)
         self.is_done = False
 
     def begin(self) -> None:
-        self.amqp.declare_exchange(CHANNEL, "fan", "fanout", durable=True)
+        self.amqp.declare_exchange(CHANNEL, self.exchange or "fan", "fanout", durable=True)
         self.amqp.declare(CHANNEL, self.queue, self.arguments, durable=True)
 
     def handle(self, event: ClientEvent) -> None:
         if not isinstance(event, Replied):
             return
-        if isinstance(event.method, methods.QueueDeclareOk) and self.queue[0] == "f":
-            self.amqp.bind(CHANNEL, self.queue, "fan")
+        if isinstance(event.method, methods.QueueDeclareOk) and self.exchange:
+            self.amqp.bind(CHANNEL, self.queue, self.exchange)
         elif isinstance(event.method, methods.QueueDeclareOk | methods.QueueBindOk):
             self.is_done = True
             self.stop()
@@ -221,16 +222,18 @@ class Publisher(Actor):
 
 
 class Probe(Publisher):
-    """Shows that a node confirms for a route."""
+    """Shows that a node confirms for a route. `sends_one`: it waits for each answer, because there are many."""
 
-    def __init__(self, run: "Run", node: int, route: tuple[str, str, tuple[str, ...]]) -> None:
+    def __init__(
+        self, run: "Run", node: int, route: tuple[str, str, tuple[str, ...]], *, sends_one: bool = False
+    ) -> None:
         super().__init__(run, f"probe{node}-{route[1] or route[0]}", [route], (node,))
-        self.node = node
+        self.node, self._sends_one = node, sends_one
 
     def act(self) -> None:
-        if self.run.has_fixed_members:
+        if not self._sends_one:
             super().act()
-        elif not self.sent and not self.confirms:  # there are many at once
+        elif not self.sent and not self.confirms:
             self.publish()
 
 

@@ -39,6 +39,7 @@ class PassiveDeclarer(Actor):
         asked, self.asked = self.asked, ""
         if asked and exists is not self.expected:
             self.run.violate("metadata not read as written", f"{asked}: expected {self.expected}")
+        self.run.changes["declarations seen elsewhere"] += bool(asked and exists)
 
     def gone(self) -> None:
         self.asked = ""

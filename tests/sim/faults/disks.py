@@ -16,8 +16,6 @@ from tests.sim.world import SimNode
 if TYPE_CHECKING:
     from tests.sim.run import Run
 
-EVERY = 6
-"""Of so many seeds, one has full disks and one has damage on all nodes."""
 CONSTANTS: list[tuple[Any, str, int]] = [
     (catch_up_throttle, "CATCH_UP_BYTES_MAX", 100),
     (catch_up_throttle, "SNAPSHOT_BYTES_MAX", 500),
@@ -40,10 +38,10 @@ class DiskFaults:
         )
         self._quarantined: dict[int, Disk] = {}
         self._was_full: dict[int, bool] = {}  # at each node's last turn
-        if run.seed % EVERY == 2:
+        if "full disks" in run.traits:
             self._world.on_turn.append(self._check_intake)
             self._plan(self._fill_disks)
-        elif run.seed % EVERY == 5 and run.has_fixed_members:
+        elif "damage on all nodes" in run.traits and run.has_fixed_members:
             self._plan(self._damage_all)
 
     def stop(self) -> None:

@@ -39,8 +39,6 @@ KINDS = {
 CALM_KINDS = ("join", "drain", "replace_founders", "undrain", "set_replicas", "move_to_zone")
 """Those in which nothing fails."""
 PROCESS_KINDS = {"add_process": 6, "crash_node": 2}
-PROCESSES_EVERY = 4
-"""Every so many seeds have nodes of several processes."""
 MEMBERS_MAX = 6
 """A step of the simulation costs the square of the members."""
 
@@ -62,7 +60,7 @@ class MemberFaults:
         self._hosts = chance.choice(("", "", "uvwxyz"))
         self._kinds = CALM_KINDS if run.is_calm else tuple(KINDS)
         self._weights = [KINDS[kind] * chance.choice((1, 1, 3)) for kind in self._kinds]
-        if run.seed % PROCESSES_EVERY == 2:
+        if "processes" in run.traits:
             kinds = tuple(PROCESS_KINDS)[: 1 if run.is_calm else None]
             self._kinds += kinds
             self._weights += [3 * PROCESS_KINDS[kind] for kind in kinds]

@@ -1,6 +1,6 @@
 """What queues can do beyond keeping messages: for each feature a queue, clients that use it, and what must hold.
 
-A run of a seed has some of them (`chosen`), so that no run has to bear all.
+In the workload `queues` a seed has some of them (`chosen`), so that no run has to bear all.
 """
 
 import random

@@ -9,6 +9,7 @@ from node.message.properties import BasicProperties, decode_header
 from tests.amqp_client import ClientEvent, Received
 from tests.sim.checks.history import Message
 from tests.sim.clients.actors import BODY_BYTES, CHANNEL, Actor, Consumer, Publisher
+from tests.sim.part import Part
 
 if TYPE_CHECKING:
     from tests.sim.checks.log_model import Arrival, GroupModel
@@ -22,20 +23,23 @@ def properties_of(event: Received) -> BasicProperties:
     return decode_header(_CONTENT.pack(60, 0, len(event.body)) + event.properties)[1]
 
 
-class Feature:
+class Feature(Part):
     """One queue, and whoever uses it. Subclasses say how, and check each delivery.
 
     Attributes:
         name: of the queue.
         reasons: why its messages may become dead letters; empty: it has no dead letter exchange.
+        is_open: its checks hold for the messages of any publisher.
     """
 
     name = ""
+    is_open = False
     reasons: tuple[str, ...] = ()
 
     def __init__(self, run: "Run", rng: random.Random) -> None:
         """Args: rng: for what is drawn once; clients draw from that of the run."""
-        self.run, self.rng = run, rng
+        super().__init__(run)
+        self.rng = rng
 
     def arguments(self) -> Table:
         """Those of the queue, without its dead letter exchange."""
@@ -56,9 +60,13 @@ class Feature:
         arguments |= {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": self.dead_letter_queue}
         return {self.name: arguments, self.dead_letter_queue: {}}
 
+    def prepare(self) -> None:
+        if self.reasons:
+            self.run.sources.append(self.dead_letter_queue)
+
     def cast(self) -> list[Actor]:
         """Those who use it."""
-        self.run.watchers[self.name] = self.delivered
+        self.run.watchers[self.name] = self._on_delivery
         found = self.clients()
         if self.reasons:
             self.run.watchers[self.dead_letter_queue] = self.on_dead_letter
@@ -78,6 +86,13 @@ class Feature:
         """When a message came to the queue; it has."""
         return self.model.arrivals[message]
 
+    def count(self, what: str, times: int = 1) -> None:
+        self.run.changes[f"{self.name}: {what}"] += times
+
+    def _on_delivery(self, consumer: Consumer, message: Message, event: Received) -> None:
+        self.count("delivered")
+        self.delivered(consumer, message, event)
+
     def delivered(self, consumer: Consumer, message: Message, event: Received) -> None:
         """A message of the queue came to a client."""
 
@@ -95,13 +110,11 @@ class Feature:
             self.run.violate("x-death", f"{message} of {self.name}: {headers}")
         if death["reason"] not in (*self.reasons, "rejected"):
             self.run.violate("x-death", f"{message} of {self.name} died as {death['reason']}")
+        self.count(death["reason"])
         self.dead(message, death)
 
     def dead(self, message: Message, death: dict[str, Any]) -> None:
         """What a dead letter says of its death."""
-
-    def check(self) -> None:
-        """All is over, and the queues are empty."""
 
 
 class FeaturePublisher(Publisher):

@@ -34,6 +34,7 @@ class RepublishingPublisher(FeaturePublisher):
             self.client.drop()  # faults alone seldom come between a commit and its confirm
             return
         again, self.again = self.again, []
+        self.feature.count("repeated", len(again))
         for message in again:
             body = b"<%d:%d>" % message
             body += b"." * (self.run.history.sizes[message] - len(body))

@@ -28,6 +28,7 @@ class EndingQueues(Feature):
         headers: Any = properties_of(event).headers
         if [death["queue"] for death in headers["x-death"]] != [self.homes[message]]:
             self.run.violate("x-death", f"{message} of {self.homes[message]}: {headers}")
+        self.count("rejected")
 
 
 class Quitter(Actor):

@@ -8,7 +8,7 @@ from node.broker.metadata import changes
 from node.broker.queues.handlers import reconfigure
 from node.broker.queues.ordering import dispatch
 from node.broker.queues.state import key_index, parked
-from node.broker.version import NEWEST
+from node.broker.version import Behaviour
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
 from node.session.topology.queue_creation import arguments_command
@@ -30,6 +30,7 @@ class KeyOrder(Plain):
     """x-order-by, in some runs with delayed retries."""
 
     name = "ordered"
+    since = Behaviour.RELEASE_0_5
 
     def __init__(self, run: "Run", rng: random.Random) -> None:
         super().__init__(run, rng)
@@ -105,7 +106,7 @@ class Rekeyer(Actor):
         if node.paused or record is None or record.group not in core.shards:
             return
         queue = core.shards[record.group]._queues.get(record.uid)
-        if queue is None or queue.order is None or not core.has_version(METADATA_GROUP, NEWEST):
+        if queue is None or queue.order is None or not core.has_version(METADATA_GROUP, KeyOrder.since):
             return
         if queue.settings.order_by != record.settings.order_by:
             core.submit(record.group, arguments_command(core.metadata, record.uid, 0))

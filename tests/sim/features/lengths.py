@@ -19,6 +19,7 @@ class DropHead(Plain):
     """x-max-length with drop-head: a message is dropped only when as many newer ones have come."""
 
     name = "length"
+    is_open = True
     reasons = ("maxlen",)
 
     def __init__(self, run: "Run", rng: random.Random) -> None:
@@ -90,6 +91,7 @@ class RejectPublish(Plain):
 
     def check(self) -> None:
         history = self.run.history
+        self.count("refused", sum(history.targets[each] == (self.name,) for each in history.refused))
         if self.buries:
             for message in history.refused:
                 if (

@@ -27,6 +27,7 @@ class MessageOps(Plain):
     """A queue whose messages are also moved to the queue of its dead letters."""
 
     name = "picked"
+    is_open = True
     reasons = ("rejected",)
 
     def __init__(self, run: "Run", rng: random.Random) -> None:
@@ -96,7 +97,9 @@ class Operator(Actor):
                 group,
                 commands.message_op(request_id, record.uid, action, value.get(action, 0), [message_range]),
             )
-            if (yield) == len(deleted):
+            done = yield
+            self.feature.count("operations", isinstance(done, int) and done > 0)
+            if done == len(deleted):
                 self.run.history.settled.update({(self.feature.name, message): None for message in deleted})
 
         core.frontend.context.requests.run(operate)

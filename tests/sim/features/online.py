@@ -3,10 +3,8 @@
 All replicas come to follow the last change, for all messages alike.
 """
 
-import random
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
 
 from cluster.types import METADATA_GROUP, GroupId
 from node.broker.metadata import changes
@@ -22,9 +20,6 @@ from node.session.topology.queue_creation import arguments_command
 from tests.sim.clients.actors import Actor, Consumer
 from tests.sim.features.base import FeaturePublisher, Plain
 
-if TYPE_CHECKING:
-    from tests.sim.run import Run
-
 Command = Callable[[int], tuple[bytes, ...]]
 """Makes a command with the request id that it is given."""
 VALUES: dict[str, tuple[int | None, ...]] = {
@@ -39,11 +34,8 @@ class ArgumentChanges(Plain):
     """A queue whose limits come and go."""
 
     name = "online"
+    is_open = True
     reasons = ("maxlen", "expired", "delivery_limit")
-
-    def __init__(self, run: "Run", rng: random.Random) -> None:
-        super().__init__(run, rng)
-        self.changed = 0
 
     def clients(self) -> list[Actor]:
         consumers = [Consumer(self.run, f"consumer{number}-online", self.name) for number in "12"]
@@ -64,7 +56,7 @@ class ArgumentChanges(Plain):
                 if record is None or record.group not in core.relayed
             )
 
-        self.run._until(is_followed, "every replica follows the last change")
+        self.run.until(is_followed, "every replica follows the last change")
 
 
 class Administrator(Actor):
@@ -133,7 +125,7 @@ class Administrator(Actor):
         if isinstance(reply, AmqpError):
             self.run.violate("change refused", reply.text)
         if isinstance(reply, QueueRecord | PolicyChanged):
-            self.feature.changed += 1
+            self.feature.count("changed")
             record = core.metadata.topology.queue("/", self.feature.name)
             if record is not None and self.rng.random() < 0.8:  # else who asked has died in between
                 follow = partial(arguments_command, core.metadata, record.uid)

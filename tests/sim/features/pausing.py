@@ -14,6 +14,7 @@ class Pausing(Plain):
     """A queue that is often paused."""
 
     name = "paused"
+    is_open = True
 
     def clients(self) -> list[Actor]:
         # Nobody takes messages without acks: what is on its way to a client that dies would be lost.
@@ -43,6 +44,8 @@ class Pauser(Actor):
         if record is None or not core.has_version(record.group, Behaviour.RELEASE_0_3):
             return
         self.run.world.note(f"n{core.node_id}", "pauses" if is_paused else "continues", record.name)
+        machine = core.shards.get(record.group)
+        self.feature.count("seen paused", machine is not None and machine.pause(record.uid) is not None)
         request_id = core.next_id()  # nobody waits for the reply
         core.submit(record.group, pause_queue(request_id, record.uid, is_paused=is_paused, by="pauser"))
         self.run.world.wake(self.run.world.nodes[core.node_id])

@@ -25,6 +25,8 @@ from tests.sim.features.base import FeaturePublisher, Plain
 
 class Replays(Plain):
     name = "replayed"
+    since = Behaviour.RELEASE_0_5
+    is_open = True
 
     def arguments(self) -> Table:
         self.age_s = self.rng.choice((2, 3600))
@@ -150,7 +152,7 @@ class Ledger(Reference):
         self._held = {
             (*run[:FIRST], record): run[RETURNS] > 0
             for consumer, queue in self._machine._engine.consumers.by_key.values()
-            if queue.settings.retain_acked
+            if queue.uid == self._feature.run.uids.get(Replays.name)
             for chunk in consumer.chunks.values()
             for _, run in chunk
             for record in range(run[FIRST], run[FIRST] + run[COUNT])

@@ -38,7 +38,6 @@ class Requester(Actor):
         super().__init__(feature.run, name)
         self.feature = feature
         self.channel = self.number = self.unconfirmed = 0
-        self.replies = 0
         feature.run.history.may_lose[feature.name] = None
 
     def begin(self) -> None:
@@ -64,4 +63,4 @@ class Requester(Actor):
             if channel != self.channel or not left:
                 self.run.violate("reply", f"{event.body!r} to {self.name}, {left} were sent")
             self.feature.answers[channel, number] = left - 1
-            self.replies += 1
+            self.feature.count("answered")

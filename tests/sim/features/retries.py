@@ -17,6 +17,7 @@ class Retries(Plain):
     """x-delivery-limit, in some runs with x-delayed-retry."""
 
     name = "retry"
+    is_open = True
     reasons = ("delivery_limit",)
 
     def __init__(self, run: "Run", rng: random.Random) -> None:

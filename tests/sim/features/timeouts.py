@@ -18,6 +18,7 @@ class Timeouts(Plain):
     """x-consumer-timeout: what is taken from a consumer goes to others, is not lost, and is not taken too early."""
 
     name = "slow"
+    is_open = True
 
     def __init__(self, run: "Run", rng: random.Random) -> None:
         super().__init__(run, rng)
@@ -110,6 +111,7 @@ class SlowConsumer(Consumer):
             and self.feature.model.ts < self.deadline()
         ):
             self.run.violate("timed out early", f"{self.name}: {self.deadline() - self.feature.model.ts} ms")
+        self.feature.count("timed out")
         self.late.pop(consumer_tag, None)
         super().taken_from(consumer_tag)
 
@@ -178,6 +180,7 @@ class User(Actor):
 
     def channel_gone(self, event: ChannelGone) -> None:
         if event.reply_code == 404 and "timeout" not in event.reply_text and self.is_known:
+            self.run.changes["brief: expired"] += 1
             models = self.run.model.groups
             is_early = all(
                 models[group].ts < ts + self.expires_ms for group, ts in self.used_ts.items() if group

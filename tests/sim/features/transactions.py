@@ -49,6 +49,7 @@ class Transactions(Plain):
         for commit in self.commits.values():
             self._require_whole(commit)
         delivered = self.run.history.delivered
+        self.count("committed", len(self.commits.keys() & self.run.history.confirmed.keys()))
         for move in self.moves:
             # What somebody else was given as well may have been settled there, while the node of this client was late.
             gone = [

@@ -1,125 +1,103 @@
-"""A chain of queues in two clusters, with a shovel from each to the next, and the clients at its ends.
+"""A chain of queues in two clusters, with a hop from each to the next, and the clients at its ends.
 
-Only shovels consume while things fail. So each repeated or overtaken message at the end is the fault of a link.
+No client acks. So each repeated or overtaken message at the end is the fault of a hop.
 """
 
 import random
-from dataclasses import dataclass, field
-from typing import Any
+import re
+from collections import Counter
+from collections.abc import Sequence
 
-from node.broker.metadata import changes
-from node.broker.metadata.records import LinkAction
-from node.management.links import LinkChanges
 from node.message.field_types import Table
 from node.protocols.amqp091.wire import methods
 from tests.amqp_client import ClientEvent, Received, Replied
+from tests.sim.checks.history import History, require
 from tests.sim.clients.actors import CHANNEL, Actor
+from tests.sim.links.hops import EXCHANGE, FIRST_WAYS, WAYS, FederatedQueue, Hop, Link, Shovel, Stage
 from tests.sim.links.site import Site
 
-ENTRANCE = "amq.fanout"
-EXCHANGE = "amq.direct"
-ASIDE = "aside"
-WAYS = ("queue", "verbatim", "exchange", "exchange")
-FIRST_WAYS = (*WAYS, "copy", "split")
-"""How a shovel publishes. With the last two, the queue `ASIDE` gets a copy of each message, or those with its key."""
 LENGTH_LIMITS: tuple[Table, ...] = (
     {},
     {"x-max-length": 1},
     {"x-max-length": 6},
     {"x-max-length-bytes": 5_200},
 )
+STREAM: Table = {"x-queue-type": "stream"}
+BODY = re.compile(rb"\((\d+):(\d+)\)")
 
 
-@dataclass(slots=True)
-class Stage:
-    """A queue, and its binding."""
+class ChainHistory(History):
+    """The model of the log passes over its messages, since a hop may bring one into a log twice."""
 
-    site: Site
-    queue: str
-    exchange: str
-    key: str
-    arguments: Table = field(default_factory=dict)
-
-    def set_bound(self, *, is_bound: bool) -> None:
-        change = changes.bind_queue if is_bound else changes.unbind_queue
-        self.site.change(
-            lambda _: lambda request: change(request, "/", self.queue, self.exchange, self.key, {}, 0)
-        )
-
-
-@dataclass(slots=True)
-class Shovel:
-    """It has the name of its source."""
-
-    site: Site
-    source: Stage
-    destination: Stage
-    way: str
-
-    @property
-    def names(self) -> tuple[str, str, str]:
-        return "/", "shovel", self.source.queue
-
-    @property
-    def direction(self) -> str:
-        is_local = (self.source.site is self.site, self.destination.site is self.site)
-        return {(True, True): "stay inside", (True, False): "push", (False, True): "pull"}.get(
-            is_local, "dial both"
-        )
-
-    def put(self) -> None:
-        """Create it, or give it other settings."""
-        value: dict[str, Any] = {
-            "src-uri": self._uris(self.source.site),
-            "src-queue": self.source.queue,
-            "src-prefetch-count": self.site.rng.choice((3, 10, 30, 1_000)),
-            "dest-uri": self._uris(self.destination.site),
-            "dest-add-forward-headers": self.site.rng.random() < 0.2,
-            "reconnect-delay": 0.02,
-        }
-        if self.way in ("queue", "verbatim"):
-            value |= {"dest-queue": self.destination.queue, "dest-verbatim": self.way == "verbatim"}
-        else:
-            value["dest-exchange"] = EXCHANGE
-            if self.way != "split":
-                value["dest-exchange-key"] = self.destination.key
-        self.site.world.note("-", "shovel", value)
-        self.site.change(lambda core: LinkChanges(core, None).set(self.names, value))
-
-    def control(self, action: LinkAction) -> None:
-        self.site.change(lambda core: LinkChanges(core, None).control(self.names, action))
-
-    def _uris(self, site: Site) -> list[str]:
-        if site is self.site:
-            return ["amqp://"]
-        nodes = self.site.rng.sample(list(site.world.nodes), len(site.world.nodes))
-        return [f"amqp://{site.name}:{node}?heartbeat=1" for node in nodes]
+    form = b"(%d:%d)"
 
 
 class Chain:
     """`ends` are the stages that keep their messages. `routes` are those of a `Publisher` at the first stage."""
 
-    def __init__(self, rng: random.Random, sites: list[Site]) -> None:
-        count = rng.choice((1, 2, 2, 2, 3))
-        homes = [sites[1], *rng.choices(sites, k=count - 1)]
-        rng.shuffle(homes)
-        self.stages = [Stage(sites[0], "q0", ENTRANCE, "")]
-        self.shovels: list[Shovel] = []
-        for number, home in enumerate(homes, 1):
-            source, stage = self.stages[-1], Stage(home, f"q{number}", EXCHANGE, f"q{number}")
-            if number < count:
-                stage.arguments = {"x-overflow": "reject-publish", **rng.choice(LENGTH_LIMITS)}
-            owner = rng.choice((source.site, home, *sites))
-            self.shovels.append(Shovel(owner, source, stage, rng.choice(WAYS if number > 1 else FIRST_WAYS)))
-            self.stages.append(stage)
-        last, way = self.stages[-1], self.shovels[0].way
+    def __init__(
+        self,
+        name: str,
+        rng: random.Random,
+        sites: list[Site],
+        kinds: Sequence[type[Hop]],
+        stream_ratio: float,
+    ) -> None:
+        """Args: sites: it begins at the first. stream_ratio: of the stages that can be streams, so many are."""
+        self.stages = [Stage(sites[0], f"{name}-0", f"{name}-in", f"{name}-1")]
+        self.hops: list[Hop] = []
+        for number, kind in enumerate(kinds, 1):
+            source = self.stages[-1]
+            other = sites[source.site is sites[0]]
+            home = {True: source.site, False: other}.get(kind.is_local) or rng.choice((other, *sites))
+            self.stages.append(Stage(home, f"{name}-{number}", EXCHANGE, f"{name}-{number}"))
+            self.hops.append(hop := kind(source, self.stages[-1]))
+            if isinstance(hop, Shovel):
+                hop.site = rng.choice((source.site, home, *sites))
+                hop.way = rng.choice(WAYS if number > 1 else FIRST_WAYS)
+        for stage, before, after in zip(self.stages, (None, *self.hops), (*self.hops, None), strict=True):
+            stage.arguments = stage.arguments or _draw_arguments(rng, before, after, stream_ratio)
+        self.links = [hop for hop in self.hops if isinstance(hop, Link)]
+        first, second, last = self.stages[0], self.stages[1], self.stages[-1]
+        way, aside = getattr(self.hops[0], "way", ""), f"{name}-aside"
         self.ends = [last]
-        self.routes = [(ENTRANCE, "q1", (last.queue, ASIDE) if way == "copy" else (last.queue,))]
+        self.routes = [(first.exchange, first.key, (last.queue, aside) if way == "copy" else (last.queue,))]
         if way == "split":
-            self.routes.append((ENTRANCE, ASIDE, (ASIDE,)))
+            self.routes.append((first.exchange, aside, (aside,)))
         if way in ("copy", "split"):
-            self.ends.append(Stage(homes[0], ASIDE, EXCHANGE, "q1" if way == "copy" else ASIDE))
+            self.ends.append(Stage(second.site, aside, EXCHANGE, second.key if way == "copy" else aside))
             self.stages.append(self.ends[-1])
+
+    def check_end(self, queue: str, bodies: list[bytes], history: History) -> int:
+        """Each confirmed message has come, once and in its publisher's order. Returns how many have come."""
+        messages = [(int(channel), int(number)) for channel, number in BODY.findall(b"".join(bodies))]
+        copies = Counter(messages)
+        for message in history.confirmed:
+            is_owed = queue in history.targets[message]
+            require(message in copies or not is_owed, "lost", f"{message} of {queue}")
+        for message, body in zip(messages, bodies, strict=True):
+            require(queue in history.targets[message], "unexpected", f"{message} in {queue}")
+            require(len(body) == history.sizes[message], "body is cut", f"{message} has {len(body)} bytes")
+        may_repeat = any(hop.may_repeat for hop in self.hops)
+        for message, count in copies.items():
+            require(count == 1 or may_repeat, "twice", f"{message} in {queue}")
+        newest: dict[int, int] = {}
+        for channel, number in copies:
+            require(newest.get(channel, 0) < number, "out of order", f"{channel, number} in {queue}")
+            newest[channel] = number
+        return len(copies)
+
+
+def _draw_arguments(rng: random.Random, before: Hop | None, after: Hop | None, stream_ratio: float) -> Table:
+    if (
+        not isinstance(before, FederatedQueue)
+        and isinstance(after, Shovel | None)
+        and rng.random() < stream_ratio
+    ):
+        return STREAM
+    if isinstance(before, Link) and not before.may_repeat and after is not None:
+        return {"x-overflow": "reject-publish", **rng.choice(LENGTH_LIMITS)}
+    return {}
 
 
 class StageCreator(Actor):
@@ -129,20 +107,25 @@ class StageCreator(Actor):
 
     def begin(self) -> None:
         stage = self._stage
-        self.amqp.declare(CHANNEL, stage.queue, stage.arguments, durable=True)
-        self.amqp.bind(CHANNEL, stage.queue, stage.exchange, stage.key)
+        self.amqp.declare_exchange(
+            CHANNEL, stage.exchange, "fanout", durable=True, passive=stage.exchange.startswith("amq.")
+        )
+        if stage.queue:
+            self.amqp.declare(CHANNEL, stage.queue, stage.arguments, durable=True)
+            self.amqp.bind(CHANNEL, stage.queue, stage.exchange, stage.key)
 
     def handle(self, event: ClientEvent) -> None:
-        if isinstance(event, Replied) and isinstance(event.method, methods.QueueBindOk):
+        last = methods.QueueBindOk if self._stage.queue else methods.ExchangeDeclareOk
+        if isinstance(event, Replied) and isinstance(event.method, last):
             self.stop()
 
 
 class Reader(Actor):
-    """Gets all messages of a stage, and acks none. So on a new connection it begins again."""
+    """Gets the messages of a stage, and leaves them there. So on a new connection it begins again."""
 
-    def __init__(self, stage: Stage) -> None:
+    def __init__(self, stage: Stage, *, is_exclusive: bool = True) -> None:
         super().__init__(stage.site, f"reader-{stage.queue}")
-        self.stage = stage
+        self.stage, self._is_exclusive = stage, is_exclusive
         self.bodies: list[bytes] = []
 
     @property
@@ -150,8 +133,11 @@ class Reader(Actor):
         return len(self.bodies) == self.stage.site.length(self.stage.queue)
 
     def begin(self) -> None:
-        self.bodies = []
-        self.amqp.consume(CHANNEL, self.stage.queue, "reader", exclusive=True)
+        self.bodies, queue = [], self.stage.queue
+        if self.stage.is_stream:
+            self.amqp.consume(CHANNEL, queue, "reader", no_ack=True, arguments={"x-stream-offset": "first"})
+        else:
+            self.amqp.consume(CHANNEL, queue, "reader", exclusive=self._is_exclusive)
 
     def handle(self, event: ClientEvent) -> None:
         if isinstance(event, Received):

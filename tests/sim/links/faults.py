@@ -5,7 +5,7 @@ from collections.abc import Callable
 from functools import partial
 
 from node.broker.metadata.records import LinkAction
-from tests.sim.links.chain import Chain, Shovel
+from tests.sim.links.hops import Link, Shovel
 from tests.sim.links.network import LinkSocket, Network
 from tests.sim.world import World
 
@@ -24,9 +24,9 @@ KINDS = (
 class LinkFaults:
     """Strikes until `stop`."""
 
-    def __init__(self, world: World, network: Network, chain: Chain) -> None:
+    def __init__(self, world: World, network: Network, links: list[Link]) -> None:
         self.counts: Counter[str] = Counter()
-        self._world, self._network, self._chain, self._rng = world, network, chain, network.rng
+        self._world, self._network, self._links, self._rng = world, network, links, network.rng
         self._weights = [self._rng.choice((0.1, 1, 3)) for _ in KINDS]
         self._pace_ms = self._rng.choice((40, 80, 160))
         self._repairs: list[Callable[[], None]] = []
@@ -52,20 +52,21 @@ class LinkFaults:
         kind = self._rng.choices(KINDS, self._weights)[0]
         if targets := self._targets(kind):
             target = self._rng.choice(targets)
-            self._world.note("-", kind, target.names[2] if isinstance(target, Shovel) else target.uri)
+            self._world.note("-", kind, target.names[2] if isinstance(target, Link) else target.uri)
             self.counts[kind] += 1
             getattr(self, kind)(target)
         self._plan()
 
-    def _targets(self, kind: str) -> list[LinkSocket] | list[Shovel]:
-        shovels = self._chain.shovels
+    def _targets(self, kind: str) -> list[LinkSocket] | list[Link]:
         if kind in OF_SOCKETS:
             return list(self._network.sockets)
         if kind == "unbind":
-            return [each for each in shovels if each.way in ("exchange", "split")]
+            return [
+                each for each in self._links if isinstance(each, Shovel) and each.way in ("exchange", "split")
+            ]
         if kind == "move_queue":
-            return [each for each in shovels if each.source.site.cluster.shards > 1]
-        return shovels
+            return [each for each in self._links if each.source.queue and each.source.site.cluster.shards > 1]
+        return self._links
 
     def _later(self, delays_ms: tuple[int, ...], repair: Callable[[], None]) -> None:
         self._repairs.append(repair)
@@ -99,33 +100,33 @@ class LinkFaults:
 
     # -- owners and operators --------------------------------------------------------------------------
 
-    def second_owner(self, shovel: Shovel) -> None:
-        node = self._rng.choice(list(shovel.site.world.nodes))
-        shovel.site.usurpers.add(node)
-        self._later((200, 600), partial(shovel.site.usurpers.discard, node))
+    def second_owner(self, link: Link) -> None:
+        node = self._rng.choice(list(link.site.world.nodes))
+        link.site.usurpers.add(node)
+        self._later((200, 600), partial(link.site.usurpers.discard, node))
 
-    def unbind(self, shovel: Shovel) -> None:
+    def unbind(self, link: Link) -> None:
         """If the refusals come late, the link still sends when the binding is back."""
         for socket in self._network.sockets:
             if socket.is_destination and self._rng.random() < 0.6:
                 socket.to_link.is_stalled = True
                 self._later((200,), socket.to_link.release)
-        shovel.destination.set_bound(is_bound=False)
-        self._later((20, 80, 80, 200), partial(shovel.destination.set_bound, is_bound=True))
+        link.destination.set_bound(is_bound=False)
+        self._later((20, 80, 80, 200), partial(link.destination.set_bound, is_bound=True))
 
-    def pause_link(self, shovel: Shovel) -> None:
-        shovel.control(LinkAction.PAUSE)
-        self._later((30, 200), partial(shovel.control, LinkAction.RESUME))
+    def pause_link(self, link: Link) -> None:
+        link.control(LinkAction.PAUSE)
+        self._later((30, 200), partial(link.control, LinkAction.RESUME))
 
-    def restart_link(self, shovel: Shovel) -> None:
-        shovel.control(LinkAction.RESTART)
+    def restart_link(self, link: Link) -> None:
+        link.control(LinkAction.RESTART)
 
-    def change_link(self, shovel: Shovel) -> None:
-        shovel.put()
+    def change_link(self, link: Link) -> None:
+        link.put()
 
-    def move_queue(self, shovel: Shovel) -> None:
-        site = shovel.source.site
+    def move_queue(self, link: Link) -> None:
+        site = link.source.site
         for core in site.cores()[:1]:
-            if (record := core.metadata.topology.queue("/", shovel.source.queue)) is not None:
+            if (record := core.metadata.topology.queue("/", link.source.queue)) is not None:
                 core.mover.begin(record.uid, source=record.group, target=1 + record.group % core.shard_count)
                 site.world.wake(site.world.nodes[core.node_id])

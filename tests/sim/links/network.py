@@ -3,6 +3,7 @@
 import random
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 
 from node.core import NodeCore
 from node.links.amqp.client import DATA
@@ -10,6 +11,8 @@ from node.links.interfaces import Receiver
 from node.links.uri import Uri
 from node.protocols.amqp091.session.session import AmqpSession
 from node.protocols.amqp091.wire.methods import ConfirmSelect, method_frame
+from node.protocols.mqtt.session.service import MqttService
+from node.protocols.mqtt.session.session import MqttSession
 from tests.sim.cluster import SimCluster
 from tests.sim.sockets import SimSocket
 from tests.sim.world import SimNode, World
@@ -68,12 +71,14 @@ class Pipe:
 class Accepted(SimSocket):
     """The broker's end."""
 
-    def __init__(self, cluster: SimCluster, node: int, to_link: Pipe, *, is_local: bool) -> None:
-        self.peer = "sim:0" if is_local else "sim"
-        self._to_link = to_link
+    def __init__(self, cluster: SimCluster, node: int, to_link: Pipe, uri: Uri) -> None:
+        self.peer = "sim:0" if uri.is_local else "sim"
+        self._to_link, self._protocol = to_link, uri.protocol
         super().__init__(cluster, node, lambda: to_link.put(END))
 
-    def session_type(self, core: NodeCore) -> Callable[..., AmqpSession]:
+    def session_type(self, core: NodeCore) -> Callable[..., AmqpSession | MqttSession]:
+        if self._protocol == "mqtt":
+            return partial(MqttSession, service=core.service(MqttService))
         return self.cluster.amqp_session_type()
 
     def received(self, data: bytes) -> None:
@@ -89,7 +94,8 @@ class LinkSocket:
         self.uri, self.owner = uri, dialer.sim
         self._network, self._receiver = network, receiver
         self._cluster = dialer.cluster if uri.is_local else network.clusters[uri.host]
-        self._node = dialer.sim.id if uri.is_local else uri.port
+        nodes = list(self._cluster.world.nodes)
+        self._node = dialer.sim.id if uri.is_local else nodes[(uri.port - 1) % len(nodes)]
         self._accepted: Accepted | None = None
         self.is_destination = self._is_refused = False
         self._is_reading = True
@@ -117,14 +123,14 @@ class LinkSocket:
 
     def _reach_broker(self, data: bytes) -> bool:
         if self._accepted is None:
-            sim = self._cluster.world.nodes[self._node]
+            sim = self._cluster.world.machines[self._node]
             self._is_refused |= sim.process is None
             if self._is_refused:
                 self.to_link.put(END)
                 return True
             if sim.paused:
                 return False
-            self._accepted = Accepted(self._cluster, self._node, self.to_link, is_local=self.uri.is_local)
+            self._accepted = Accepted(self._cluster, self._node, self.to_link, self.uri)
         if data:
             self._accepted.send(data)
         else:
@@ -146,7 +152,10 @@ class LinkSocket:
 
 
 class Network:
-    """A URI's host is one of `clusters`, and its port a node. `sockets` are those that links have open."""
+    """A URI's host is one of `clusters`, and its port counts the nodes in service there.
+
+    `sockets` are those that links have open.
+    """
 
     def __init__(self, rng: random.Random) -> None:
         self.rng = rng

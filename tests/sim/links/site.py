@@ -15,7 +15,6 @@ from node.management.links import Command
 from node.session.interfaces import Abort, QueueMoved
 from tests.sim.checks.history import History, Violation
 from tests.sim.cluster import SimCluster
-from tests.sim.limits import Limits
 from tests.sim.links.network import Network, SimDialer
 from tests.sim.world import SimNode
 
@@ -36,19 +35,19 @@ class Claimant:
 
 
 class Site:
-    """To actors and to `Faults`, it is their run. The checks of each step of Raft are left to the other workloads."""
+    """To actors and to `Faults`, it is their run. What happens is counted in `seen`."""
 
     has_fixed_members = True
     is_calm = False
     calm_checks = None
 
-    def __init__(self, name: str, nodes: int, limits: Limits, network: Network, history: History) -> None:
-        self.name, self.limits, self.history = name, limits, history
+    def __init__(
+        self, name: str, cluster: SimCluster, network: Network, history: History, seen: Counter[str]
+    ) -> None:
+        self.name, self.limits, self.history = name, cluster.limits, history
         self.seed = network.rng.getrandbits(32)
         self.rng = random.Random(self.seed)
-        self.cluster = SimCluster(self.seed, nodes, self.rng.choice((1, 1, 2)), limits)
-        self.world = self.cluster.world
-        self.seen: Counter[str] = Counter()
+        self.cluster, self.world, self.seen = cluster, cluster.world, seen
         self.usurpers: set[int] = set()
         self._managers: dict[int, LinkManager] = {}
         self._network = network
@@ -74,15 +73,26 @@ class Site:
         return [row for manager in self._managers.values() for row in manager.rows()]
 
     def length(self, queue: str) -> int | None:
-        """Its ready and unacked messages. None: its replicas are not at rest."""
-        record = self.cores()[0].metadata.topology.queue("/", queue)
+        """Its messages, wherever they wait. None: no leader has applied all that is committed."""
+        record = self.cores()[0].metadata.topology.queue("/", queue) if self.cores() else None
         if record is None:
             return None
         replicas = self.cluster.replicas(record.group).values()
-        leader = next((each for each in replicas if each.leads), None)
-        if leader is None or any(each.applied != leader.raft.log.last_index for each in replicas):
+        leader = max(replicas, key=lambda each: (each.raft.term, each.leads))
+        log, machine = leader.raft.log, leader.machine
+        is_current = (
+            leader.leads and leader.applied == log.commit and log.term(log.commit) == leader.raft.term
+        )
+        if not (is_current and machine.has_queue(record.uid)):
             return None
-        return sum(leader.machine.counts(record.uid)[:2]) if leader.machine.has_queue(record.uid) else None
+        return sum(machine.counts(record.uid)[:2]) + sum(machine.waiting(record.uid))
+
+    def are_empty(self, prefixes: str | tuple[str, ...]) -> bool:
+        """Whether all queues are whose names begin so."""
+        names = [each.name for core in self.cores()[:1] for each in core.metadata.topology.queues()]
+        return {self.length(name) for name in names if name.startswith(prefixes)} <= {0} and bool(
+            self.cores()
+        )
 
     def _tick(self) -> None:
         for core in self.cores():
@@ -112,6 +122,6 @@ class Site:
             raise Violation("replicas differ", f"n{sim.id} of {self.name} finds {found}")
         for output in turn.outputs:
             if isinstance(output, QueueMoved):
-                self.seen["queues moved"] += output.is_done
+                self.seen["moved queues of a chain"] += output.is_done and output.queue.startswith("c")
             elif isinstance(output, Abort) and (client := self.cluster.clients.get((sim.id, output.conn))):
                 self.world.after(0, client.drop)

@@ -14,7 +14,7 @@ from tests.sim.mqtt.client import KEPT_S, Link, MqttClient
 from tests.sim.mqtt.history import Message, Receiver, Span
 
 if TYPE_CHECKING:
-    from tests.sim.mqtt.run import MqttRun
+    from tests.sim.mqtt.part import Mqtt
 
 TOPICS = ("t/a", "t/b")
 RETAINED_TOPICS = ("r/a", "r/b", "r/c")
@@ -33,8 +33,8 @@ class Publisher(MqttClient):
 class Retainer(MqttClient):
     """The only writer of its topics."""
 
-    def __init__(self, run: "MqttRun") -> None:
-        super().__init__(run, "retainer", expiry_s=KEPT_S)
+    def __init__(self, part: "Mqtt") -> None:
+        super().__init__(part, "retainer", expiry_s=KEPT_S)
         self._qos = self.rng.choice((1, 2))
 
     def act(self) -> None:
@@ -47,7 +47,7 @@ class Subscriber(MqttClient):
 
     def __init__(
         self,
-        run: "MqttRun",
+        part: "Mqtt",
         name: str,
         filters: tuple[str, ...],
         *,
@@ -58,7 +58,7 @@ class Subscriber(MqttClient):
         nodes: tuple[int, ...] = (),
     ) -> None:
         version = 5 if 0 < expiry_s < KEPT_S or filters[0].startswith("r/") else 0
-        super().__init__(run, name, expiry_s=expiry_s, version=version, nodes=nodes)
+        super().__init__(part, name, expiry_s=expiry_s, version=version, nodes=nodes)
         self.filters, self.is_fickle, self.group = filters, is_fickle, group
         self.receiver = group or Receiver(name, qos)
         self.spans: dict[str, Span] = {}
@@ -129,7 +129,7 @@ class Subscriber(MqttClient):
             span = self._by_identifier[identifier - 1] if identifier or self.version < 5 else None
             self.history.arrive_retained(self.receiver, message, span)
         else:
-            is_current = self.expiry_s > 0 or self.run.has_joined(self.socket.node)
+            is_current = self.expiry_s > 0 or self.part.has_joined(self.socket.node)
             self.history.arrive(self.receiver, message, is_current=is_current)
 
 
@@ -156,11 +156,11 @@ class Life:
 class Device(MqttClient):
     """Each connection has a will, and begins with a birth message on the same topic."""
 
-    def __init__(self, run: "MqttRun", name: str) -> None:
-        expiry_s, self._delay_s = run.rng.choice(
+    def __init__(self, part: "Mqtt", name: str) -> None:
+        expiry_s, self._delay_s = part.run.rng.choice(
             ((0, 0), (0, 1), (KEPT_S, 0), (KEPT_S, 1), (KEPT_S, 600), (1, 600))
         )
-        super().__init__(run, name, expiry_s=expiry_s, version=5 * bool(self._delay_s))
+        super().__init__(part, name, expiry_s=expiry_s, version=5 * bool(self._delay_s))
         self.restlessness = self.rng.choice((0.05, 0.2))
         self.topic = f"w/{name}"
         self.lives: list[Life] = []
@@ -172,7 +172,7 @@ class Device(MqttClient):
         will.is_will, will.connection, will.copies = True, self.connections, 1
         will.is_stray = True  # without CONNACK, it may have been the session's owner at any time, or never
         will.owed = [span for span in will.owed if span.receiver.socket is None]
-        self.lives.append(Life(will, self.run.home_ts(self.name), self.links[-1]))
+        self.lives.append(Life(will, self.part.home_ts(self.name), self.links[-1]))
         return Will(self.topic, will.payload, 2, self._is_retained, {"will_delay": self._delay_s})
 
     def begin(self, *, is_present: bool) -> None:
@@ -180,7 +180,7 @@ class Device(MqttClient):
         if acknowledged and is_present:
             last = acknowledged[-1]
             last.is_resumed = True
-            last.is_cancelled = self.run.home_ts(self.name) - last.begun_ts < self._wait_ms
+            last.is_cancelled = self.part.home_ts(self.name) - last.begun_ts < self._wait_ms
         if acknowledged and acknowledged[-1].is_heard and not acknowledged[-1].link.has_failed:
             acknowledged[-1].is_cancelled = True
         self.lives[-1].will.is_stray = False
@@ -191,7 +191,7 @@ class Device(MqttClient):
         if not self.is_calm and self.rng.random() < 0.1:
             life = self.lives[-1]
             life.has_left = True
-            self.run.world.after(1, lambda: setattr(life, "is_heard", self.run.is_read(life.link.socket)))
+            self.run.world.after(1, lambda: setattr(life, "is_heard", self.part.is_read(life.link.socket)))
             self.say_goodbye()
 
     def die(self) -> None:
@@ -225,11 +225,11 @@ class Device(MqttClient):
 class Sensor:
     """Says CONNECT, PUBLISH and DISCONNECT at once, and closes."""
 
-    def __init__(self, run: "MqttRun") -> None:
-        self._run = run
+    def __init__(self, part: "Mqtt") -> None:
+        self._run, self._history = part.run, part.history
         self.is_calm = False
         self.sent: list[tuple[int, Message]] = []  # with its node
-        run.world.after(1, self._report)
+        self._run.world.after(1, self._report)
 
     def _report(self) -> None:
         run, rng = self._run, self._run.rng
@@ -237,8 +237,8 @@ class Sensor:
             return
         if nodes := run.cluster.running():
             socket = SimMqttClient(run.cluster, rng.choice(nodes))
-            message = run.mqtt.new_message("w/sensor", rng.choice((0, 1, 2)), socket)
-            run.mqtt.send(message)
+            message = self._history.new_message("w/sensor", rng.choice((0, 1, 2)), socket)
+            self._history.send(message)
             self.sent.append((socket.node, message))
             reading = packets.publish(message.topic, message.payload, qos=message.qos)
             socket.hang_up(packets.connect("sensor"), reading, packets.disconnect())
@@ -248,8 +248,8 @@ class Sensor:
 class Probe(Subscriber):
     """Shows that a node serves: a message at QoS 2 comes back through the probe's own kept session."""
 
-    def __init__(self, run: "MqttRun", node: int) -> None:
-        super().__init__(run, f"probe{node}", (f"p/{node}",), expiry_s=KEPT_S, nodes=(node,))
+    def __init__(self, part: "Mqtt", node: int) -> None:
+        super().__init__(part, f"probe{node}", (f"p/{node}",), expiry_s=KEPT_S, nodes=(node,))
         self.restlessness = 0
         self._message: Message | None = None
 
@@ -264,10 +264,9 @@ class Probe(Subscriber):
 
 
 class AmqpPublisher(Actor):
-    run: "MqttRun"
-
-    def __init__(self, run: "MqttRun") -> None:
-        super().__init__(run, "amqp-publisher")
+    def __init__(self, part: "Mqtt") -> None:
+        super().__init__(part.run, "amqp-publisher")
+        self.part = part
         self._sent: dict[int, Message] = {}
 
     def begin(self) -> None:
@@ -276,9 +275,9 @@ class AmqpPublisher(Actor):
     def act(self) -> None:
         assert self.client is not None
         if len(self._sent) < 5 and self.rng.random() < 0.5:
-            message = self.run.mqtt.new_message(self.rng.choice(TOPICS), 1, self.client)
+            message = self.part.history.new_message(self.rng.choice(TOPICS), 1, self.client)
             self.run.world.note(f"n{self.client.node}", self.name, "publishes", message)
-            self.run.mqtt.send(message)
+            self.part.history.send(message)
             key = message.topic.replace("/", ".")
             self._sent[self.amqp.publish(CHANNEL, "amq.topic", key, message.payload)] = message
 
@@ -294,11 +293,9 @@ class AmqpPublisher(Actor):
 class AmqpConsumer(Actor):
     """Binds a queue to all of `amq.topic`."""
 
-    run: "MqttRun"
-
-    def __init__(self, run: "MqttRun", queue: str) -> None:
-        super().__init__(run, "amqp-consumer")
-        self.queue = queue
+    def __init__(self, part: "Mqtt", queue: str) -> None:
+        super().__init__(part.run, "amqp-consumer")
+        self.part, self.queue = part, queue
         self.receiver = Receiver(queue, 2, is_ordered=False)
         self.is_bound = False
 
@@ -308,7 +305,7 @@ class AmqpConsumer(Actor):
         self.amqp.consume(CHANNEL, self.queue, "c")
 
     def handle(self, event: ClientEvent) -> None:
-        history = self.run.mqtt
+        history = self.part.history
         match event:
             case Replied(method=methods.QueueBindOk()):
                 assert self.client is not None
@@ -316,7 +313,7 @@ class AmqpConsumer(Actor):
                 history.spans.append(Span(self.receiver, "#", self.client, is_acked=True))
             case Received(method=methods.BasicDeliver() as deliver):
                 message = history.message_of(deliver.routing_key.replace(".", "/"), event.body)
-                if deliver.redelivered:
+                if deliver.redelivered or message.is_foreign:
                     self.receiver.arrivals.setdefault(message, 0)
                 else:
                     history.arrive(self.receiver, message, is_current=True)

@@ -13,7 +13,7 @@ from tests.sim.cluster import SimMqttClient
 from tests.sim.mqtt.history import Message
 
 if TYPE_CHECKING:
-    from tests.sim.mqtt.run import MqttRun
+    from tests.sim.mqtt.part import Mqtt
 
 KEPT_S = 500_000
 """Longer than all jumps of the clocks in a run."""
@@ -49,10 +49,11 @@ class MqttClient:
     """
 
     def __init__(
-        self, run: "MqttRun", name: str, *, expiry_s: int, version: int = 0, nodes: tuple[int, ...] = ()
+        self, part: "Mqtt", name: str, *, expiry_s: int, version: int = 0, nodes: tuple[int, ...] = ()
     ) -> None:
-        self.run, self.name, self.expiry_s, self.nodes = run, name, expiry_s, nodes
-        self.rng, self.history = run.rng, run.mqtt
+        self.part, self.run = part, part.run
+        self.name, self.expiry_s, self.nodes = name, expiry_s, nodes
+        self.rng, self.history = part.run.rng, part.history
         self.version = version or self.rng.choice((4, 5, 5))
         self.restlessness = self.rng.choice((0, 0.02, 0.1))
         self.socket: SimMqttClient | None = None
@@ -69,8 +70,8 @@ class MqttClient:
         self._in_flight: set[int] = set()  # deliveries of this connection
         self._received: dict[int, bytes] = {}  # at QoS 2, until PUBREL
         self._delivered: set[tuple[int, bytes]] = set()
-        run.clients.append(self)
-        run.world.after(self.rng.randint(0, 50), self._act)
+        part.clients.append(self)
+        self.run.world.after(self.rng.randint(0, 50), self._act)
 
     # -- for subclasses --------------------------------------------------------------------------------
 
@@ -227,7 +228,7 @@ class MqttClient:
     # -- the server's packets --------------------------------------------------------------------------
 
     def _on_packet(self, socket: SimMqttClient, packet: Packet) -> None:
-        self.run.on_packet(socket.node)
+        self.part.on_packet(socket.node)
         if socket is not self.socket or self._is_deaf:
             return
         self.note("gets", packet.kind, packet.packet_id, packet.reason, packet.payload, "dup" * packet.dup)
@@ -267,7 +268,7 @@ class MqttClient:
 
     def _judge(self, link: Link) -> None:
         is_overdue = self.run.world.now_ms - link.ended_ms >= RELEASE_TIMEOUT_MS
-        link.has_failed = is_overdue or self.run.has_failed(link.socket, link.epochs)
+        link.has_failed = is_overdue or self.part.has_failed(link.socket, link.epochs)
         self.history.seen["MQTT orderly successions"] += not link.has_failed
         for message in link.sent:
             message.is_stray |= link.has_failed and not message.is_acked
@@ -312,7 +313,7 @@ class MqttClient:
             self._received[packet_id] = packet.payload
         if is_repeated:
             self.history.seen[f"MQTT deliveries repeated at QoS {packet.qos}"] += 1
-        else:
+        elif not message.is_foreign:
             self.take(message, packet)
 
     def _send_acks(self, count: int) -> None:

@@ -15,6 +15,9 @@ if TYPE_CHECKING:
     from tests.sim.cluster import SimCluster
     from tests.sim.sockets import SimSocket
 
+FOREIGN = "chain/"
+"""Such topics are another part's. Clients that subscribe to everything only acknowledge their messages."""
+
 
 @dataclass(eq=False)
 class Message:
@@ -42,6 +45,10 @@ class Message:
     @property
     def payload(self) -> bytes:
         return b"m%d" % self.number
+
+    @property
+    def is_foreign(self) -> bool:
+        return self.topic.startswith(FOREIGN)
 
     def __repr__(self) -> str:
         return f"{'will ' * self.is_will}m{self.number} ({self.topic}, QoS {self.qos})"
@@ -138,6 +145,8 @@ class MqttHistory:
     # -- subscribers -----------------------------------------------------------------------------------
 
     def message_of(self, topic: str, payload: bytes) -> Message:
+        if topic.startswith(FOREIGN):
+            return Message(0, topic, 0, None)
         message = self.messages.get(payload)
         if message is None or message.topic != topic:
             raise Violation("unexpected", f"{payload!r} of {topic}")

@@ -5,16 +5,19 @@ import pytest
 from cluster.replication.compactor import Compactor
 from node.broker.queues.hollowing.census import Census
 from tests.cluster.raft.mutants import Mutant
+from tests.sim.mutants.queues import needs
 
 Patch = pytest.MonkeyPatch
 
 
+@needs({"hollowing"})
 def hollowing_waits_for_no_checkpoint(patch: Patch) -> None:
     """Messages leave the disk while the state from which a restart begins still has them."""
     patch.setattr(Compactor, "request_checkpoint", lambda compactor: None)
     patch.setattr(Compactor, "may_hollow", lambda compactor, as_of: True)
 
 
+@needs({"hollowing"})
 def hollowing_misses_a_run(patch: Patch) -> None:
     """The census overlooks messages, and nobody compares it with the reference count."""
     original = Census.spans

@@ -9,10 +9,12 @@ from node.protocols.amqp10.connection import session
 from node.protocols.amqp10.session.consuming import ConsumingLink
 from node.protocols.stomp.connection.receipts import Receipts
 from tests.sim.mutants.general import windows_are_passed_by_one
+from tests.sim.mutants.queues import needs
 
 Patch = pytest.MonkeyPatch
 
 
+@needs({"AMQP 1.0"})
 def amqp10_drain_does_not_ask_the_group(patch: Patch) -> None:
     original = ConsumingLink.execute
 
@@ -24,11 +26,13 @@ def amqp10_drain_does_not_ask_the_group(patch: Patch) -> None:
     patch.setattr(ConsumingLink, "execute", execute)
 
 
+@needs({"AMQP 1.0"})
 def amqp10_released_counts_as_accepted(patch: Patch) -> None:
     original = session.Settle
     patch.setattr(session, "Settle", lambda link, _outcome, deliveries: original(link, ACKED, deliveries))
 
 
+@needs({"STOMP"})
 def stomp_receipt_vouches_for_all_earlier_frames(patch: Patch) -> None:
     original = Receipts.done
 
@@ -41,9 +45,14 @@ def stomp_receipt_vouches_for_all_earlier_frames(patch: Patch) -> None:
     patch.setattr(Receipts, "done", done)
 
 
+@needs({"AMQP 1.0"})
+def link_credit_is_passed_by_one(patch: Patch) -> None:
+    windows_are_passed_by_one(patch)
+
+
 MUTANTS = [
     (amqp10_drain_does_not_ask_the_group, 1),
     (amqp10_released_counts_as_accepted, 2),
     (stomp_receipt_vouches_for_all_earlier_frames, 2),
-    (windows_are_passed_by_one, 1),
+    (link_credit_is_passed_by_one, 1),
 ]

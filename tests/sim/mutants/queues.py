@@ -29,8 +29,8 @@ from tests.sim import features
 Patch = pytest.MonkeyPatch
 
 
-def needs(feature: type[features.Feature]) -> Callable[[Any], Any]:
-    """Few seeds have a given feature, so the hunt tries only those."""
+def needs(feature: type[features.Feature] | set[str]) -> Callable[[Any], Any]:
+    """Few seeds have a given feature, so the hunt tries only those. A set has features of `swarm`."""
 
     def mark(mutant: Any) -> Any:
         mutant.needs = feature

@@ -82,7 +82,7 @@ class ProtocolActor(ABC):
     def publish_some(self, send: Callable[[str, str, bytes], int]) -> None:
         """`send` gets an exchange, a routing key and a body, and returns the number that its confirm will have."""
         for _ in range(self.rng.choice((1, 2, BURST_MAX)) if len(self.unconfirmed) < UNCONFIRMED_MAX else 0):
-            exchange, key, queues = self.rng.choice(self.run.routes())
+            exchange, key, queues = self.rng.choice(self.run.routes)
             self._last = (self._last[0], self._last[1] + 1)
             body = self.run.history.publish(self._last, queues, self.rng.choice(BODY_BYTES))
             self.unconfirmed[send(exchange, key, body)] = self._last

@@ -63,9 +63,9 @@ class Sender(StompActor):
             self.publish_some(self._send)
 
     def _send(self, exchange: str, key: str, body: bytes) -> int:
-        destination = (
-            f"/exchange/{exchange}" if exchange else self.rng.choice(("/queue/", "/amq/queue/")) + key
-        )
+        # The first form declares the queue, without arguments.
+        forms = ("/amq/queue/",) if self.run.arguments.get(key) else ("/queue/", "/amq/queue/")
+        destination = f"/exchange/{exchange}" if exchange else self.rng.choice(forms) + key
         return self.request("SEND", {"destination": destination}, body)
 
     def on_receipt(self, number: int) -> None:

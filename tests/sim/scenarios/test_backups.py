@@ -12,7 +12,7 @@ from cluster.backup.manager import Backup
 from cluster.backup.stream import BackupFailed
 from cluster.replication.envelope import Health
 from tests.amqp_client import Confirmed, Received
-from tests.sim import backups
+from tests.sim import workloads
 from tests.sim.backups import RestoredCluster, Taken
 from tests.sim.cluster import SimCluster
 from tests.sim.scenarios.test_cluster import step
@@ -24,7 +24,7 @@ from tests.sweeps import sweep
 @pytest.mark.long
 @pytest.mark.parametrize("seed", sweep(range(1, 5), sample=[4]))
 def test_restore_equals_the_cut_whatever_fails(seed: int) -> None:
-    assert backups.failure(seed) == ""
+    assert workloads.backups(seed).execute().failure == ""
 
 
 class Load:

@@ -7,12 +7,12 @@ from cluster.replication import version
 from cluster.types import EntryKind
 from node.control import hollower
 from tests.amqp_client import Received
+from tests.sim import swarm
 from tests.sim.backups import RestoredCluster
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.scenarios.test_backups import begin, finish
 from tests.sim.scenarios.test_cluster import step
 from tests.sim.scenarios.test_partitions import client_of, declare, started, wait
-from tests.sim.workloads import Case
 from tests.sweeps import sweep
 
 SHARD = 1
@@ -104,7 +104,9 @@ def test_unacked_survivors_of_one_command_become_dead_letters():
 @pytest.mark.long
 @pytest.mark.parametrize("seed", sweep([3, 4], sample=[3]))
 def test_hollowing_loses_nothing_whatever_fails(seed: int):
-    assert Case("hollowing", "safety", seed).run().failure == ""
+    report = swarm.staged(seed, {"hollowing", "AMQP 0-9-1", "backups", "streams"}).execute()
+    assert report.failure == ""
+    assert report.changes["hollowed entries"]
 
 
 def test_a_cold_entry_does_not_hold_up_the_next_ones():

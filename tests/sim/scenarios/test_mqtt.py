@@ -6,8 +6,8 @@ from cluster.types import METADATA_GROUP
 from node.protocols.mqtt.session.service import MqttService
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import KEPT, Fleet
+from tests.sim import workloads
 from tests.sim.cluster import SimMqttClient
-from tests.sim.mqtt.run import run
 
 
 @pytest.mark.long
@@ -21,7 +21,7 @@ from tests.sim.mqtt.run import run
     ],
 )
 def test_nothing_is_violated(seed: int, mode: str) -> None:
-    report = run(seed, mode)
+    report = workloads.mqtt(seed, mode).execute()
     assert not report.failure, f"{report.failure}\n{report.where}"
     assert report.changes["MQTT arrivals"]
 

@@ -13,7 +13,7 @@ from node.control.queue_moves.coordinator import CLAIM_MS_MAX, STANDBY_MS
 from node.protocols.amqp091.wire import methods
 from node.session.topology.moving_queues import MovingQueues
 from tests.amqp_client import ChannelGone, ClientEvent, Confirmed, Received, Replied
-from tests.sim import moves
+from tests.sim import workloads
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.scenarios.test_cluster import step
 from tests.sim.scenarios.test_partitions import client_of, declare, started, wait
@@ -268,7 +268,7 @@ def test_requests_wait_for_the_move():
 @pytest.mark.long
 @pytest.mark.parametrize("seed", sweep([1, 2], sample=[1]))
 def test_nothing_is_violated_while_queues_move(seed):
-    report = moves.run(seed)
+    report = workloads.moves(seed).execute()
     assert not report.failure, f"{report.failure}\n{report.where}"
     assert report.changes["queues moved"]
 

@@ -7,6 +7,7 @@ import pytest
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from tests.amqp_client import Received
+from tests.sim import workloads
 from tests.sim.cluster import SimCluster
 from tests.sim.recovery import depths, recover
 from tests.sim.scenarios.test_cluster import step
@@ -14,7 +15,6 @@ from tests.sim.scenarios.test_partitions import client_of, declare, publish, sta
 from tests.sim.scenarios.test_queue_moves import record_of
 from tests.sim.scenarios.test_recovery import lose, restart
 from tests.sim.streams.actors import offset_of
-from tests.sim.streams.run import run
 
 STREAM = {"x-queue-type": "stream"}
 FIRST = {"x-stream-offset": "first"}
@@ -35,7 +35,7 @@ COVERED = {
 def test_nothing_is_violated_until_streams_have_gone_through_everything():
     seen: Counter[str] = Counter()
     for seed in range(1, 41):
-        report = run(seed)
+        report = workloads.streams(seed).execute()
         assert not report.failure, f"seed {seed}: {report.failure}\n{report.where}"
         seen += report.changes
         if seen.keys() >= COVERED:

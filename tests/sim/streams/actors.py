@@ -19,10 +19,10 @@ def offset_of(event: Received) -> int:
 
 
 class Writer(Publisher):
-    """With `fanned`, it also publishes to the exchange that leads to these queues, which then share entries."""
+    """With `fanned`, it also publishes to `exchange`, which leads to these queues, which then share entries."""
 
-    def __init__(self, stream: StreamModel, fanned: tuple[str, ...] = ()) -> None:
-        routes = [("", stream.name, (stream.name,)), *([("fan", "", fanned)] if fanned else [])]
+    def __init__(self, stream: StreamModel, exchange: str = "", fanned: tuple[str, ...] = ()) -> None:
+        routes = [("", stream.name, (stream.name,)), *([(exchange, "", fanned)] if fanned else [])]
         super().__init__(stream.run, f"writer-{stream.name}", routes)
         self.stream = stream
 

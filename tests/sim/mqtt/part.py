@@ -1,4 +1,4 @@
-"""The random runs with MQTT's clients. Odd seeds have fixed members."""
+"""The part with MQTT's clients."""
 
 import random
 from collections.abc import Callable, Iterator
@@ -9,12 +9,15 @@ from cluster.replication.outbox import ENTRIES_MAX as OUTBOX_ENTRIES_MAX
 from cluster.types import METADATA_GROUP
 from node.broker.queues.mqtt import lifecycle, queries
 from node.broker.queues.mqtt.state import MqttState
+from node.broker.version import Behaviour
 from node.core import NodeCore
+from node.message.field_types import Table
 from node.protocols.mqtt.session.delivery import fan_out, outbound, session_consumer, share_consumer
 from node.protocols.mqtt.session.publishing import publisher, wills
 from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.subscribing import interest
 from tests.sim.checks.history import Violation, require
+from tests.sim.clients.actors import Actor
 from tests.sim.faults.injector import BadTopology
 from tests.sim.mqtt.actors import (
     AmqpConsumer,
@@ -28,14 +31,12 @@ from tests.sim.mqtt.actors import (
 )
 from tests.sim.mqtt.client import KEPT_S, MqttClient
 from tests.sim.mqtt.history import MqttHistory, Receiver
-from tests.sim.run import CONVERGE_MS, ELECTIONS_MAX, Report, Run
+from tests.sim.part import Part
+from tests.sim.run import CONVERGE_MS, Run
 from tests.sim.sockets import SimSocket
 
-EVENTS = (1_500, 6_000)
-"""With changing members, and with fixed ones."""
-QUIET_MS = 150
-"""The clients run for so long before the faults begin."""
-AMQP_QUEUE = "q0"
+CASTS = ("sessions", "retained", "shares", "wills")
+AMQP_QUEUE = "a0"
 CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (share_consumer, "SHARE_WINDOW_MAX", (1, 100)),
     (fan_out, "TURN_RUNS_MAX", (1, 16_000, 16_000)),
@@ -48,51 +49,53 @@ CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
 )
 
 
-class MqttRun(Run):
-    def __init__(self, seed: int, mode: str = "safety", *, keep_trace: bool = False) -> None:
-        super().__init__(seed, EVENTS[seed % 2], mode, keep_trace=keep_trace, has_fixed_members=seed % 2 == 1)
-        self._chance = chance = random.Random(f"MQTT of {seed}")
-        self.features, self.is_upgraded = [], False
+class Mqtt(Part):
+    """`casts` are its groups of clients: two of `CASTS`, unless it is given others."""
+
+    since = Behaviour.RELEASE_0_5
+
+    def __init__(self, run: Run) -> None:
+        super().__init__(run)
+        self._chance = chance = random.Random(f"MQTT of {run.seed}")
         window, ids = chance.choice(((2, 5), (8, 20), (outbound.WINDOW_MAX, outbound.DERIVED_IDS)))
-        self.limits.constants += [
+        self.run.limits.constants += [
             *[(module, name, chance.choice(values)) for module, name, values in CONSTANTS],
             *[(module, "WINDOW_MAX", window) for module in (outbound, session_consumer)],
             (outbound, "DERIVED_IDS", ids),
         ]
-        self.limits.actor_ms = chance.choice((20, 40, 80))
-        self.limits.fault_ms = max(self.limits.fault_ms, chance.choice((30, 100, 200)))
-        self.casts = chance.sample(("sessions", "retained", "shares", "wills"), 2)
-        self.crash_ratio = 0 if self.is_calm else chance.choice((0, 0.005, 0.02))
+        self.run.limits.actor_ms = chance.choice((20, 40, 80))
+        self.run.limits.fault_ms = max(self.run.limits.fault_ms, chance.choice((30, 100, 200)))
+        self.casts = chance.sample(CASTS, 2)
+        self.crash_ratio = 0 if self.run.is_calm else chance.choice((0, 0.005, 0.02))
         self.clients: list[MqttClient] = []
         self._devices: list[Device] = []
         self._sensors: list[Sensor] = []
         self._homes: dict[str, int] = {}  # the shard of each device
 
-    def _queue_names(self) -> tuple[str, ...]:
-        return (AMQP_QUEUE, "q1")
+    def queues(self) -> dict[str, Table]:
+        return {AMQP_QUEUE: {}}
 
-    def routes(self) -> list[tuple[str, str, tuple[str, ...]]]:
-        return [("", "q1", ("q1",))]
-
-    def _create_clients(self) -> None:
-        """First those that see everything, and then a seed's own mixture."""
-        self.mqtt = MqttHistory(self.cluster, self.changes)
-        self.groups = {"q1": self.groups["q1"]}
+    def prepare(self) -> None:
+        """The clients that see everything come first."""
+        self.history = MqttHistory(self.run.cluster, self.run.changes)
+        del self.run.groups[AMQP_QUEUE]  # its messages are not those of `Run.history`
         self._amqp = AmqpConsumer(self, AMQP_QUEUE)
         self._witness = Subscriber(self, "witness", ("#",), expiry_s=KEPT_S)
-        self.actors.append(self._amqp)
-        self._until(lambda: self._amqp.is_bound and self._witness.is_idle, "the witnesses are there")
+        self.run.actors.append(self._amqp)
+        self.run.until(lambda: self._amqp.is_bound and self._witness.is_idle, "the witnesses are there")
+
+    def cast(self) -> list[Actor]:
         for cast in self.casts:
             getattr(self, f"_cast_{cast}")()
-        self.world.run(until_ms=self.world.now_ms + QUIET_MS)
+        return []
 
     def _cast_sessions(self) -> None:
-        rng = self.rng
+        rng = self.run.rng
         Publisher(self, "kept-publisher", expiry_s=KEPT_S)
         if rng.random() < 0.5:
             Publisher(self, "clean-publisher", expiry_s=0)
         else:
-            self.actors.append(AmqpPublisher(self))
+            self.run.actors.append(AmqpPublisher(self))
         Subscriber(self, "kept", ("t/+",), expiry_s=KEPT_S, qos=rng.choice((0, 1, 1, 2)))
         Subscriber(self, "kept-fickle", ("t/a", "t/b"), expiry_s=KEPT_S, is_fickle=True)
         Subscriber(self, "clean", ("t/#", "+/a"), expiry_s=0, qos=rng.choice((0, 1, 2, 2))).restlessness = 0
@@ -101,11 +104,11 @@ class MqttRun(Run):
     def _cast_retained(self) -> None:
         Retainer(self)
         Subscriber(self, "kept-reader", ("r/#",), expiry_s=KEPT_S, is_fickle=True)
-        Subscriber(self, "clean-reader", ("r/+",), expiry_s=0, is_fickle=self.rng.random() < 0.5)
+        Subscriber(self, "clean-reader", ("r/+",), expiry_s=0, is_fickle=self.run.rng.random() < 0.5)
 
     def _cast_shares(self) -> None:
-        Publisher(self, "share-publisher", expiry_s=self.rng.choice((0, KEPT_S)))
-        qos, second_s, third_s = self.rng.choice(((1, 0, 1), (2, 0, KEPT_S), (2, KEPT_S, KEPT_S)))
+        Publisher(self, "share-publisher", expiry_s=self.run.rng.choice((0, KEPT_S)))
+        qos, second_s, third_s = self.run.rng.choice(((1, 0, 1), (2, 0, KEPT_S), (2, KEPT_S, KEPT_S)))
         group = Receiver("share", qos, is_ordered=False, qos_owed=1 if qos == 2 and not second_s else 2)
         for number, expiry_s in enumerate((KEPT_S, second_s, third_s)):
             # The first stays, and so does the queue of the share.
@@ -121,7 +124,7 @@ class MqttRun(Run):
     def _cast_wills(self) -> None:
         self._devices = [Device(self, f"device{number}") for number in range(3)]
         assert self._witness.socket is not None
-        service = self.cluster.cores[self._witness.socket.node].service(MqttService)
+        service = self.run.cluster.cores[self._witness.socket.node].service(MqttService)
         self._homes = {device.name: service.shard_of("/", device.name) for device in self._devices}
         self._sensors.append(Sensor(self))
         Subscriber(self, "watcher", ("w/#",), expiry_s=0).restlessness = 0
@@ -129,71 +132,71 @@ class MqttRun(Run):
 
     def on_packet(self, node: int) -> None:
         """A node has told a client something. It may crash right then, with all that it has not committed."""
-        if hasattr(self, "faults") and self._chance.random() < self.crash_ratio:
-            self.world.after(self._chance.choice((0, 0, 2)), lambda: self._crash(node))
+        if self.run.is_failing and self._chance.random() < self.crash_ratio:
+            self.run.world.after(self._chance.choice((0, 0, 2)), lambda: self._crash(node))
 
     def _crash(self, node: int) -> None:
-        if not self.faults.stopped and node in self.world.nodes:
-            self.changes["MQTT crashes at a packet"] += 1
-            self.faults.crash(node)
+        if not self.run.faults.stopped and node in self.run.world.nodes:
+            self.run.changes["MQTT crashes at a packet"] += 1
+            self.run.faults.crash(node)
             if self._chance.random() < 0.5:
-                self.faults.slow_link_to(node)  # so it may serve again before it has a peer's filters
+                self.run.faults.slow_link_to(node)  # so it may serve again before it has a peer's filters
 
     # -- what clients cannot see -----------------------------------------------------------------------
 
     def home_ts(self, client_id: str) -> int:
         """The time of the newest committed entry in the home shard of a session."""
-        return self.model.groups[self._homes[client_id]].ts
+        return self.run.model.groups[self._homes[client_id]].ts
 
     def has_joined(self, node: int) -> bool:
         """Whether the metadata has not declared a node gone."""
-        epoch = self.cluster.cores[node].host.handles[METADATA_GROUP].pipeline.epoch
-        return self.model.is_current(METADATA_GROUP, node, epoch)
+        epoch = self.run.cluster.cores[node].host.handles[METADATA_GROUP].pipeline.epoch
+        return self.run.model.is_current(METADATA_GROUP, node, epoch)
 
     def has_failed(self, socket: SimSocket, epochs: dict[int, int]) -> bool:
         """Whether the process of a socket has ended since it had these epochs, or one of them has."""
-        sim = self.world.machines[socket.node]
+        sim = self.run.world.machines[socket.node]
         if sim.process is None or sim.boot != socket.boot:
             return True
-        present = self.mqtt.epochs(socket.node)
+        present = self.history.epochs(socket.node)
         return any(
             present.get(gid) != epoch
-            or (gid in self.model.groups and self.model.groups[gid].origins.get(socket.node) == (epoch, 0))
+            or (
+                gid in self.run.model.groups
+                and self.run.model.groups[gid].origins.get(socket.node) == (epoch, 0)
+            )
             for gid, epoch in epochs.items()
         )
 
     def is_read(self, socket: SimSocket) -> bool:
         """Whether the node handles what comes from a socket now."""
-        sim = self.world.machines[socket.node]
+        sim = self.run.world.machines[socket.node]
         if sim.process is None or sim.boot != socket.boot or sim.paused:
             return False
-        session = self.cluster.cores[socket.node].frontend._sessions.get(socket.conn)
+        session = self.run.cluster.cores[socket.node].frontend._sessions.get(socket.conn)
         return session is not None and not (session.core.closing or session.core.reading_paused)
 
     # -- liveness --------------------------------------------------------------------------------------
 
-    def _calm_down(self) -> None:
+    def calm_down(self) -> None:
         # A tiny outbox is a fault too: each time that a client repeats more publishes than it holds, its epoch ends.
         outbox.ENTRIES_MAX = OUTBOX_ENTRIES_MAX
-        with self._step_of_its_own():
-            for client in (*self.clients, *self._sensors):
-                client.is_calm = True
-            for actor in self.actors:
-                if isinstance(actor, AmqpPublisher):
-                    actor.stop()
+        for client in (*self.clients, *self._sensors):
+            client.is_calm = True
+        for actor in self.run.actors:
+            if isinstance(actor, AmqpPublisher):
+                actor.stop()
 
-    def _demand_service(self, topology: BadTopology) -> None:
-        self._calm_down()
-        super()._demand_service(topology)
+    def demand_service(self, topology: BadTopology) -> None:
         probes = [Probe(self, node) for node in topology.served]
         self._await(
             "no progress",
             lambda: [
                 f"{probe.name} ({topology.kind} n{topology.node})"
                 for probe in probes
-                if not probe.is_served and self._stays(probe.nodes[0])
+                if not probe.is_served and self.run.stays(probe.nodes[0])
             ],
-            ELECTIONS_MAX * 2 * self.limits.election_ticks * 50 + self.limits.silent_ms_max + 5_000,
+            self.run.service_ms_max,
         )
         for probe in probes:
             probe.nodes = ()
@@ -201,39 +204,38 @@ class MqttRun(Run):
     # -- the end ---------------------------------------------------------------------------------------
 
     def _await(self, name: str, lacking: Callable[[], list[Any]], limit_ms: int = CONVERGE_MS) -> None:
-        deadline_ms = self.world.now_ms + limit_ms
+        deadline_ms = self.run.world.now_ms + limit_ms
         while found := lacking():
-            if self.world.now_ms >= deadline_ms:
+            if self.run.world.now_ms >= deadline_ms:
                 raise Violation(name, str(found[:5]))
-            self.world.run(until_ms=self.world.now_ms + 50)
+            self.run.world.run(until_ms=self.run.world.now_ms + 50)
 
-    def _check_exclusive_queues(self) -> None:
-        """The faults have stopped, and the clients are still there."""
-        self._calm_down()
-        self._converge()
+    def settle(self) -> None:
+        self.run.converge()
         self._await("no progress", self._busy)
         self._await(
             "two owners", lambda: [each.name for each in self.clients if set(each.sockets) - {each.socket}]
         )
         self._await("no progress", self._busy)
         for node, reading in [each for sensor in self._sensors for each in sensor.sent]:
-            reading.is_acked = self.is_calm and node <= self.node_count and self._stays(node)  # so it is owed
-        self._await("lost", self.mqtt.missing)
+            is_owed = self.run.is_calm and node <= self.run.node_count and self.run.stays(node)
+            reading.is_acked = is_owed
+        self._await("lost", self.history.missing)
         self._check_retained()
         self._check_wills()
-        with self._step_of_its_own():
+        with self.run.step_of_its_own():
             for client in self.clients:
                 if not client.is_stopped or (client.version == 4 and client.expiry_s):
                     client.leave()
         self._await(
-            "left over", lambda: [each for core in self.cluster.cores.values() for each in _left(core)]
+            "left over", lambda: [each for core in self.run.cluster.cores.values() for each in _left(core)]
         )
         self._check_cancelled_wills()
 
     def _check_retained(self) -> None:
         readers = [
             Subscriber(self, f"reader{node}", ("r/#",), expiry_s=0, qos=0, nodes=(node,))
-            for node in self.cluster.running()
+            for node in self.run.cluster.running()
         ]
         for reader in readers:
             reader.is_calm = True
@@ -243,14 +245,14 @@ class MqttRun(Run):
             require(
                 reader.receiver.last == stored, "retained values differ", f"{reader.receiver.last}, {stored}"
             )
-        self.mqtt.check_retained(stored)
+        self.history.check_retained(stored)
 
     def _busy(self) -> list[str]:
         return [client.name for client in self.clients if not client.is_idle]
 
     def _undelivered(self) -> list[str]:
         """What has messages for a connected client."""
-        cores = self.cluster.cores.values()
+        cores = self.run.cluster.cores.values()
         queues = [
             f"queue {uid}"
             for core in cores
@@ -264,7 +266,7 @@ class MqttRun(Run):
 
     def _check_wills(self) -> None:
         self._await("no progress", self._busy)
-        with self._step_of_its_own():
+        with self.run.step_of_its_own():
             for device in self._devices:
                 device.die()
         witnesses = (self._witness.receiver, self._amqp.receiver)
@@ -280,8 +282,8 @@ class MqttRun(Run):
         for life in [life for device in self._devices for life in device.lives]:
             is_sent = life.will in self._amqp.receiver.arrivals
             require(not (life.is_cancelled and is_sent), "cancelled will is sent", str(life.will))
-            self.changes["MQTT wills sent"] += is_sent
-            self.changes["MQTT wills cancelled"] += life.is_cancelled
+            self.run.changes["MQTT wills sent"] += is_sent
+            self.run.changes["MQTT wills cancelled"] += life.is_cancelled
 
 
 def _left(core: NodeCore) -> Iterator[str]:
@@ -311,19 +313,3 @@ def _left(core: NodeCore) -> Iterator[str]:
         ),
     }
     return (f"n{core.node_id} {name}: {value}" for name, value in remains.items() if value)
-
-
-def run(seed: int, mode: str = "safety") -> Report:
-    return MqttRun(seed, mode).execute()
-
-
-def slow_link_failure(seed: int) -> str:
-    """Connections last, but the nodes learn of things at different times."""
-    staged = MqttRun(2 * seed + 1)
-    staged.casts, staged.crash_ratio = ["sessions", "retained"], 0.002
-    staged.limits.faults, staged.limits.fault_ms = {"slow_link_to": 1}, 400
-    return staged.execute().failure
-
-
-def failure(seed: int) -> str:
-    return run(seed).failure

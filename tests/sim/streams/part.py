@@ -1,4 +1,4 @@
-"""The random runs with streams.
+"""The part with a stream, its readers and an operator.
 
 Invariants: each offset has the message that the log gives it, for every reader and in every restore. A reader skips
 only what retention, truncation or its filter explains, and never stalls. A stored offset passes no unacked message.
@@ -20,36 +20,31 @@ from node.broker.queues.state.runs import LOG_INDEX, OFFSET
 from node.broker.queues.streams import merging, readers
 from node.broker.queues.streams.commands import Seek, Whence, truncate
 from node.broker.queues.streams.stream import Stream
-from node.broker.version import NEWEST
+from node.broker.version import Behaviour
 from node.control import jobs, merger
 from node.control.queue_moves import coordinator
 from node.core import NodeCore
 from node.message.field_types import Table
 from node.session.interfaces import QueueMoved
 from tests.amqp_client import Received
-from tests.sim.backups import BackupRun, Taken
+from tests.sim.backups import Taken
 from tests.sim.checks.history import require
-from tests.sim.clients.actors import Consumer
+from tests.sim.clients.actors import Actor, Consumer
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.disk import is_deletion
-from tests.sim.run import Report
+from tests.sim.part import Part
+from tests.sim.run import Run
 from tests.sim.scenarios.test_partitions import publish, wait
 from tests.sim.streams.actors import Reader, Writer, offset_of
-from tests.sim.streams.features import FEATURES
 from tests.sim.streams.model import KINDS, StreamModel
 from tests.sim.world import SimNode
 
-EVENTS = 1_500
-QUIET_EVENTS = 500
-"""Clients work for so many events before the faults begin, so that these meet a stream with a past."""
-CHANGE_EVERY = 5
-"""Every so many seeds change their members, which costs most."""
-BACKUP_EVERY = 3
 OPERATOR_MS_MAX = 300
 LEAD_MS = 200
 CATCH_UP_MS = 30_000
-STREAM, QUEUE = "feed", "f0"
-"""By their first letter, both are bound to the exchange `fan`."""
+STREAM, QUEUE = "feed", "s0"
+EXCHANGE = "tee"
+"""It leads to both."""
 CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (merging, "WINDOW_WEIGHT", (4_000, 8_000, 20_000)),
     (merging, "COMMANDS_MIN", (2, 2, 3)),
@@ -62,48 +57,48 @@ CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
 )
 
 
-class StreamsRun(BackupRun):
-    def __init__(self, seed: int, *, keep_trace: bool = False) -> None:
-        super().__init__(seed, EVENTS, keep_trace=keep_trace, has_fixed_members=seed % CHANGE_EVERY > 0)
-        self._chance = rng = random.Random(f"streams of {seed}")
-        self.is_upgraded, self.shards, self.relays = False, rng.choice((1, 2)), []
-        self.backup_clients = () if seed % BACKUP_EVERY else ("first",)
-        self.limits.constants += [(module, name, rng.choice(values)) for module, name, values in CONSTANTS]
-        self.limits.actor_ms = max(self.limits.actor_ms, 30)  # or few faults would fit into the events
-        self.stream = StreamModel(self, rng, STREAM, rng.choice(KINDS))
-        self.features = [FEATURES[seed // 2 % len(FEATURES)](self, rng)] if FEATURES else []
+class Streams(Part):
+    since = Behaviour.RELEASE_0_5
+
+    def __init__(self, run: Run, rng: random.Random) -> None:
+        super().__init__(run)
+        self._chance = rng
+        run.limits.constants += [(module, name, rng.choice(values)) for module, name, values in CONSTANTS]
+        self.stream = StreamModel(run, rng, STREAM, rng.choice(KINDS))
         self._is_operated = True
         self._checked: dict[int, tuple[int, int]] = {}  # by node: boot, applied
         self._merged_end = 0
         self._copies: set[tuple[int, ...]] = set()
 
-    def _queues(self) -> dict[str, Table]:
+    def queues(self) -> dict[str, Table]:
+        self.run.bindings |= dict.fromkeys((STREAM, QUEUE), EXCHANGE)
+        self.run.undrained.add(STREAM)
         return {STREAM: self.stream.arguments(), QUEUE: {}}
 
-    def _create_clients(self) -> None:
-        stream, record = self.stream, self.cluster.cores[1].metadata.topology.queue("/", STREAM)
-        assert record is not None
-        stream.uid = record.uid
+    def prepare(self) -> None:
+        stream = self.stream
+        stream.uid = self.run.uids[STREAM]
         # A run is short, so it begins just before a whole second: merges must keep the seconds apart.
-        self.world.run(until_ms=self.world.now_ms + (-self.model.groups[stream.group].ts - LEAD_MS) % 1000)
-        self.history.may_lose[STREAM] = None  # its model checks that
-        self.model.on_commit.append(self._learn)
-        self.world.on_turn.append(self._count)
+        self.run.wait((-self.run.model.groups[stream.group].ts - LEAD_MS) % 1000)
+        self.run.history.may_lose[STREAM] = None  # its model checks that
+        self.run.model.on_commit.append(self._learn)
+        self.run.world.on_turn.append(self._count)
+
+    def cast(self) -> list[Actor]:
+        stream = self.stream
         fanned = () if stream.kind == "delayed" else (STREAM, QUEUE)
         self._readers = [
             Reader(stream, name) for name in ("", "", "ann", self._chance.choice(("ann", "bob")))
         ]
-        self.actors += [
+        return [
             *self._readers,
             Writer(stream),
-            Writer(stream, fanned),
-            Consumer(self, "consumer", QUEUE, mode="drain"),
+            Writer(stream, EXCHANGE, fanned),
+            Consumer(self.run, "consumer", QUEUE, mode="drain"),
         ]
-        for feature in self.features:
-            self.actors += feature.cast()
-        self._begin_backups()
+
+    def begin(self) -> None:
         self._operate()
-        self.world.run(steps=QUIET_EVENTS)
 
     # -- an operator -----------------------------------------------------------------------------------
 
@@ -111,11 +106,11 @@ class StreamsRun(BackupRun):
         if not self._is_operated:
             return
         stream, rng = self.stream, self._chance
-        self.world.after(rng.randint(1, OPERATOR_MS_MAX), self._operate)
-        if not (running := self.cluster.running()):
+        self.run.world.after(rng.randint(1, OPERATOR_MS_MAX), self._operate)
+        if not (running := self.run.cluster.running()):
             return
-        core, roll = self.cluster.cores[rng.choice(running)], rng.random()
-        if not (core.has_group(stream.group) and core.has_version(stream.group, NEWEST)):
+        core, roll = self.run.cluster.cores[rng.choice(running)], rng.random()
+        if not (core.has_group(stream.group) and core.has_version(stream.group, self.since)):
             return
         if roll < 0.1:
             self._try_to_move(core)
@@ -130,37 +125,36 @@ class StreamsRun(BackupRun):
     def _try_to_move(self, core: NodeCore) -> None:
         """The policy would never do that."""
         target = self.stream.group % core.host.roster.shard_count + 1
-        if all(core.has_group(gid) and core.has_version(gid, NEWEST) for gid in (METADATA_GROUP, target)):
+        if all(core.has_group(gid) and core.has_version(gid, self.since) for gid in (METADATA_GROUP, target)):
             core.mover.begin(self.stream.uid, source=self.stream.group, target=target)
-            self.world.wake(self.world.nodes[core.node_id])
+            self.run.world.wake(self.run.world.nodes[core.node_id])
 
     def _submit(self, core: NodeCore, command: Parts) -> None:
         core.submit(self.stream.group, command)
-        self.world.wake(self.world.nodes[core.node_id])
+        self.run.world.wake(self.run.world.nodes[core.node_id])
 
     # -- checks, and counts of what the stream has gone through ----------------------------------------
 
     def _learn(self, group: int, entry: Entry) -> None:
         if group == self.stream.group:
             self.stream.learn()
-            self.changes["member changes of a merged stream"] += entry.kind == EntryKind.MEMBERSHIP and bool(
-                self._copies
+            self.run.changes["member changes of a merged stream"] += (
+                entry.kind == EntryKind.MEMBERSHIP and bool(self._copies)
             )
 
     def _count(self, _: SimNode, turn: Any) -> None:
         for write in turn.writes:
             if write.group == self.stream.group and write.install is not None and not is_deletion(write):
-                self.changes["snapshots of a merged stream"] += bool(self._copies)
+                self.run.changes["snapshots of a merged stream"] += bool(self._copies)
         for output in turn.outputs:
-            if isinstance(output, QueueMoved):
+            if isinstance(output, QueueMoved) and output.queue == STREAM:
                 require(not output.is_done, "stream moved", STREAM)
-                self.changes["aborted moves of a stream"] += 1
+                self.run.changes["aborted moves of a stream"] += 1
 
-    def _check_node(self, sim: SimNode) -> None:
-        super()._check_node(sim)
-        if sim.process is None or not self.stream.uid:
+    def check_node(self, sim: SimNode) -> None:
+        if not self.stream.uid:
             return
-        core = self.cluster.cores[sim.id]
+        core = self.run.cluster.cores[sim.id]
         group, machine = core.host.groups.get(self.stream.group), core.shards.get(self.stream.group)
         if group is None or self._checked.get(sim.id) == (sim.boot, group.applied):
             return
@@ -178,26 +172,21 @@ class StreamsRun(BackupRun):
                 self._count_merges(stream)
 
     def _count_merges(self, stream: Stream) -> None:
-        log = self.model.groups[self.stream.group]
+        log = self.run.model.groups[self.stream.group]
         published = {places[0][:2] for places in log.messages.values()}
         extents = stream.history.extents(self._merged_end)
         self._copies |= {(each.run[LOG_INDEX], each.run[OFFSET]) for each in extents} - published
-        self._merged_end, self.changes["merges"] = stream.merged_end, len(self._copies)
+        self._merged_end, self.run.changes["merges"] = stream.merged_end, len(self._copies)
 
     # -- the end ---------------------------------------------------------------------------------------
 
-    def _quiesce(self) -> None:
+    def calm_down(self) -> None:
         self._is_operated = False
-        with self._step_of_its_own():
-            for actor in self.actors:
-                if isinstance(actor, Writer):
-                    actor.stop()
         for reader in self._readers:
             reader.is_steady = True
-        super()._quiesce()
 
-    def _check_exclusive_queues(self) -> None:
-        """The faults have stopped, and the clients are still there. Each reader, or one of each name, must go on."""
+    def settle(self) -> None:
+        """Each reader, or one of each name, must go on."""
         for reader in self._readers:
             reader.received = 0
 
@@ -205,13 +194,12 @@ class StreamsRun(BackupRun):
             served = {each.stored_as or each for each in self._readers if each.received or each.is_at_end()}
             return served == {each.stored_as or each for each in self._readers}
 
-        self._until(go_on, "the readers go on", CATCH_UP_MS)
+        self.run.until(go_on, "the readers go on", CATCH_UP_MS)
 
-    def _drain(self) -> dict[str, int]:
-        self._end_backups()
+    def finish(self) -> None:
         self._read_all()
         self.stream.check_confirmed()
-        self._until(
+        self.run.until(
             lambda: not any(each.stream and each.stream.is_merge_due for each in self._replicas()),
             "the merges end",
             CATCH_UP_MS,
@@ -219,15 +207,11 @@ class StreamsRun(BackupRun):
         self.stream.is_purged = True
         self._purge()
         self._try_to_move(
-            self.cluster.cores[self.cluster.running()[0]]
+            self.run.cluster.cores[self.run.cluster.running()[0]]
         )  # it is empty, and all nodes are well
-        return super()._drain()
-
-    def _to_drain(self) -> list[str]:
-        return [name for name in self.groups if name != STREAM]
 
     def _replicas(self) -> Iterator[Queue]:
-        for core in self.cluster.cores.values():
+        for core in self.run.cluster.cores.values():
             machine = core.shards.get(self.stream.group)
             if machine is not None and machine.has_queue(self.stream.uid):
                 yield machine._queues[self.stream.uid]
@@ -242,22 +226,22 @@ class StreamsRun(BackupRun):
             stored = [each.stream.offsets.get(b"ann") for each in self._replicas() if each.stream]
             return all(each and not stream.wanted(each.offset, stream.end, ()) for each in stored)
 
-        self._until(
+        self.run.until(
             lambda: last[0].is_at_end() and is_stored(), "all is read, and stored as read", CATCH_UP_MS
         )
-        with self._step_of_its_own():
+        with self.run.step_of_its_own():
             for reader in last:
                 reader.stop()
 
     def _purge(self) -> None:
         """The audit at the end then finds any entry that the stream still keeps. Its age must empty a stream alone."""
-        self.world.after(200, self._purge)
+        self.run.world.after(200, self._purge)
         if self.stream.kind != "aged" and any(each.waiting_count for each in self._replicas()):
-            for node, group in self.cluster.replicas(self.stream.group).items():
+            for node, group in self.run.cluster.replicas(self.stream.group).items():
                 if group.leads:
-                    self._submit(self.cluster.cores[node], purge(0, self.stream.uid))
+                    self._submit(self.run.cluster.cores[node], purge(0, self.stream.uid))
 
-    def _check_restored(self, cluster: SimCluster, client: SimClient, taken: Taken) -> None:
+    def check_restore(self, cluster: SimCluster, client: SimClient, taken: Taken) -> None:
         """It has the stream as of the cut, and gives the next offset to a new message."""
         stream = self.stream
         stream.is_purged = False
@@ -282,12 +266,4 @@ class StreamsRun(BackupRun):
             stream.check_message(offset, body)
         require(len({body for _, body in read}) == len(read), "restore is not the cut", "it has duplicates")
         live = taken.live.get(stream.group, ())
-        self.changes["restores of a merged stream"] += any(index in live for index, _ in self._copies)
-
-
-def run(seed: int, *, keep_trace: bool = False) -> Report:
-    return StreamsRun(seed, keep_trace=keep_trace).execute_and_restore()
-
-
-def failure(seed: int) -> str:
-    return run(seed).failure
+        self.run.changes["restores of a merged stream"] += any(index in live for index, _ in self._copies)

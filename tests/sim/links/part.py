@@ -1,0 +1,208 @@
+"""The part with links: messages pass chains between the run's cluster and a second one, while both fail.
+
+Then the faults stop. Each confirmed message must come to the end of its chain, once, and in its publisher's order.
+Deleted links must leave no socket, and nothing in the run's cluster.
+"""
+
+import random
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import Any
+
+from node.broker.metadata.records import LinkAction
+from node.broker.queues.state import sequence_window
+from node.broker.version import Behaviour
+from node.control.queue_moves import coordinator
+from node.links import instance, link, manager
+from node.links.amqp import client
+from node.links.federation import queue as federated_queue
+from node.links.mqtt import client as mqtt_client
+from node.links.mqtt import session as mqtt_session
+from tests.sim.checks.history import Violation, require
+from tests.sim.checks.queues import audit
+from tests.sim.clients.actors import Actor, Publisher
+from tests.sim.cluster import SimCluster
+from tests.sim.faults.injector import Faults
+from tests.sim.links.chain import Chain, ChainHistory, Reader, StageCreator
+from tests.sim.links.faults import LinkFaults
+from tests.sim.links.hops import FederatedQueue, Hop, Shovel
+from tests.sim.links.network import Network
+from tests.sim.links.site import Site
+from tests.sim.part import Part
+from tests.sim.run import STALL_TIMEOUT_MS, Run
+
+SKEW_MS = 3
+"""The run's world lets that of the second cluster catch up so often."""
+REPAIR_MS = 300
+LEFT_OUT = ("copy_disk", "lose_disk", "old_disk", "clock_jump")
+"""These faults need the model of the log, which the second cluster lacks."""
+CONSTANTS: tuple[tuple[Any, str, tuple[Any, ...]], ...] = (
+    (manager, "TAKE_OVER_MS", (0, 100)),
+    (instance, "SAVE_MS", (1_000,)),
+    (instance, "LAST_SAVE_MS", (200,)),
+    (link, "RECONNECT_MS_MAX", (100,)),
+    (mqtt_session, "RECONNECT_MS_MAX", (100,)),
+    (link, "REFUSAL_BACKOFF_MS", ((0, 0), (10, 100), (10, 100))),
+    (link, "STOP_MS", (100, 1_000)),
+    (link, "HELD_BYTES_MAX", (2_000, 8 << 20, 8 << 20)),
+    (client, "LOGIN_MS", (1_000,)),
+    (mqtt_client, "LOGIN_MS", (1_000,)),
+    (sequence_window, "RANGES_MAX", (2, 2_048)),
+    (coordinator, "DRAIN_MS_MAX", (200,)),
+    # After this time a federated queue may repeat messages, as its manual says. A clock's jump would use it up.
+    (federated_queue, "RELEASE_MS", (1 << 40,)),
+)
+"""With the product's delays, a link would wait for most of a run."""
+
+
+class Links(Part):
+    """`plans`: the kinds of hops of each chain. `nodes`: of the second cluster. `stream_ratio`: see `Chain`."""
+
+    since = Behaviour.RELEASE_0_5
+
+    def __init__(
+        self,
+        run: Run,
+        rng: random.Random,
+        plans: Sequence[Sequence[type[Hop]]],
+        nodes: int,
+        stream_ratio: float = 0,
+    ) -> None:
+        super().__init__(run)
+        self._rng, self._plans, self._nodes, self._stream_ratio = rng, plans, nodes, stream_ratio
+        run.limits.constants += [(module, name, rng.choice(values)) for module, name, values in CONSTANTS]
+        self._history = ChainHistory()
+        self._injectors: list[Faults | LinkFaults] = []
+
+    def watch(self) -> None:
+        run, rng = self.run, self._rng
+        faults = {kind: weight for kind, weight in run.limits.faults.items() if kind not in LEFT_OUT}
+        limits = replace(run.limits, faults=faults | {"crash": 6}, fault_ms=rng.choice((200, 400, 800)))
+        second = SimCluster(
+            rng.getrandbits(32),
+            self._nodes,
+            rng.choice((1, 1, 2)),
+            limits,
+            is_upgraded=run.is_upgraded,
+            old_version=self.since,
+        )
+        second.world.trace, second.world.label = run.world.trace, "b"
+        self._network = Network(rng)
+        self._sites = [
+            Site(name, cluster, self._network, self._history, run.changes)
+            for name, cluster in (("a", run.cluster), ("b", second))
+        ]
+        self._run_second_world()
+        self._chains = [
+            Chain(f"c{number}", rng, rng.sample(self._sites, 2), kinds, self._stream_ratio)
+            for number, kinds in enumerate(self._plans)
+        ]
+        self._links = [each for chain in self._chains for each in chain.links]
+
+    def _run_second_world(self) -> None:
+        self._sites[1].world.run(until_ms=self.run.world.now_ms)
+        self.run.world.after(SKEW_MS, self._run_second_world)
+
+    def _until(self, holds: Callable[[], bool], what: str, again: Callable[[], None] = lambda: None) -> None:
+        """`again` repeats the commands that may have been lost."""
+        for waited_ms in range(0, STALL_TIMEOUT_MS, 50):
+            if waited_ms % REPAIR_MS == 0:
+                again()
+            if holds():
+                return
+            self.run.wait(50)
+        rows = [row for site in self._sites for row in site.rows()]
+        links = [(row["name"], row["state"], row["reason"], row["pending"]) for row in rows]
+        lengths = [stage.site.length(stage.queue) for chain in self._chains for stage in chain.stages]
+        raise Violation("no progress", f"{what} within {STALL_TIMEOUT_MS} ms: {links}, lengths {lengths}")
+
+    # -- the play --------------------------------------------------------------------------------------
+
+    def prepare(self) -> None:
+        """A link that reads an exchange is owed only what is published once it runs."""
+        creators = [StageCreator(stage) for chain in self._chains for stage in chain.stages]
+        self._until(lambda: all(each.stopped for each in creators), "the queues are declared")
+        self._until(
+            lambda: all(each.rows() if each.source.queue else each.is_running for each in self._links),
+            "the links exist",
+            lambda: [each.put() for each in self._links if not each.rows()],
+        )
+
+    def cast(self) -> list[Actor]:
+        chains = self._chains
+        self._demand = [
+            Reader(each.ends[0], is_exclusive=False)
+            for each in chains
+            if isinstance(each.hops[-1], FederatedQueue)
+        ]
+        return [Publisher(each.stages[0].site, "publisher-chain", each.routes) for each in chains]
+
+    def play(self) -> None:
+        if not self.run.is_calm:
+            self._injectors = [
+                Faults(self._sites[1], spares_stores=True),
+                LinkFaults(self.run.world, self._network, self._links),
+            ]
+
+    def calm_down(self) -> None:
+        injectors, self._injectors = self._injectors, []
+        for each in injectors:
+            each.stop()
+            self.run.changes.update({f"links: {kind}": count for kind, count in each.counts.items()})
+            if isinstance(each, Faults):
+                self.run.world.after(REPAIR_MS, lambda faults=each: [*map(faults.repair, faults.world.nodes)])
+
+    # -- the end ---------------------------------------------------------------------------------------
+
+    def settle(self) -> None:
+        self.run.converge()
+        hops = [hop for chain in self._chains for hop in chain.hops]
+        self._until(
+            lambda: all(each.is_running for each in self._links) and all(hop.is_through() for hop in hops),
+            "all messages arrive",
+            self._repair,
+        )
+        with self.run.step_of_its_own():
+            for reader in self._demand:
+                reader.stop()
+        self._read_ends()
+        for each in self._links:
+            doubtful = sum(row["doubtful"] for row in each.rows())
+            require(
+                each.may_repeat or not doubtful, "doubtful", f"{doubtful} of {each.names}, between Warrens"
+            )
+        self._until(
+            lambda: not (self._network.sockets or any(each.rows() for each in self._links)),
+            "the deleted links end",
+            lambda: [each.delete() for each in self._links],
+        )
+        for core in self._sites[1].cores():
+            for machine in core.queues.values():
+                audit(f"n{core.node_id} of b", machine)
+
+    def _repair(self) -> None:
+        """A fault's command may be applied late."""
+        for each in self._links:
+            for row in each.rows():
+                if row["state"] == "paused":
+                    each.control(LinkAction.RESUME)
+                elif row["state"] == "blocked":
+                    each.destination.set_bound(is_bound=True)
+
+    def _read_ends(self) -> None:
+        readers = [(chain, Reader(stage)) for chain in self._chains for stage in chain.ends]
+        self._until(lambda: all(reader.has_all for _, reader in readers), "the last queues are read")
+        for chain, reader in readers:
+            with self.run.step_of_its_own():
+                reader.stop()
+            count = chain.check_end(reader.stage.queue, reader.bodies, self._history)
+            for hop in chain.hops if reader.stage is chain.ends[0] else ():
+                self._count(hop, count)
+
+    def _count(self, hop: Hop, messages: int) -> None:
+        counts = self.run.changes
+        counts[f"through {hop.title}"] += messages
+        counts[f"through {hop.title} from a stream"] += messages * hop.source.is_stream
+        counts[f"through {hop.title} to a stream"] += messages * hop.destination.is_stream
+        if isinstance(hop, Shovel):
+            counts[f"shovels that {hop.direction}"] += 1

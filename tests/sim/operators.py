@@ -1,0 +1,123 @@
+"""Parts that have no queue of their own, and act on those of all other parts: upgrades, policies and hollowing."""
+
+import random
+from typing import TYPE_CHECKING, Any
+
+from cluster.replication import compactor
+from cluster.types import METADATA_GROUP, Entry, EntryKind
+from node.broker.metadata import changes
+from node.broker.metadata.effects import PolicyChanged
+from node.broker.metadata.policies.definition import version_of_definition
+from node.broker.queues.hollowing import candidates
+from node.broker.version import NEWEST
+from node.control import hollower
+from node.core import NodeCore
+from node.session.pending_requests import Runner, Script
+from tests.sim.part import Part
+from tests.sim.world import SimNode
+
+if TYPE_CHECKING:
+    from tests.sim.run import Run
+
+UPGRADE_MS_MAX = 400
+POLICY_MS_MAX = 300
+HARMLESS: dict[str, Any] = {
+    "max-length": 1_000_000,
+    "max-length-bytes": 1 << 40,
+    "message-ttl": 30 * 86_400_000,
+    "delivery-limit": 1_000_000,
+    "retain-acked": "1s",
+    "retain-acked-bytes": 2_000,
+}
+"""No run reaches these limits, so no client may notice them. But each changes how a queue keeps messages."""
+EAGER = (
+    (compactor, "CHECKPOINT_ENTRIES", (3, 10, 20)),
+    (hollower, "KEPT_PERCENT_MAX", (1_000,)),
+    (hollower, "FREED_BYTES_MIN", (-1_000,)),
+    (hollower, "ROUND_MS", (0, 0, 100)),
+    (hollower, "STEP_ENTRIES_MAX", (3, 256)),
+    (hollower, "STEP_RUNS_MAX", (30, 16_384)),
+    (candidates, "ENTRIES_MAX", (5, 4096)),
+)
+
+
+class RollingUpgrade(Part):
+    """The founders run an older release, under which all other parts can begin, and restart one after the other."""
+
+    def __init__(self, run: "Run", rng: random.Random, since: int) -> None:
+        super().__init__(run)
+        self._rng = rng
+        run.old_version = rng.choice([each for each in run.OLD_VERSIONS if each >= since])
+
+    def play(self) -> None:
+        self.run.model.on_commit.append(self._count)
+        self._plan()
+
+    def _plan(self) -> None:
+        self.run.world.after(self._rng.randint(1, UPGRADE_MS_MAX), self._restart)
+
+    def _restart(self) -> None:
+        world = self.run.world
+        if self.run.is_failing and (old := [sim.id for sim in world.nodes.values() if sim.version < NEWEST]):
+            node = self._rng.choice(old)
+            world.crash(node)
+            self.run.faults.start(node)
+            self._plan()
+
+    def _count(self, _: int, entry: Entry) -> None:
+        self.run.changes["upgrades of a group"] += entry.kind == EntryKind.VERSION
+
+    def settle(self) -> None:
+        self.run.finish_upgrade()
+
+
+class Policies(Part):
+    """A policy for all queues comes, changes and goes. Any other policy displaces it."""
+
+    def __init__(self, run: "Run", rng: random.Random) -> None:
+        super().__init__(run)
+        self._rng = rng
+        self._is_calm = False
+
+    def begin(self) -> None:
+        run, rng = self.run, self._rng
+        if self._is_calm:
+            return
+        run.world.after(rng.randint(1, POLICY_MS_MAX), self.begin)
+        definition = dict(rng.sample(sorted(HARMLESS.items()), rng.randint(1, 3)))
+        if running := run.cluster.running():
+            core, version = run.cluster.cores[rng.choice(running)], version_of_definition(definition)
+            if all(core.has_version(gid, version) for gid in core.host.handles):
+                core.frontend.context.requests.run(self._set, core, definition)
+                run.world.wake(run.world.nodes[core.node_id])
+
+    def _set(self, runner: Runner, core: NodeCore, definition: dict[str, Any]) -> Script:
+        """The leaders make the queues' groups follow."""
+        pattern = self._rng.choice((".*", ".*", ".*", "^none$"))
+        self.run.world.note(f"n{core.node_id}", "policy", pattern, definition)
+        options = {"pattern": pattern, "definition": definition, "apply_to": "queues", "priority": -1}
+        core.submit(METADATA_GROUP, changes.set_policy(runner.request(METADATA_GROUP), "/", "all", **options))
+        reply = yield
+        self.run.changes["policies for all queues"] += isinstance(reply, PolicyChanged) and pattern == ".*"
+
+    def calm_down(self) -> None:
+        self._is_calm = True
+
+
+class Hollowing(Part):
+    """Logs are short, and every compacted entry is hollowed, whether that frees anything or not.
+
+    Not for a calm run, which needs a log of the usual length.
+    """
+
+    def __init__(self, run: "Run", rng: random.Random) -> None:
+        super().__init__(run)
+        run.limits.constants += [(module, name, rng.choice(values)) for module, name, values in EAGER]
+
+    def watch(self) -> None:
+        self.run.world.on_turn.append(self._count)
+
+    def _count(self, _: SimNode, turn: Any) -> None:
+        self.run.changes["hollowed entries"] += sum(
+            len(each.live_rows) for each in turn.writes if each.replaced
+        )

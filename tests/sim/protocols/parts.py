@@ -1,0 +1,83 @@
+"""The parts with clients of AMQP 1.0 and STOMP. They use `Queues`, the run's routes, and its queues of dead letters."""
+
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+from typing import Any
+from unittest.mock import patch
+
+from node.broker.queues import engine
+from node.broker.queues.state.queue import Queue
+from node.broker.version import Behaviour
+from tests.sim.checks.history import require
+from tests.sim.clients.actors import Actor
+from tests.sim.faults.injector import BadTopology
+from tests.sim.part import Part
+from tests.sim.protocols import amqp10, stomp
+
+SERVICE_MS_MAX = 30_000
+
+
+class Amqp10(Part):
+    since = Behaviour.RELEASE_0_5
+
+    def patches(self) -> AbstractContextManager[object]:
+        return patch.multiple(
+            engine, assign=_within_windows(engine.assign), hand_over=_within_windows(engine.hand_over)
+        )
+
+    def cast(self) -> list[Actor]:
+        run = self.run
+        run.queue_checks.has_steady_windows = False  # `_within_windows` checks them
+        self._sender = amqp10.Sender(run)
+        self._steady = [amqp10.Puller(run, node=node) for node in run.world.nodes if run.mode == "liveness"]
+        queues = ("q0", "q1", "q1", "f0", "n0", *run.sources[:1])
+        return [
+            self._sender,
+            amqp10.Puller(run),
+            *[amqp10.Receiver(run, each) for each in queues],
+            *self._steady,
+        ]
+
+    def calm_down(self) -> None:
+        self._sender.stop()
+
+    def demand_service(self, topology: BadTopology) -> None:
+        """A link that has lived through the faults on a healthy node must get its outcomes, and finish its drains."""
+        for puller in self._steady:
+            if puller.node in topology.served:
+                goal = puller.fruitful_drains + 2
+                self.run.until(
+                    lambda puller=puller, goal=goal: (
+                        puller.fruitful_drains >= goal or not self.run.stays(puller.node)
+                    ),
+                    f"({topology.kind} n{topology.node}) n{puller.node} ends drains",
+                    SERVICE_MS_MAX,
+                )
+
+
+class Stomp(Part):
+    since = Behaviour.RELEASE_0_5
+
+    def cast(self) -> list[Actor]:
+        self._sender = stomp.Sender(self.run)
+        queues = ("q2", "f0", "f1", *self.run.sources[-1:])
+        return [self._sender, *[stomp.Subscriber(self.run, each) for each in queues]]
+
+    def calm_down(self) -> None:
+        self._sender.stop()
+
+
+def _within_windows(assign: Callable[..., Any]) -> Callable[..., Any]:
+    """Link credit shrinks a window below what its consumer holds. So only the moment of an assignment tells."""
+
+    def checked(queue: Queue, *rest: Any, **flags: bool) -> Any:
+        bounds = [
+            (each, max(each.unacked, each.window + each.read_ahead))
+            for each in queue.consumers.by_key.values()
+        ]
+        result = assign(queue, *rest, **flags)
+        for each, bound in bounds:
+            require(each.unacked <= bound, "prefetch", f"{each.key} holds {each.unacked} of {bound}")
+        return result
+
+    return checked

@@ -1,0 +1,200 @@
+"""Swarm testing: each seed draws its own mix of features, most of which are absent, so that none hides the others.
+
+Each feature has a coin of its own. So a new row changes only the seeds that draw it.
+"""
+
+import random
+from collections.abc import Iterable, Iterator, Set
+from dataclasses import replace
+from itertools import combinations
+
+from tests.sim import features
+from tests.sim.backups import Backups, Relay
+from tests.sim.features.key_order import KeyOrder
+from tests.sim.features.replay import Replays
+from tests.sim.links.hops import Bridge, DeadLetters, FederatedExchange, FederatedQueue, Hop, Shovel
+from tests.sim.links.part import Links
+from tests.sim.moves import Moves
+from tests.sim.mqtt.part import Mqtt
+from tests.sim.operators import Hollowing, Policies, RollingUpgrade
+from tests.sim.part import Part
+from tests.sim.play import Play
+from tests.sim.protocols.parts import Amqp10, Stomp
+from tests.sim.queues import Amqp091, Declarations, ExclusiveQueues, OneQueue, Purges, Queues
+from tests.sim.run import Report, Run
+from tests.sim.streams.part import Streams
+
+PLAY_MS = 900
+QUIET_MS = 200
+ACTOR_MS = (10, 20)
+"""For each part that has clients. So a large mix costs little more than a small one."""
+
+
+class Row:
+    """Args:
+    chance: that a seed draws the feature. 0: it follows from others, or from the seed's `Limits`.
+    evidence: the counts of a report, of which one shows that the feature has acted.
+    """
+
+    def __init__(self, chance: float, *evidence: str) -> None:
+        self.chance, self.evidence = chance, evidence
+
+
+QUEUE_FEATURES: dict[str, tuple[type[features.Feature], str]] = {
+    "TTL": (features.TimeToLive, "ttl: expired"),
+    "drop-head": (features.DropHead, "length: maxlen"),
+    "reject-publish": (features.RejectPublish, "refuse: refused"),
+    "priorities": (features.Priorities, "prio: delivered"),
+    "single active": (features.SingleActive, "single: delivered"),
+    "delivery limit": (features.Retries, "retry: delivery_limit"),
+    "delays": (features.Delays, "delay: delivered"),
+    "deduplication": (features.Dedup, "dedup: repeated"),
+    "consumer timeout": (features.Timeouts, "slow: timed out"),
+    "queue expiry": (features.Expiring, "brief: expired"),
+    "transactions": (features.Transactions, "tx: committed"),
+    "reply-to": (features.Replies, "asks: answered"),
+    "changed arguments": (features.ArgumentChanges, "online: changed"),
+    "message operations": (features.MessageOps, "picked: operations"),
+    "pauses": (features.Pausing, "paused: seen paused"),
+    "ending queues": (features.EndingQueues, "ending: rejected"),
+    "order by key": (KeyOrder, "deliveries by key"),
+    "replay": (Replays, "replayed"),
+}
+CLIENTS: dict[str, type[Part]] = {"AMQP 0-9-1": Amqp091, "AMQP 1.0": Amqp10, "STOMP": Stomp}
+"""They share `Queues`."""
+SMALL_PARTS: dict[str, type[Part]] = {
+    "purges": Purges,
+    "exclusive queues": ExclusiveQueues,
+    "declarations": Declarations,
+}
+CHAINS: dict[str, type[Hop]] = {
+    "shovels": Shovel,
+    "federated queues": FederatedQueue,
+    "federated exchanges": FederatedExchange,
+    "MQTT bridges": Bridge,
+    "chained dead letters": DeadLetters,
+}
+"""The first hop of each. Others may follow."""
+FEATURES: dict[str, Row] = {
+    "AMQP 0-9-1": Row(0.25, "amqp091 confirms"),
+    "AMQP 1.0": Row(0.2, "amqp10 deliveries"),
+    "STOMP": Row(0.2, "stomp deliveries"),
+    "MQTT": Row(0.17, "MQTT arrivals"),
+    **{name: Row(0.15, evidence) for name, (_, evidence) in QUEUE_FEATURES.items()},
+    "purges": Row(0.15, "purged"),
+    "exclusive queues": Row(0.15, "deliveries of exclusive queues"),
+    "declarations": Row(0.15, "declarations seen elsewhere"),
+    "streams": Row(0.2, "stream reads"),
+    **{name: Row(0.1, f"through {kind.title}") for name, kind in CHAINS.items()},
+    "links from streams": Row(0, "through shovel from a stream"),
+    "links to streams": Row(
+        0, *[f"through {each.title} to a stream" for each in (Shovel, FederatedExchange, Bridge)]
+    ),
+    "dead letters to streams": Row(0, "through dead letters to a stream"),
+    "policies": Row(0.25, "policies for all queues"),
+    "backups": Row(0.15, "restores"),
+    "queue moves": Row(0.2, "queues moved"),
+    "hollowing": Row(0.25, "hollowed entries"),
+    "upgrade": Row(0.2, "upgrades of a group"),
+    "members": Row(0.2, "single changes", "joint changes"),
+    "gateways": Row(0, "relayed effects"),
+    "crashes": Row(0, "crashes"),
+    "partitions": Row(0, "cut_off", "cut_link", "cut_one_way", "refuse_link"),
+    "lost disks": Row(0, "resyncs"),
+    "damaged rows": Row(0, "damaged rows"),
+    "clock jumps": Row(0, "clock_jump"),
+    "full disks": Row(0.15, "full disk"),
+    "cold disks": Row(0.25, "cold reads"),
+    "lasting faults": Row(0.12, "lasting faults"),
+    # These traits of `Run` exclude most faults, or are no feature of the product. They count for no pair.
+    "calm": Row(0.15),
+    "processes": Row(0.25),
+    "damage on all nodes": Row(0.1),
+    "unplaced": Row(0.3),
+    "idle": Row(0.05),
+    "newer command": Row(0.2),
+}
+PAIRS = list(combinations([name for name, each in FEATURES.items() if each.evidence], 2))
+
+
+def drawn(seed: int) -> set[str]:
+    return {
+        name for name, each in FEATURES.items() if random.Random(f"{name} in {seed}").random() < each.chance
+    }
+
+
+def staged(seed: int, names: Set[str]) -> Run:
+    """The run of a seed with these features."""
+    rng = random.Random(f"swarm of {seed}")
+    mode = "liveness" if "lasting faults" in names else "safety"
+    run = Run(seed, mode, has_fixed_members="members" not in names, traits=names)
+    run.drains_everywhere = False
+    run.parts = list(_with_clients(run, rng, names))
+    run.limits.actor_ms = max(len(run.parts), 3) * rng.choice(ACTOR_MS)
+    run.limits.fault_ms = rng.choice((40, 100, 200))
+    run.parts += _of_operators(run, rng, names)
+    run.parts.append(Play(run, ms=PLAY_MS * (1 if run.has_fixed_members else 2), quiet_ms=QUIET_MS))
+    return run
+
+
+def _with_clients(run: Run, rng: random.Random, names: Set[str]) -> Iterator[Part]:
+    shared = [kind(run) for name, kind in CLIENTS.items() if name in names]
+    yield Queues(run) if shared else OneQueue(run)
+    yield from shared
+    yield from (kind(run) for name, kind in SMALL_PARTS.items() if name in names)
+    for name, (kind, _) in QUEUE_FEATURES.items():
+        if name in names:
+            yield kind(run, rng)
+            if kind.is_open and shared:
+                run.routes.append(("", kind.name, (kind.name,)))
+    if "MQTT" in names:
+        yield Mqtt(run)
+    if plans := [_draw_hops(rng, first) for name, first in CHAINS.items() if name in names]:
+        yield Links(run, rng, plans, rng.choice((1, 1, 1, 3)), stream_ratio=rng.choice((0, 0.5, 1)))
+    if "streams" in names:
+        yield Streams(run, rng)
+
+
+def _draw_hops(rng: random.Random, first: type[Hop]) -> list[type[Hop]]:
+    """A federated queue needs a consumer, which dead letters are not."""
+    kinds = (Shovel, Shovel, FederatedQueue, *([] if first is FederatedQueue else [DeadLetters]))
+    return [first, rng.choice(kinds)] if rng.random() < 0.6 else [first]
+
+
+def _of_operators(run: Run, rng: random.Random, names: Set[str]) -> Iterator[Part]:
+    since = max(part.since for part in run.parts)
+    if "policies" in names:
+        yield Policies(run, rng)
+    if "hollowing" in names and not run.is_calm:
+        yield Hollowing(run, rng)
+    if "backups" in names:
+        yield Relay(run, rng, "relay")
+        yield Backups(run, restores=1)
+    if "queue moves" in names:
+        yield Moves(run)
+    if run.is_upgraded:
+        yield RollingUpgrade(run, rng, since)
+
+
+def run(seed: int, *, keep_trace: bool = False) -> Report:
+    report = staged(seed, drawn(seed)).execute(keep_trace=keep_trace)
+    counts = {name for name, count in (*report.changes.items(), *report.faults.items()) if count}
+    return replace(report, features={name for name, each in FEATURES.items() if counts & {*each.evidence}})
+
+
+def coverage(runs: Iterable[Set[str]]) -> list[str]:
+    """Lines that say how often each feature has acted, and which pairs have acted in one run."""
+    runs = list(runs)
+    met = {pair: sum(pair[0] in each and pair[1] in each for each in runs) for pair in PAIRS}
+    acted = {name: sum(name in each for each in runs) for name, each in FEATURES.items() if each.evidence}
+    often = sum(count >= 5 for count in met.values())
+    lines = [
+        "acted: " + ", ".join(f"{name} {count}" for name, count in acted.items()),
+        f"met: {sum(map(bool, met.values()))} of {len(PAIRS)} pairs, {often} in 5 seeds or more",
+    ]
+    for name, count in acted.items():
+        if not count:
+            lines.append(f"{name} never acted")
+        elif never := [b for (a, b), times in met.items() if a == name and acted[b] and not times]:
+            lines.append(f"{name} never met: " + ", ".join(never))
+    return lines
