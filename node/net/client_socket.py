@@ -10,7 +10,7 @@ from node.config.addresses import Address
 from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY
 from node.net.remains import remains_of
 from node.session.clients.client import Row, SessionFactory
-from node.session.interfaces import NO_SOCKET, LocalEnd
+from node.session.interfaces import NETWORK, NO_SOCKET, LocalEnd
 
 READ_BYTES_MAX = 1 << 20
 """Most bytes that are read from one client in a turn. It is less than one client may be sent in a turn
@@ -69,6 +69,7 @@ class ClientSocket(asyncio.Protocol):
         "accepted_from",
         "conn",
         "is_paused",
+        "kind",
         "local",
         "new_session",
         "peer",
@@ -91,7 +92,7 @@ class ClientSocket(asyncio.Protocol):
         self.conn = conn
         self.accepted_from = ("", 0)  # a socket that is reset already no longer tells its peer
         self.peer = ""  # address and port of the client
-        self.local = NO_SOCKET
+        self.local, self.kind = NO_SOCKET, NETWORK
         self.is_paused = False
 
     @property
@@ -105,6 +106,7 @@ class ClientSocket(asyncio.Protocol):
         transport.set_write_buffer_limits(high=BEHIND_BYTES)
         peer = transport.get_extra_info("peername") or self.accepted_from
         self.peer = str(Address(*peer[:2]))
+        self.kind = transport.get_extra_info("client_kind", NETWORK)
         own = transport.get_extra_info("sockname")
         if own and peer[1]:
             tls = transport.get_extra_info("ssl_object")

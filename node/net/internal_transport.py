@@ -4,6 +4,7 @@ import asyncio
 from abc import ABC, abstractmethod
 
 from node.net.byte_queue import ByteQueue
+from node.session.interfaces import ClientKind
 
 
 class InternalTransport(asyncio.Transport, ABC):
@@ -12,8 +13,8 @@ class InternalTransport(asyncio.Transport, ABC):
     A subclass is the client. It gets the node's bytes in `writelines`.
     """
 
-    def __init__(self, peer: asyncio.Protocol, host: str) -> None:
-        super().__init__({"peername": (host, 0)})
+    def __init__(self, peer: asyncio.Protocol, host: str, kind: ClientKind) -> None:
+        super().__init__({"peername": (host, 0), "client_kind": kind})
         self._peer = peer
         self._unsent = ByteQueue()
         self._is_paused = self._is_closed = False

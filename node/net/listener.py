@@ -131,6 +131,7 @@ class Listener:
             loopback=loopback,
             certified_user=certified_user,
             local=client.local,
+            kind=client.kind,
         )
 
     def refuse(self, client: ClientSocket, reason: str) -> None:

@@ -43,7 +43,9 @@ from node.session.flow_control import charges
 from node.session.flow_control.held_input import HeldInput
 from node.session.flow_control.memory_guard import Room
 from node.session.interfaces import (
+    NETWORK,
     NO_SOCKET,
+    ClientKind,
     ClientsClosed,
     Close,
     LocalEnd,
@@ -99,6 +101,7 @@ class Frontend:
         loopback: bool,
         certified_user: str | None = None,
         local: LocalEnd = NO_SOCKET,
+        kind: ClientKind = NETWORK,
     ) -> None:
         """Begin a session for a new socket.
 
@@ -111,7 +114,7 @@ class Frontend:
         session = self._sessions[conn] = new_session(
             self._context, conn, peer=peer, is_loopback=loopback, certified_user=certified_user
         )
-        session.local = local
+        session.local, session.kind = local, kind
         if isinstance(new_session, SharedPort):
             self._undecided[conn] = UndecidedClient(new_session, certified_user)
         if refusal := self._context.memory.take(session, charges.CONNECTION):
@@ -183,6 +186,7 @@ class Frontend:
                 loopback=session.is_loopback,
                 certified_user=client.certified_user,
                 local=session.local,
+                kind=session.kind,
             )
         self.receive(conn, client.received)
 

@@ -9,6 +9,7 @@ sessions query such a group for its queues (`query_queue`), and wait for its mes
 """
 
 from collections.abc import Container, Iterable, Mapping
+from enum import Enum, auto
 from typing import NamedTuple, Protocol
 
 from node.broker.effects import Slice
@@ -180,8 +181,19 @@ class LocalEnd(NamedTuple):
 
 
 NO_SOCKET = LocalEnd()
-LINK_HOST = "link"
-"""In place of the address of a link's local end. It is not loopback, since the link's creator may be anywhere."""
+
+
+class ClientKind(Enum):
+    """Who is at the other end of a connection. All but the first are internal: this node is its own client."""
+
+    NETWORK = auto()
+    LINK = auto()  # the local end of a link
+    HTTP_API = (
+        auto()
+    )  # operators must get through where quotas, rate limits and a lack of memory hold back others
+
+
+NETWORK, LINK, HTTP_API = ClientKind  # enum attribute access is slow
 
 
 class Write(NamedTuple):

@@ -6,7 +6,17 @@ from node.broker.version import NEWEST
 from node.protocols.amqp091.session.session import AmqpSession
 from node.protocols.amqp091.wire import methods as m
 from node.session.access.token_scopes import Identity
-from node.session.interfaces import CheckLogin, Close, Output, PauseReading, ResumeReading, Write
+from node.session.interfaces import (
+    HTTP_API,
+    NETWORK,
+    CheckLogin,
+    ClientKind,
+    Close,
+    Output,
+    PauseReading,
+    ResumeReading,
+    Write,
+)
 from tests.node.single_node import SingleNode
 from tests.session.client import Client
 
@@ -33,11 +43,11 @@ class Serving(SingleNode):
         self.change(changes.set_limits(0, Scope.VHOST, "a", {"max-stored-bytes": limit}))
         self.wait(40)
 
-    def client(self, vhost: str, port: int = 1) -> Client:
+    def client(self, vhost: str, kind: ClientKind = NETWORK) -> Client:
         """A client that supports connection.blocked, with a queue q."""
         client = Client(len(self.clients) + 1, self._receive)
         self.clients[client.conn] = client
-        self.core.frontend.connect(AmqpSession, client.conn, f"127.0.0.1:{port}", loopback=True)
+        self.core.frontend.connect(AmqpSession, client.conn, "127.0.0.1:1", loopback=True, kind=kind)
         client.login(vhost=vhost, capabilities=("connection.blocked",)).open()
         client.call(m.QueueDeclare(queue="q", durable=True), m.QueueDeclareOk)
         return client
@@ -125,10 +135,10 @@ def test_limit_counts_what_was_there_before() -> None:
 
 
 def test_publish_over_http_is_not_blocked() -> None:
-    """It comes from port 0. If it were blocked, the HTTP client would only see a timeout."""
+    """If it were blocked, the HTTP client would only see a timeout."""
     node = Serving()
     node.limit(0)
-    publisher, inner = node.client("a"), node.client("a", port=0)
+    publisher, inner = node.client("a"), node.client("a", HTTP_API)
     for client in (publisher, inner):
         client.publish("q", BODY)
     assert [client.paused for client in (publisher, inner)] == [True, False]

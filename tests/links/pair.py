@@ -14,7 +14,7 @@ from node.links.interfaces import LinkContext
 from node.protocols.amqp091.session.session import AmqpSession
 from node.protocols.amqp091.wire import methods
 from node.session.access.token_scopes import Identity
-from node.session.interfaces import LINK_HOST, Abort, CheckLogin, Close, Fault, Write
+from node.session.interfaces import LINK, NETWORK, Abort, CheckLogin, Close, Fault, Write
 from tests.node.single_node import SingleNode
 from tests.session.client import Client
 
@@ -103,8 +103,9 @@ class Broker(SingleNode):
         self.core.frontend.connect(
             self.sessions[protocol],
             conn,
-            f"{LINK_HOST}:0" if is_local else f"127.0.0.1:{conn}",
+            "link:0" if is_local else f"127.0.0.1:{conn}",
             loopback=True,
+            kind=LINK if is_local else NETWORK,
         )
         return conn
 

@@ -26,7 +26,16 @@ from node.runtime.protocols.mqtt import mqtt_services
 from node.session.access.token_scopes import Identity
 from node.session.context import SessionOptions
 from node.session.frontend import Frontend
-from node.session.interfaces import CheckLogin, Close, Fault, PauseReading, ResumeReading, Write
+from node.session.interfaces import (
+    LINK,
+    NETWORK,
+    CheckLogin,
+    Close,
+    Fault,
+    PauseReading,
+    ResumeReading,
+    Write,
+)
 from node.session.service import Service
 from tests.amqp_client import AmqpClient, ClientEvent
 from tests.protocols.mqtt.client import Decoder, Packet
@@ -433,7 +442,8 @@ class SimCluster:
         assert sim.process is not None
         self.clients[(client.node, self._conns)] = client
         core = self.cores[client.node]
-        core.frontend.connect(client.session_type(core), self._conns, client.peer, loopback=True)
+        kind = LINK if client.peer == "sim:0" else NETWORK
+        core.frontend.connect(client.session_type(core), self._conns, client.peer, loopback=True, kind=kind)
         self.world.wake(sim)
         return self._conns
 

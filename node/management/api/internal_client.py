@@ -30,6 +30,7 @@ from node.protocols.amqp091.wire.methods import (
     method_frame,
 )
 from node.protocols.amqp091.wire.scan_items import ACK, BODY, HEADER, METHOD, Item
+from node.session.interfaces import HTTP_API
 
 PROTOCOL = b"AMQP\x00\x00\x09\x01"
 RUN_BYTES_MAX = 1 << 20
@@ -55,7 +56,7 @@ class InternalClient(InternalTransport):
         self._content_method: Method | None = None  # its content has not come yet
         self._content: list[bytes] = []
         self._missing_bytes = 0
-        super().__init__(peer, host)
+        super().__init__(peer, host, HTTP_API)
 
     # The client's side
 

@@ -13,8 +13,10 @@ from node.net.byte_queue import ByteQueue
 from node.net.client_socket import BEHIND_BYTES, LINGER_S
 from node.net.internal_transport import InternalTransport
 from node.net.outbound.receiver import GuardedReceiver
-from node.session.interfaces import LINK_HOST
+from node.session.interfaces import LINK
 
+LINK_HOST: Final = "link"
+"""In place of an address. It is not loopback, since the link's creator may be anywhere."""
 READ_BYTES: Final = 256 << 10
 """Each side gets so much at a time, as from a socket, and can pause after each read."""
 
@@ -44,7 +46,7 @@ class _LinkTransport(InternalTransport):
         self._is_behind = False  # the node was told to pause writing
         self._is_scheduled = False
         self._linger: asyncio.TimerHandle | None = None
-        super().__init__(peer, LINK_HOST)
+        super().__init__(peer, LINK_HOST, LINK)
 
     # The link's side
 

@@ -40,6 +40,7 @@ from node.session.delivery.link_consumer import LinkConsumer
 from node.session.delivery.shared_prefetch import SharedPrefetch
 from node.session.delivery.stream_reader import StreamReader
 from node.session.flow_control import charges
+from node.session.interfaces import HTTP_API
 from node.session.monitoring.counters import Traffic
 from node.session.pending_requests import Script
 from node.session.topology import direct_reply
@@ -350,7 +351,7 @@ def _is_spared(channel: ClientChannel, data: bytes, offset: int) -> bool:
     """Whether a message goes out although the output budget is used up."""
     session, size_bytes = channel.session, codec.skip(data, offset, 1) - offset
     return (
-        session.is_http_api
+        session.kind is HTTP_API
         or session.context.output_budget.portion(session, [size_bytes], holds_nothing=True) > 0
     )
 

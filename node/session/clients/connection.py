@@ -10,7 +10,7 @@ from cluster.token_bucket import TokenBucket
 from node.connection.lifecycle import ProtocolConnection
 from node.errors import AmqpError
 from node.session.flow_control.bulk_detector import BulkDetector
-from node.session.interfaces import LINK_HOST, NodeInterface
+from node.session.interfaces import NETWORK, NodeInterface
 
 
 class Flushable(Protocol):
@@ -57,7 +57,7 @@ class ClientConnection(ABC):
 
     Attributes:
         id: the id of this session in the groups. It owns the exclusive queues of the client.
-        is_link: the client is the local end of a link.
+        kind: set before the client has sent anything.
         ended: all further events of the client are ignored.
         is_ending: it has had to wait in `Closes`, and is not `writable` any more.
         submitted_bytes: all bytes that the client has ever submitted.
@@ -78,7 +78,7 @@ class ClientConnection(ABC):
     """
 
     __slots__ = (
-        "budget_bytes", "bulk_detector", "conn", "core", "ended", "held_input", "id", "is_ending", "is_link",
+        "budget_bytes", "bulk_detector", "conn", "core", "ended", "held_input", "id", "is_ending", "kind",
         "node", "partial_bytes", "pause_count", "peer", "pending_bytes", "pinned_bytes", "read_ms", "received_bytes",
         "slowed_until_ms", "stalled", "submitted_bytes", "throttle", "transaction_bytes", "unread_bytes", "user",
         "vhost", "writable",
@@ -98,7 +98,7 @@ class ClientConnection(ABC):
         self.node = node
         self.conn = conn
         self.peer = peer
-        self.is_link = peer == f"{LINK_HOST}:0"
+        self.kind = NETWORK
         self.core = core
         self.id = node.next_id()
         self.user = self.vhost = ""
@@ -116,13 +116,7 @@ class ClientConnection(ABC):
 
     @property
     def is_internal(self) -> bool:
-        """The client is this node itself, for a link or a user of the HTTP API. No socket has the port 0."""
-        return self.peer.endswith(":0")
-
-    @property
-    def is_http_api(self) -> bool:
-        """Operators must get through where quotas, rate limits and a lack of memory hold back clients and links."""
-        return self.is_internal and not self.is_link
+        return self.kind is not NETWORK
 
     @abstractmethod
     def receive(self, data: bytes) -> None:

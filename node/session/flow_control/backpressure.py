@@ -25,7 +25,7 @@ from typing import Final
 
 from node.errors import ResourceError
 from node.session.clients.connection import ClientConnection
-from node.session.interfaces import Output, PauseReading, ResumeReading
+from node.session.interfaces import HTTP_API, Output, PauseReading, ResumeReading
 
 LATE_BYTES_MAX: Final = 32 << 20
 """What the clients that connect during one block may publish together: an eighth of the disk's default reserve."""
@@ -96,7 +96,9 @@ class BackPressure:
         is_spared = False
         if block is not None and session.publishes_by_credit:
             is_spared = 2 * (block.late_bytes + size_bytes) <= LATE_BYTES_MAX and session.consumes
-        if block is not None and (is_spared or (session.conn > block.last_conn and not session.is_http_api)):
+        if block is not None and (
+            is_spared or (session.conn > block.last_conn and session.kind is not HTTP_API)
+        ):
             if size_bytes and block.late_bytes >= LATE_BYTES_MAX:
                 session.fail(
                     ResourceError(f"{block.reason}: new connections may publish nothing until that ends")
@@ -185,7 +187,9 @@ class BackPressure:
         return self._block_of(session) is not None if self._blocks else False
 
     def _block_of(self, session: ClientConnection) -> _Block | None:
-        return self._blocks.get(None) or (None if session.is_http_api else self._blocks.get(session.vhost))
+        return self._blocks.get(None) or (
+            None if session.kind is HTTP_API else self._blocks.get(session.vhost)
+        )
 
     def notify(self, session: ClientConnection, reason: str) -> None:
         """Notify a client once that it is blocked, if it supports that."""

@@ -26,6 +26,7 @@ from node.errors import ResourceError
 from node.session.clients.connection import ClientConnection
 from node.session.flow_control.backpressure import BackPressure
 from node.session.flow_control.charges import Charge, Need
+from node.session.interfaces import HTTP_API
 from node.session.pending_requests import AnyRunner, NoReply, PendingRequests, Runner, Script, Signal
 
 UNMEASURED_TICKS: Final = 2 * REPORT_MS_MAX // TICK_MS
@@ -186,7 +187,7 @@ class MemoryGuard:
     def take(self, session: ClientConnection | None, charge: Charge) -> str:
         """Charge a request that cannot wait. Without a session, the request is an operator's."""
         account = self._account(charge)
-        if charge.need is Need.ESSENTIAL and (session is None or session.is_http_api):
+        if charge.need is Need.ESSENTIAL and (session is None or session.kind is HTTP_API):
             if session is None:
                 account.spend(charge.size_bytes)
             return ""  # the HTTP API must work

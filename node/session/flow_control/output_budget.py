@@ -16,7 +16,7 @@ from typing import Final
 from node.limits import NEVER_MS
 from node.session.clients.connection import ClientConnection
 from node.session.clients.timers import Timers
-from node.session.interfaces import Abort, Output
+from node.session.interfaces import LINK, Abort, Output
 
 UNREAD_BYTES_MAX: Final = 1 << 20
 """A client with more unread bytes than this gets no more deliveries for now."""
@@ -103,7 +103,9 @@ class OutputBudget:
         """Whether a client may be sent deliveries. If not, it gets into `stalled` as soon as it may."""
         bytes_max = self._bytes_max if session.unread_bytes else 2 * self._bytes_max
         taken_bytes = self.size_bytes + self.built_bytes
-        is_ahead = session.is_link and 4 * taken_bytes > self._bytes_max and self._are_links_ahead(session)
+        is_ahead = (
+            session.kind is LINK and 4 * taken_bytes > self._bytes_max and self._are_links_ahead(session)
+        )
         if taken_bytes <= bytes_max and not is_ahead:
             return True
         if is_ahead:
@@ -117,7 +119,9 @@ class OutputBudget:
             return True
         since_ms = link.node.now_ms() - FRESH_MS
         fresh = [
-            each.unread_bytes for each in self._behind.values() if each.is_link and each.read_ms > since_ms
+            each.unread_bytes
+            for each in self._behind.values()
+            if each.kind is LINK and each.read_ms > since_ms
         ]
         return 4 * (self.built_bytes + sum(fresh)) > self._bytes_max
 
@@ -151,7 +155,7 @@ class OutputBudget:
             return
         self._timers.after(POLL_MS, self)
         for session in self._behind.values():
-            if session.is_link and do_links_wait:
+            if session.kind is LINK and do_links_wait:
                 session.read_ms = max(session.read_ms, now_ms - POLL_MS)
             elif now_ms - session.read_ms >= STALL_TIMEOUT_MS:
                 text = (

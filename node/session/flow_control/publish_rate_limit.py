@@ -16,7 +16,7 @@ from node.limits import NEVER_MS
 from node.session.clients.connection import ClientConnection, Throttle
 from node.session.clients.timers import Timers
 from node.session.flow_control.backpressure import BackPressure
-from node.session.interfaces import NodeInterface
+from node.session.interfaces import HTTP_API, NodeInterface
 
 BURST_MS: Final = 1_000
 """A bucket holds the tokens of this time."""
@@ -52,7 +52,7 @@ class Throttles:
 
     def apply_limits(self, session: ClientConnection) -> None:
         """Apply the current limits to a client that has entered its vhost. The HTTP API is exempt."""
-        if session.is_http_api:
+        if session.kind is HTTP_API:
             return
         owners = ((Scope.USER, session.user), (Scope.VHOST, session.vhost))
         buckets = tuple([bucket for owner in owners if (bucket := self._bucket(*owner)) is not None])

@@ -15,7 +15,7 @@ from node.config.addresses import Address
 from node.message.field_types import Decimal, Long
 from node.protocols.amqp091.wire import methods as m
 from node.session.access.token_scopes import Identity, read_scopes
-from node.session.interfaces import LocalEnd
+from node.session.interfaces import HTTP_API, NETWORK, ClientKind, LocalEnd
 from node.session.monitoring import events
 from node.session.pending_requests import Runner, Script
 from tests.session.client import Client, content
@@ -37,10 +37,10 @@ class Audit:
             self.listener.send(1, m.QueueBind(queue="audit", exchange=EVENT_EXCHANGE, routing_key=pattern))
         self.first = self.take()
 
-    def connect(self, peer: str = "127.0.0.1:4000") -> Client:
+    def connect(self, kind: ClientKind = NETWORK) -> Client:
         client = self.broker.connect()
         session = self.broker.frontend.sessions()[-1]
-        session.peer, session.local = peer, LocalEnd(Address("::1", 5672))
+        session.kind, session.peer, session.local = kind, "127.0.0.1:4000", LocalEnd(Address("::1", 5672))
         return client
 
     def client(self, user: str = "guest") -> Client:
@@ -155,7 +155,7 @@ def test_failed_login_names_the_user_and_no_connection() -> None:
 
 def test_node_as_its_own_client_makes_no_events_of_connections() -> None:
     audit = Audit("#")
-    audit.connect("127.0.0.1:0").login().open().call(m.QueueDeclare(queue="q"), m.QueueDeclareOk)
+    audit.connect(HTTP_API).login().open().call(m.QueueDeclare(queue="q"), m.QueueDeclareOk)
     assert audit.keys() == ["queue.created"]
 
 

@@ -28,7 +28,7 @@ from node.protocols.mqtt.session.retained import RetainedScan
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.access import login
 from node.session.flow_control import charges
-from node.session.interfaces import RequestRefused
+from node.session.interfaces import LINK, RequestRefused
 from node.session.pending_requests import Runner, Script
 
 ASSIGNED_ID_BYTES: Final = 12
@@ -148,7 +148,7 @@ def _replace_session(session: MqttClient, vhost: str, packet: Connect) -> Genera
     )
     yield from script.barrier()  # its user may be newer than this node's metadata
     old = next((each for each in found if each.user != session.user), None)
-    if old is not None and session.is_link and not packet.clean_start:
+    if old is not None and session.kind is LINK and not packet.clean_start:
         # A bridge, whose client id no user chooses. Its session outlasts a change of the user whose rights it has.
         return (yield from _open_in_turn(session, vhost, packet, 0, old.user))
     if old is not None:

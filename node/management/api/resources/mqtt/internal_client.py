@@ -17,6 +17,7 @@ from node.protocols.mqtt.wire import properties
 from node.protocols.mqtt.wire.fields import Reader, encode_binary, encode_varint, read_varint
 from node.protocols.mqtt.wire.packets import FIRST_BYTES, PacketType
 from node.protocols.mqtt.wire.reasons import Reason
+from node.session.interfaces import HTTP_API
 
 _CONNECT: Final = b"\x00\x04MQTT\x05\xc2\x00\x00" + bytes((2, properties.REQUEST_PROBLEM_INFORMATION, 1))
 """A user name, a password and a clean session; no keep alive; reason strings are wanted."""
@@ -42,7 +43,7 @@ class InternalMqttClient(InternalTransport):
     def __init__(self, peer: asyncio.Protocol, host: str) -> None:
         self._inbox: asyncio.Queue[tuple[int, bytes] | None] = asyncio.Queue()
         self._buffer = b""
-        super().__init__(peer, host)
+        super().__init__(peer, host, HTTP_API)
 
     async def open(self, user: str, password: str, vhost: str) -> None:
         """The node assigns the client id. It expects vhost and user name percent-encoded from this client."""
