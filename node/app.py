@@ -58,7 +58,7 @@ from node.runtime.processes.channel import Orders, Report
 from node.runtime.processes.participant import Participant
 from node.runtime.processes.siblings import Siblings, process_config
 from node.runtime.protocols import configured_ports, protocol_of, sessions_of
-from node.runtime.protocols.amqp091 import amqp_sessions
+from node.runtime.protocols.amqp091 import amqp_options
 from node.runtime.rabbitmq_compat.image import announce_start, local_login, publish_addresses
 from node.runtime.resource_alarms import ResourceAlarms
 from node.runtime.resync import restart, resync
@@ -257,7 +257,6 @@ class Node:
             self._check_login,
             config.connections_max,
             config.proxy_protocol_from,
-            new_session=amqp_sessions(config, is_internal=True),
             check_lease=lambda: core.lease.check(self._clock.now_ms()),
         )
         self._ports = ClientPorts(
@@ -341,6 +340,7 @@ class Node:
             self._resources.tls.expiries,
             config.binding_key_style,
             links=self._links.manager,
+            amqp_options=amqp_options(config),
         )
         serve_queries(managed, self._driver.wake)
         self._http_server = AdminServer(build(self._status, managed, trusts_loopback=config.trust_loopback))

@@ -57,7 +57,6 @@ class Listener:
         connections_max: int,
         proxies: Sequence[Network] = (),
         *,
-        new_session: SessionFactory,
         check_lease: Callable[[], None] = lambda: None,
     ) -> None:
         """No client is accepted before `start`.
@@ -67,13 +66,11 @@ class Listener:
             check_login: starts the check of a password.
             connections_max: further connections are refused.
             proxies: connections from these networks begin with a header of the PROXY protocol.
-            new_session: for the node's own clients, and for ports that name no other.
             check_lease: lets the metadata lease lapse if the clock says so.
         """
         self._check_lease = check_lease
         self._check_due_s = 0.0
         self._frontend = frontend
-        self._new_session = new_session
         self._notice = notice
         self._check_login = check_login
         self._connections_max = connections_max
@@ -90,8 +87,8 @@ class Listener:
     async def start(
         self,
         listening: list[socket.socket],
+        new_session: SessionFactory,
         wrap: Callable[[ProtocolFactory], ProtocolFactory] | None = None,
-        new_session: SessionFactory | None = None,
     ) -> None:
         """Accept clients on sockets that are bound already. `wrap` adds the port's layers: TLS, WebSocket."""
         accept: ProtocolFactory = partial(self.accept, new_session)
@@ -114,9 +111,9 @@ class Listener:
         for client in list(self._sockets.values()):
             client.abort()
 
-    def accept(self, new_session: SessionFactory | None = None) -> ClientSocket:
+    def accept(self, new_session: SessionFactory) -> ClientSocket:
         self._count += 1
-        return ClientSocket(self, self._count, new_session or self._new_session)
+        return ClientSocket(self, self._count, new_session)
 
     def opened(self, client: ClientSocket, peer: str, *, loopback: bool, certified_user: str | None) -> None:
         """Register a new client, or refuse it. `certified_user` is the user that its certificate names."""

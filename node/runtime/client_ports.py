@@ -41,7 +41,7 @@ class ClientPorts:
 
     async def start(self, bound: BoundPorts) -> None:
         for port, listening in bound.items():
-            await self._listener.start(listening, self._layers_of(port), self._sessions_of(port))
+            await self._listener.start(listening, self._sessions_of(port), self._layers_of(port))
 
     def stop_accepting(self) -> None:
         self._listener.stop_accepting()

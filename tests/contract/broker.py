@@ -21,7 +21,6 @@ from node.net.listener import Listener
 from node.runtime.core_factory import session_options
 from node.runtime.login_gate import LoginGate
 from node.runtime.protocols import PROTOCOLS, services_of, sessions_of
-from node.runtime.protocols.amqp091 import amqp_sessions
 from node.session.context import SessionOptions
 from node.session.interfaces import CheckLogin
 from node.session.service import Service
@@ -54,7 +53,6 @@ class Shell:
             wake,
             self._check_login,
             config.connections_max,
-            new_session=amqp_sessions(config, is_internal=True),
         )
 
     def _check_login(self, request: CheckLogin) -> None:

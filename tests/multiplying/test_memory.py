@@ -47,7 +47,8 @@ WITHOUT_A_ROW = {
 
 def _leaves(base: type) -> Iterator[type]:
     for each in base.__subclasses__():
-        if each.__module__.startswith("node."):
+        # A client of the HTTP API lasts for a request, and the API bounds those.
+        if each.__module__.startswith("node.") and not each.__module__.startswith("node.management."):
             yield from [each] if not each.__subclasses__() and not inspect.isabstract(each) else _leaves(each)
 
 

@@ -8,7 +8,7 @@ import logging
 import socket
 from collections.abc import Awaitable, Callable
 from itertools import count, pairwise
-from typing import cast
+from typing import Any, cast
 
 import pytest
 
@@ -78,8 +78,10 @@ class Server:
             self.logins.append,
             connections_max,
             parse_networks(proxies),
-            new_session=AmqpSession,
         )
+
+    async def start(self, listening: list[socket.socket], wrap: Any = None) -> None:
+        await self.listener.start(listening, AmqpSession, wrap)
 
     def _wake(self) -> None:
         self.wakes += 1
@@ -92,7 +94,7 @@ class Server:
 
 async def _bytes_go_both_ways() -> None:
     server = Server()
-    await server.listener.start([server.socket])
+    await server.start([server.socket])
     reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
     writer.write(b"hello")
     await server.until(lambda: server.frontend.received == b"hello")
@@ -111,7 +113,7 @@ async def _bytes_go_both_ways() -> None:
 
 async def _a_ping_is_answered_without_a_turn() -> None:
     server = Server()
-    await server.listener.start([server.socket])
+    await server.start([server.socket])
     reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
     writer.write(b"pi")
     assert await reader.readexactly(4) == b"pong"
@@ -126,7 +128,7 @@ async def _a_ping_is_answered_without_a_turn() -> None:
 async def _client_closes_first_after_close_ok() -> None:
     """amqp091-go reports error 501 if the end of the stream is there before it has closed the socket."""
     server = Server()
-    await server.listener.start([server.socket])
+    await server.start([server.socket])
     with socket.create_connection(("127.0.0.1", server.port)) as client:
         await server.until(lambda: bool(server.frontend.calls))
         server.listener.execute([Write(1, [b"close-ok"]), Close(1, client_first=True), Write(1, [b"no"])])
@@ -140,7 +142,7 @@ async def _client_closes_first_after_close_ok() -> None:
 async def _grace_period_after_close_ok_ends() -> None:
     """A client that never closes sees the end of the stream, and then loses its socket."""
     server = Server()
-    await server.listener.start([server.socket])
+    await server.start([server.socket])
     reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
     await server.until(lambda: bool(server.frontend.calls))
     with pytest.MonkeyPatch.context() as patch:
@@ -156,7 +158,7 @@ async def _grace_period_after_close_ok_ends() -> None:
 async def _frames_behind_the_close_reset_nothing() -> None:
     """A client may have more to send than its connection.close; it still reads the answer and a clean end."""
     server = Server()
-    await server.listener.start([server.socket])
+    await server.start([server.socket])
     reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
     writer.write(b"close")
     await server.until(lambda: server.frontend.received == b"close")
@@ -177,7 +179,7 @@ async def _frames_behind_the_close_reset_nothing() -> None:
 
 async def _slow_readers_are_reported() -> None:
     server = Server()
-    await server.listener.start([server.socket])
+    await server.start([server.socket])
     reader, writer = await asyncio.open_connection("127.0.0.1", server.port, limit=1 << 16)
     await server.until(lambda: bool(server.frontend.calls))
     size = 16 << 20
@@ -200,7 +202,7 @@ async def _slow_readers_are_reported() -> None:
 async def _abort_closes_a_client_that_does_not_read() -> None:
     """It reads nothing, so neither a connection.close nor what it was sent can reach it."""
     server = Server()
-    await server.listener.start([server.socket])
+    await server.start([server.socket])
     with socket.create_connection(("127.0.0.1", server.port)):
         await server.until(lambda: bool(server.frontend.calls))
         server.listener.execute([Write(1, [bytes(16 << 20)]), Abort(1, "it does not read")])
@@ -210,7 +212,7 @@ async def _abort_closes_a_client_that_does_not_read() -> None:
 
 async def _paused_reading_holds_bytes_back() -> None:
     server = Server()
-    await server.listener.start([server.socket])
+    await server.start([server.socket])
     _, writer = await asyncio.open_connection("127.0.0.1", server.port)
     await server.until(lambda: bool(server.frontend.calls))
     server.listener.execute([PauseReading(1), PauseReading(1)])
@@ -225,7 +227,7 @@ async def _paused_reading_holds_bytes_back() -> None:
 
 async def _connections_are_bounded() -> None:
     server = Server(connections_max=1)
-    await server.listener.start([server.socket])
+    await server.start([server.socket])
     _, first = await asyncio.open_connection("127.0.0.1", server.port)
     await server.until(lambda: bool(server.frontend.calls))
     reader, second = await asyncio.open_connection("127.0.0.1", server.port)
@@ -249,7 +251,7 @@ async def _reserve_is_kept_from_clients() -> None:
                 return socket.socket(fileno=fcntl.fcntl(client, fcntl.F_DUPFD_CLOEXEC, lowest)), peer
 
     server = Server()
-    await server.listener.start([High(fileno=server.socket.detach())])
+    await server.start([High(fileno=server.socket.detach())])
     first, second, third = [socket.socket() for _ in range(3)]
     shares = Budget(999, 8, 8, reserve_from=lowest + 1)
     with first, second, third, pytest.MonkeyPatch.context() as patch:
@@ -281,7 +283,7 @@ async def _client_waits_while_the_system_cannot_accept_it() -> None:
 
     server = Server()
     failing = Failing(fileno=server.socket.detach())
-    await server.listener.start([failing])
+    await server.start([failing])
     with socket.create_connection(("127.0.0.1", server.port)):
         await server.until(lambda: "Too many open files" in (server.listener.alarm() or ""))
         failing.is_failing = False
@@ -292,7 +294,7 @@ async def _client_waits_while_the_system_cannot_accept_it() -> None:
 async def _exception_is_answered_on_its_connection() -> None:
     """The event loop would cut the client off without a word."""
     server = Server()
-    await server.listener.start([server.socket])
+    await server.start([server.socket])
     reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
     writer.write(b"poison")
     await server.until(lambda: ("failed_at", 1, "b'poison'") in server.frontend.calls)
@@ -305,7 +307,7 @@ async def _exception_is_answered_on_its_connection() -> None:
 async def _flooding_client_yields_to_the_loop() -> None:
     """However fast a client sends, the loop goes on after `READ_BYTES_MAX`, and nothing is lost."""
     server = Server()
-    await server.listener.start([server.socket])
+    await server.start([server.socket])
     size, read_max = 64 * READ_BYTES_MAX, 256 << 10  # of either loop, in one call
     seen = [0]
 
@@ -332,7 +334,7 @@ async def _overfull_node_stops_reading_all_sockets() -> None:
     """Also those that have sent nothing yet, and within the same pass of the loop."""
     server = Server()
     server.frontend.is_overfull = True
-    await server.listener.start([server.socket])
+    await server.start([server.socket])
     with contextlib.ExitStack() as stack, pytest.MonkeyPatch.context() as patch:
         patch.setattr("node.net.listener.READ_BYTES_MAX", 10)
         patch.setattr("node.net.listener.OVERFULL_PAUSE_S", 3600)
@@ -350,7 +352,7 @@ async def _overfull_node_stops_reading_all_sockets() -> None:
 async def _ended_connections_leave_nothing() -> None:
     """Not even for as long as a client may take to close: that would be 5 s of connections."""
     server = Server()
-    await server.listener.start([server.socket])
+    await server.start([server.socket])
     with nothing_left_of("node.net"):
         for conn in (1, 2, 3):
             with socket.create_connection(("127.0.0.1", server.port)) as client:
@@ -366,7 +368,7 @@ async def _ended_connections_leave_nothing() -> None:
 async def _connection_that_ends_in_its_pause_leaves_nothing() -> None:
     """After a read that took long, a client is not read for as long again."""
     server = Server()
-    await server.listener.start([server.socket])
+    await server.start([server.socket])
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("node.net.client_socket.perf_counter", count(0, 3600).__next__)
         with nothing_left_of("node.net"), socket.create_connection(("127.0.0.1", server.port)) as client:
@@ -431,7 +433,7 @@ def test_every_address_means_both_families(host: str, caller: str, shown: str) -
     async def scenario(port: int) -> None:
         server = Server()
         server.socket.close()
-        await server.listener.start(listen(Address(host, port), "amqp"))
+        await server.start(listen(Address(host, port), "amqp"))
         with socket.create_connection((caller, port)):
             await server.until(lambda: bool(server.frontend.calls))
         assert server.frontend.calls == [("connect", 1, shown, True)]

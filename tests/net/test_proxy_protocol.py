@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from node.net import unfinished_handshakes
+from node.protocols.amqp091.session.session import AmqpSession
 from tests.net.loops import run
 from tests.net.test_listener import Server
 from tests.net.test_proxy_header import SIX, TLVS, packed, v2
@@ -32,7 +33,7 @@ async def connected(server: Server, data: bytes = b"") -> AsyncIterator[Streams]
 @contextlib.asynccontextmanager
 async def serving(trusted: str, tls: TlsServer | None = None) -> AsyncIterator[Server]:
     server = Server(proxies=trusted)
-    await server.listener.start([server.socket], tls.contexts.for_clients if tls else None)
+    await server.start([server.socket], tls.contexts.for_clients if tls else None)
     try:
         yield server
     finally:
@@ -86,7 +87,7 @@ def test_loopback_of_a_proxy_on_another_machine_is_not_this_machine() -> None:
     async def scenario() -> None:
         async with serving("") as server:
             extra = {"peername": ("127.0.0.1", 4000), "proxy_host": "192.0.2.1"}
-            server.listener.accept().connection_made(Relayed(extra))
+            server.listener.accept(AmqpSession).connection_made(Relayed(extra))
             assert server.frontend.calls == [("connect", 1, "127.0.0.1", False)]
             server.listener.closed(1)
 

@@ -52,7 +52,7 @@ async def broken_while_paused(layers: str, directory: Path) -> AsyncIterator[Ser
             client.recv(1_000)
         return client
 
-    await server.listener.start([server.socket], wrap)
+    await server.start([server.socket], wrap)
     client = await asyncio.to_thread(connect)
     await server.until(lambda: bool(server.frontend.calls))
     server.listener.execute([PauseReading(1)])
@@ -95,7 +95,7 @@ def test_client_that_stays_blocked_is_given_up(tmp_path: Path, monkeypatch, capl
 def test_client_that_resets_before_it_is_accepted_keeps_its_address() -> None:
     async def scenario() -> None:
         server = Server()
-        await server.listener.start([server.socket])
+        await server.start([server.socket])
         client = socket.create_connection((HOST, server.port))
         client.sendall(b"reading")
         reset(client)
@@ -113,7 +113,7 @@ def test_client_that_has_closed_its_side_gets_its_answers() -> None:
     async def scenario() -> None:
         server, asked = Server(), []
         server.frontend.hang_up = lambda conn: not asked.append(conn)
-        await server.listener.start([server.socket])
+        await server.start([server.socket])
         reader, writer = await asyncio.open_connection(HOST, server.port)
         writer.write_eof()
         await server.until(lambda: bool(asked))

@@ -50,7 +50,7 @@ def test_descriptors_are_short(monkeypatch: pytest.MonkeyPatch) -> None:
 
     async def scene() -> None:
         server = Server()
-        await server.listener.start([server.socket])
+        await server.start([server.socket])
         with socket.socket() as refused, socket.socket() as accepted:
             lowest_free = os.dup(refused.fileno())
             os.close(lowest_free)

@@ -55,18 +55,8 @@ class ToySession(SessionWithChannels[ToyChannel]):
     protocol = "toy"
     handshake = Handshake("toy", "PLAIN", {}, timeout_s=0)
 
-    def __init__(
-        self,
-        line_bytes_max: int,
-        context: SessionContext,
-        conn: int,
-        *,
-        peer: str,
-        is_loopback: bool,
-        certified_user: str | None,
-    ) -> None:
-        core = ToyCore(line_bytes_max, context.node.now_ms())
-        super().__init__(context, conn, peer=peer, is_loopback=is_loopback, core=core)
+    def __init__(self, line_bytes_max: int, context: SessionContext, conn: int, **client: object) -> None:
+        super().__init__(context, conn, core=ToyCore(line_bytes_max, context.node.now_ms()), **client)
 
     def _control(self, event: Login) -> None:
         self.log_in(partial(self._check, credentials=event), self._open)

@@ -1,161 +1,93 @@
-"""An in-process AMQP client, through which the HTTP API operates on queues and messages.
+"""A connection without a wire, through which the HTTP API acts as a client of its own node.
 
-It takes the place of a socket, so it authenticates, needs permissions and gets error texts like any other client.
+Requests and answers are objects, which the two ends hand to each other. Only a bell of one byte passes through the
+listener and the frontend. So the client waits for the metadata lease and for back-pressure, and its login is checked,
+like that of any other.
 """
 
 import asyncio
-from collections.abc import Iterable
-from typing import Any, NamedTuple
+from typing import Any, Final
 
-from node.errors import AmqpError, InternalError, PreconditionFailed
-from node.limits import INITIAL_FRAME_MAX_BYTES
-from node.message.properties import BasicProperties, encode_header
-from node.net.internal_transport import InternalTransport
-from node.protocols.amqp091.wire.codec import scan
-from node.protocols.amqp091.wire.methods import (
-    BasicAck,
-    BasicPublish,
-    ChannelClose,
-    ChannelOpen,
-    ChannelOpenOk,
-    ConnectionClose,
-    ConnectionCloseOk,
-    ConnectionOpen,
-    ConnectionStartOk,
-    ConnectionTune,
-    ConnectionTuneOk,
-    Method,
-    decode_method,
-    frame,
-    method_frame,
+from node.connection.lifecycle import (
+    CLOSED,
+    LEAVING,
+    LOGGING_IN,
+    OPEN,
+    ConnectionClosing,
+    Events,
+    ProtocolConnection,
 )
-from node.protocols.amqp091.wire.scan_items import ACK, BODY, HEADER, METHOD, Item
+from node.errors import AmqpError, ConnectionForced, InternalError
+from node.net.internal_transport import InternalTransport
 from node.session.interfaces import HTTP_API
 
-PROTOCOL = b"AMQP\x00\x00\x09\x01"
-RUN_BYTES_MAX = 1 << 20
-FRAME_OVERHEAD_BYTES = 8
-CHANNEL = 1
+BELL: Final = b"\0"
 
 
-class Received(NamedTuple):
-    """A method from the node, with its content if it has any."""
+class Wireless(ProtocolConnection):
+    """The node's end. Its first request is the login.
 
-    method: Any
-    header: bytes = b""
-    body: bytes = b""
+    Attributes:
+        requests: events for the session, which gets them at the next bell.
+        reply: the last answer. An AmqpError has ended the connection.
+    """
+
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self.requests: Events = []
+        self.reply: object = None
+
+    def accept(self, **_details: object) -> None:
+        """The client has logged in."""
+        if self.state is LOGGING_IN:
+            self._enter(OPEN)
+            self.answer(None)
+
+    def answer(self, reply: object) -> None:
+        if self.state is not CLOSED:
+            self.reply = reply
+            self._chunks.append(BELL)
+
+    def _shake_hands(self, data: bytes, offset: int, events: Events) -> int:
+        self._enter(LOGGING_IN)
+        self._read(data[offset:], events)
+        return len(data)
+
+    def _read(self, data: bytes, events: Events) -> None:
+        if data:
+            events += self.requests
+            self.requests = []
+            if isinstance(events[-1], ConnectionClosing):
+                self._enter(LEAVING)
+
+    def _say_farewell(self, error: AmqpError | None) -> int:
+        self.answer(error and self._error_for_caller(error))
+        return 0
+
+    def _error_for_caller(self, error: AmqpError) -> AmqpError:
+        """A copy without the session's traceback. Its text is cut as for a client of AMQP."""
+        kind = AmqpError.by_reply_code.get(error.reply_code, InternalError)
+        return kind(error.reply_text.removeprefix(f"{kind.reply_name} - "))
 
 
 class InternalClient(InternalTransport):
-    """One connection with one channel."""
+    """The API's end. `peer` is the listener's side of a connection whose session has `core`."""
 
-    def __init__(self, peer: asyncio.Protocol, host: str) -> None:
-        self._inbox: asyncio.Queue[Received] = asyncio.Queue()
-        self._frame_max = INITIAL_FRAME_MAX_BYTES
-        self._buffer = b""
-        self._content_method: Method | None = None  # its content has not come yet
-        self._content: list[bytes] = []
-        self._missing_bytes = 0
+    def __init__(self, peer: asyncio.Protocol, host: str, core: Wireless) -> None:
+        self._core = core
+        self._replies: asyncio.Queue[object] = asyncio.Queue()
         super().__init__(peer, host, HTTP_API)
 
-    # The client's side
+    async def ask(self, *events: object) -> Any:
+        """Give the session events, of which one gets an answer, and return that. Raises AmqpError."""
+        self._core.requests += events
+        self._send(BELL)
+        if isinstance(reply := await self._replies.get(), AmqpError):
+            raise reply
+        return reply
 
-    async def open(self, user: str, password: str, vhost: str) -> None:
-        """Log in and open the channel. Raises AmqpError."""
-        start = ConnectionStartOk(
-            {"product": "HTTP API", "capabilities": {"authentication_failure_close": True}},
-            "PLAIN",
-            f"\0{user}\0{password}".encode(errors="surrogateescape"),
-        )
-        opening = self._framed(0, ConnectionOpen(vhost))
-        self._send(PROTOCOL, self._framed(0, start))
-        tune = await self.wait_for(ConnectionTune)
-        self._frame_max = tune.frame_max or RUN_BYTES_MAX
-        self._send(
-            method_frame(0, ConnectionTuneOk(tune.channel_max, tune.frame_max, 0)),
-            opening,
-            method_frame(CHANNEL, ChannelOpen()),
-        )
-        await self.wait_for(ChannelOpenOk)
-
-    def send(self, method: Method) -> None:
-        """Send without waiting for a reply. Raises 406 for what AMQP cannot encode, such as an overlong name."""
-        self._send(self._framed(CHANNEL, method))
-
-    async def request(self, method: Method) -> Received:
-        """Send, and return the reply. Raises AmqpError."""
-        self.send(method)
-        return await self.receive()
-
-    async def receive(self) -> Received:
-        """The next method. Raises AmqpError if the node closes the channel or the connection."""
-        received = await self._inbox.get()
-        if isinstance(received.method, ChannelClose | ConnectionClose):
-            kind = AmqpError.by_reply_code.get(received.method.reply_code, InternalError)
-            raise kind(received.method.reply_text.removeprefix(f"{kind.reply_name} - "))
-        return received
-
-    async def wait_for(self, kind: type[Method]) -> Any:
-        """The next method of this kind; others are ignored. Raises AmqpError."""
-        while True:
-            received = await self.receive()
-            if isinstance(received.method, kind):
-                return received.method
-
-    def publish(self, method: BasicPublish, properties: BasicProperties, body: bytes) -> None:
-        """Raises ValueError if a property does not fit its field, or the header does not fit a frame."""
-        header = encode_header(len(body), properties)
-        if len(header) > self._frame_max:
-            raise ValueError(f"the properties have {len(header)} bytes, and a frame has {self._frame_max}")
-        size = self._frame_max - FRAME_OVERHEAD_BYTES
-        bodies = [frame(3, CHANNEL, body[at : at + size]) for at in range(0, len(body), size)]
-        self._send(method_frame(CHANNEL, method), frame(2, CHANNEL, header), *bodies)
-
-    async def close_connection(self) -> None:
-        """Close gracefully. On return, everything sent before has been processed."""
-        self._send(method_frame(0, ConnectionClose(200, "Goodbye")))
-        await self.wait_for(ConnectionCloseOk)
-
-    def _framed(self, channel: int, method: Method) -> bytes:
-        try:
-            framed = method_frame(channel, method)
-        except ValueError as error:
-            raise PreconditionFailed(f"invalid arguments: {error}") from None
-        if len(framed) - FRAME_OVERHEAD_BYTES > self._frame_max:
-            raise PreconditionFailed(f"invalid arguments: larger than a frame of {self._frame_max} bytes")
-        return framed
-
-    # The transport that the node uses
-
-    def writelines(self, list_of_data: Iterable[Any]) -> None:
-        self._buffer += b"".join(list_of_data)
-        items, consumed = scan(self._buffer, 0, RUN_BYTES_MAX)
-        self._buffer = self._buffer[consumed:]
-        for item in items:
-            self._on_frame(item)
+    def writelines(self, _bells: object) -> None:
+        self._replies.put_nowait(self._core.reply)
 
     def _on_abort(self) -> None:
-        end = ConnectionClose(InternalError.reply_code, "the node has ended the connection")
-        self._inbox.put_nowait(Received(end))
-
-    def _on_frame(self, item: Item) -> None:
-        if item[0] == METHOD:
-            method = decode_method(item[2], item[3])
-            if method.has_content:
-                self._content_method, self._content = method, []
-            else:
-                self._inbox.put_nowait(Received(method))
-        elif item[0] == ACK:
-            self._inbox.put_nowait(Received(BasicAck(item[3], item[4])))
-        elif item[0] in (HEADER, BODY):
-            self._on_content(item[2])
-
-    def _on_content(self, payload: bytes) -> None:
-        if self._content:
-            self._missing_bytes -= len(payload)
-        else:
-            self._missing_bytes = int.from_bytes(payload[4:12], "big")
-        self._content.append(payload)
-        if not self._missing_bytes:
-            header, *bodies = self._content
-            self._inbox.put_nowait(Received(self._content_method, header, b"".join(bodies)))
+        self._replies.put_nowait(ConnectionForced("the node has ended the connection"))

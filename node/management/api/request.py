@@ -16,18 +16,21 @@ from node.broker.metadata.accounts.permissions import vhost_access_error
 from node.broker.metadata.changes import Parts
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.version import Behaviour
+from node.connection.lifecycle import Login
 from node.core import NodeCore
-from node.limits import HANDSHAKE_TIMEOUT_MS, REQUEST_TIMEOUT_MS
+from node.limits import REQUEST_TIMEOUT_MS
 from node.links.manager import LinkManager
 from node.management.administration import Administration
 from node.management.api import errors
 from node.management.api.binding_keys import KeyStyle
 from node.management.api.internal_client import InternalClient
 from node.management.api.parsing.models import Model
+from node.management.api.queue_client import QueueClient
 from node.management.backups import Backups
 from node.management.interfaces import Caller, StatusSource, UnansweredError
 from node.management.queries import Queries
 from node.management.stats.cluster import ClusterStats
+from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.session.access.access_control import access_error
 from node.session.access.remote_grant import RemoteGrant
 from node.session.access.token_scopes import Identity
@@ -35,10 +38,10 @@ from node.session.access.token_scopes import Identity
 M = TypeVar("M", bound=Model)
 T = TypeVar("T")
 NO_JSON = object()
-AMQP_TIMEOUT_S = 1.5 * REQUEST_TIMEOUT_MS / 1000
-"""Longer than the node's own timeout for a request to a group."""
-OPEN_S_MAX = HANDSHAKE_TIMEOUT_MS / 1000 - 1
-"""Just below the handshake timeout, at which the node would close the connection without a reason."""
+CLIENT_S_MAX = 1.5 * REQUEST_TIMEOUT_MS / 1000
+"""For all work of an internal client. It is longer than the node's own timeout for a request to a group."""
+OPEN_S_MAX = 9.0
+"""For its login. The node would let it wait for minutes."""
 
 
 class Tag(Enum):
@@ -76,6 +79,7 @@ class ManagedNode:
         stats: the combined statistics of all nodes.
         expiries: this node's TLS certificate files, each with its expiry.
         key_style: the setting `binding_key_style`.
+        amqp_options: their bounds of frames and messages hold for the API too.
     """
 
     core: NodeCore
@@ -90,6 +94,7 @@ class ManagedNode:
     expiries: Callable[[], Sequence[tuple[Path, dt.datetime]]] = tuple
     key_style: KeyStyle = "warren"
     links: LinkManager | None = None
+    amqp_options: AmqpOptions = field(default_factory=AmqpOptions)
 
 
 @dataclass(slots=True, frozen=True)
@@ -201,14 +206,13 @@ class ApiRequest:
         return model.parse(dict(self.query))
 
     @asynccontextmanager
-    async def amqp(self, vhost: str) -> AsyncIterator[InternalClient]:
-        """An internal AMQP client with the caller's permissions. Raises AmqpError, or UnansweredError on timeout."""
-        client = InternalClient(self.node.accept(), self.host)
-        async with in_time(client):
-            async with asyncio.timeout(OPEN_S_MAX):
-                await client.open(self.caller.name, self.password, vhost)
+    async def client(self) -> AsyncIterator[QueueClient]:
+        """An internal client in the vhost of the path, with the caller's permissions. It raises as `logged_in`."""
+        node, login = self.node, Login("PLAIN", self.caller.name, self.password, self.vhost)
+        client = QueueClient(node.accept, self.host, node.amqp_options, node.core.now_ms())
+        async with logged_in(client, login):
             yield client
-            await client.close_connection()
+            await client.log_out()
 
     async def require(self, version: Behaviour) -> None:
         """See `Administration.require`."""
@@ -219,10 +223,12 @@ class ApiRequest:
 
 
 @asynccontextmanager
-async def in_time(client: asyncio.WriteTransport) -> AsyncIterator[None]:
-    """Abort an internal client after its work. Raises UnansweredError if that takes too long."""
+async def logged_in(client: InternalClient, login: object) -> AsyncIterator[None]:
+    """Abort an internal client after its work. Raises AmqpError, or UnansweredError if that takes too long."""
     try:
-        async with asyncio.timeout(AMQP_TIMEOUT_S):
+        async with asyncio.timeout(CLIENT_S_MAX):
+            async with asyncio.timeout(OPEN_S_MAX):
+                await client.ask(login)
             yield
     except TimeoutError:
         raise UnansweredError("no quorum responded; the change may still be applied") from None

@@ -190,7 +190,7 @@ async def _call_handler(resource: Resource, method: str, request: ApiRequest) ->
     try:
         result: Result = await getattr(resource, method.lower())(request)
     except (AccessRefused, NotAllowed) as error:
-        if error.text.endswith(UNANSWERED):  # of the internal AMQP client
+        if error.text.endswith(UNANSWERED):  # of an internal client
             raise errors.undecided() from None
         raise errors.not_allowed("Access refused.") from None
     except NotFound as error:

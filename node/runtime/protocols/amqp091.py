@@ -9,16 +9,22 @@ from node.config.settings import Config
 from node.runtime.protocols.client_protocol import ClientPort, ClientProtocol
 
 if TYPE_CHECKING:
+    from node.protocols.amqp091.connection.handshake import AmqpOptions
     from node.session.clients.client import SessionFactory
 
 
 def amqp_sessions(config: Config, *, is_internal: bool = False) -> "SessionFactory":
-    """`is_internal`: for the clients of the HTTP API and of links. They log in by password, and need no default."""
-    from node.protocols.amqp091.connection.handshake import AmqpOptions  # noqa: PLC0415
     from node.protocols.amqp091.session.session import AmqpSession  # noqa: PLC0415
 
+    return partial(AmqpSession, options=amqp_options(config, is_internal=is_internal))
+
+
+def amqp_options(config: Config, *, is_internal: bool = False) -> "AmqpOptions":
+    """`is_internal`: for the local ends of links. They log in by password, and need no default prefetch."""
+    from node.protocols.amqp091.connection.handshake import AmqpOptions  # noqa: PLC0415
+
     prefetch = 0 if is_internal else config.default_prefetch
-    options = AmqpOptions(
+    return AmqpOptions(
         information=f"Warren {__version__}",
         cluster_name=config.cluster_name,
         platform=f"Python {sys.version_info.major}.{sys.version_info.minor}",
@@ -31,7 +37,6 @@ def amqp_sessions(config: Config, *, is_internal: bool = False) -> "SessionFacto
         prefetch=prefetch,
         shared_prefetch=prefetch if config.default_prefetch_global else 0,
     )
-    return partial(AmqpSession, options=options)
 
 
 AMQP: Final = ClientProtocol(

@@ -13,7 +13,7 @@ from cluster.types import METADATA_GROUP
 from node.broker.metadata.accounts.limits import CHANNELS, is_reached, too_many_channels
 from node.broker.metadata.records import Scope
 from node.broker.queues import commands
-from node.connection.lifecycle import LOGGING_IN, ConnectionClosed, ConnectionClosing, ProtocolConnection
+from node.connection.lifecycle import LOGGING_IN, ConnectionClosed, ConnectionClosing
 from node.errors import AmqpError, InternalError, ResourceError
 from node.message.channel_events import ChannelClosed, ChannelClosing, Publish, Request, Settle
 from node.message.codec import totals
@@ -37,10 +37,9 @@ class SessionWithChannels(ClientSession, Generic[Channel]):
 
     __slots__ = ("_is_clean", "channels")
 
-    def __init__(
-        self, context: SessionContext, conn: int, *, peer: str, is_loopback: bool, core: ProtocolConnection
-    ) -> None:
-        super().__init__(context, conn, peer=peer, is_loopback=is_loopback, core=core)
+    def __init__(self, context: SessionContext, conn: int, **client: Any) -> None:
+        """The arguments are those of `ClientSession`."""
+        super().__init__(context, conn, **client)
         self.channels: dict[int, Channel] = {}
         self._is_clean: bool | None = None  # as `_leave` was told; None: the client stays
 

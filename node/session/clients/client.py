@@ -45,6 +45,7 @@ class ClientSession(ClientConnection):
 
     Args:
         is_loopback: the client is on this host.
+        certified_user: see `Frontend.connect`.
 
     Attributes:
         local: the node's end of its socket.
@@ -60,9 +61,9 @@ class ClientSession(ClientConnection):
     """
 
     __slots__ = (
-        "_reply_bytes", "_token_timer", "client_id", "connected_ms", "context", "grant", "has_hung_up", "held_bytes",
-        "is_loopback", "local", "login_tags", "may_own", "plans", "requests", "timer_due_ms", "traffic",
-        "waiting_login",
+        "_reply_bytes", "_token_timer", "certified_user", "client_id", "connected_ms", "context", "grant",
+        "has_hung_up", "held_bytes", "is_loopback", "local", "login_tags", "may_own", "plans", "requests",
+        "timer_due_ms", "traffic", "waiting_login",
     )  # fmt: skip
 
     keeps_original = False
@@ -73,13 +74,21 @@ class ClientSession(ClientConnection):
     """Its clients can send a new token, also after the old one has expired."""
 
     def __init__(
-        self, context: SessionContext, conn: int, *, peer: str, is_loopback: bool, core: ProtocolConnection
+        self,
+        context: SessionContext,
+        conn: int,
+        *,
+        peer: str,
+        is_loopback: bool,
+        core: ProtocolConnection,
+        certified_user: str | None = None,
     ) -> None:
         super().__init__(context.node, conn, peer, core, context.options.output_bytes_max)
         self.context = context
         self.requests = context.requests
         self.local = NO_SOCKET
         self.is_loopback = is_loopback
+        self.certified_user = certified_user
         self.grant: Grant | RemoteGrant | None = None
         self.login_tags: tuple[str, ...] = ()
         self.client_id: str | None = None

@@ -62,7 +62,7 @@ class InProcessNode(SingleNode):
         self.listener: Listener | None = None
         self.clients: dict[int, Client] = {}
         super().__init__(NEWEST)
-        self.listener = Listener(self.core.frontend, self.turn, self._let_in, 10, new_session=AmqpSession)
+        self.listener = Listener(self.core.frontend, self.turn, self._let_in, 10)
 
     def connect(self) -> Client:
         """A client without a socket, before its handshake."""

@@ -50,7 +50,7 @@ class SimulatedLoop(asyncio.SelectorEventLoop):
 
 
 class SimulatedApi(ApiDriver):
-    """It has no internal AMQP client. `queries`: the nodes that it has asked, in order."""
+    """It has no internal client. `queries`: the nodes that it has asked, in order."""
 
     def __init__(
         self,

@@ -8,7 +8,6 @@ import pytest
 
 from node.management.api import request
 from node.net.listener import Listener
-from node.protocols.amqp091.session.session import AmqpSession
 from tests.management.api.client import ApiDriver
 
 
@@ -55,13 +54,11 @@ def test_unauthorized_user_gets_401(api: ApiDriver, user: str, method: str, path
 
 
 def test_login_without_quorum_gets_a_reason(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Before the node ends a connection that was not opened in time: it gives no reason."""
+    """The node would let the login wait for minutes."""
     monkeypatch.setattr(request, "OPEN_S_MAX", 0.01)
     api_client = ApiDriver()
     alone = api_client.alone
-    alone.listener = Listener(
-        api_client.core.frontend, alone.turn, lambda _: None, 10, new_session=AmqpSession
-    )
+    alone.listener = Listener(api_client.core.frontend, alone.turn, lambda _: None, 10)
     api_client.node = replace(api_client.node, accept=alone.listener.accept)
     answer = api_client("PUT", "queues/%2F/q", {})
     assert (answer.status, answer.json["reason"]) == (
@@ -217,7 +214,7 @@ def test_request_is_unanswered_if_the_node_closes_its_clients_meanwhile() -> Non
         asyncio.get_running_loop().call_soon(api_client.alone.turn)
 
     listener = api_client.alone.listener = Listener(
-        api_client.core.frontend, api_client.alone.turn, force, 10, new_session=AmqpSession
+        api_client.core.frontend, api_client.alone.turn, force, 10
     )
     api_client.node = replace(api_client.node, accept=listener.accept)
     answer = api_client("GET", "aliveness-test/%2F")

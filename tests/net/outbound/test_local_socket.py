@@ -7,6 +7,7 @@ import pytest
 from node.net.client_socket import BEHIND_BYTES, READ_BYTES_MAX
 from node.net.outbound import local_socket
 from node.net.outbound.local_socket import LocalSocket
+from node.protocols.amqp091.session.session import AmqpSession
 from node.session.interfaces import Close, PauseReading, ResumeReading, Write
 from tests.net.loops import run
 from tests.net.outbound.events import Events, passes, until
@@ -17,7 +18,7 @@ def play(scenario: Callable[[Server, LocalSocket, Events], Awaitable[None]]) -> 
     async def main() -> None:
         node, events = Server(), Events()
         node.socket.close()
-        await scenario(node, LocalSocket(node.listener.accept(), events), events)
+        await scenario(node, LocalSocket(node.listener.accept(AmqpSession), events), events)
 
     run(main())
 
@@ -94,7 +95,7 @@ def test_last_words_of_the_node_come_before_the_loss() -> None:
 
 def test_fault_of_a_receiver_ends_only_its_socket() -> None:
     async def scenario(node: Server, _socket: LocalSocket, events: Events) -> None:
-        LocalSocket(node.listener.accept(), other := Events())
+        LocalSocket(node.listener.accept(AmqpSession), other := Events())
         node.listener.execute([Write(1, [b"poison"]), Write(2, [b"fine"])])
         await passes()
         assert events.reasons == ["unexpected KeyError: see the log of the link's node"]

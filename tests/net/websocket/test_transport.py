@@ -37,7 +37,7 @@ async def frames_until_end(reader: asyncio.StreamReader) -> list[tuple[Opcode, b
 @contextlib.asynccontextmanager
 async def serving(proxies: str = "", *, has_text: bool = False) -> AsyncIterator[Server]:
     server, websockets = Server(proxies=proxies), WebSockets()
-    await server.listener.start(
+    await server.start(
         [server.socket], partial(websockets.wrap, endpoint=endpoint()._replace(has_text=has_text))
     )
     try:

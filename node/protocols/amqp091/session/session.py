@@ -4,6 +4,7 @@ from collections import deque
 from collections.abc import Iterable
 from dataclasses import replace
 from functools import lru_cache, partial
+from typing import Any
 
 from node.connection.lifecycle import Login
 from node.errors import AmqpError, CommandInvalid, ConnectionForced, NotAllowed
@@ -34,7 +35,7 @@ from node.session.pending_requests import Runner, Script
 
 
 class AmqpSession(SessionWithChannels[AmqpChannel]):
-    """The `ClientSession` of AMQP 0-9-1. `certified_user` and `options` are passed to its `Connection`."""
+    """The `ClientSession` of AMQP 0-9-1. `options` are passed to its `Connection`."""
 
     __slots__ = ("_options", "_starting", "keeps_original")
 
@@ -43,19 +44,12 @@ class AmqpSession(SessionWithChannels[AmqpChannel]):
     protocol = "AMQP 0-9-1"
 
     def __init__(
-        self,
-        context: SessionContext,
-        conn: int,
-        *,
-        peer: str,
-        is_loopback: bool,
-        certified_user: str | None = None,
-        options: AmqpOptions | None = None,
+        self, context: SessionContext, conn: int, *, options: AmqpOptions | None = None, **client: Any
     ) -> None:
         cluster_name = context.node.metadata.parameters.cluster_name()
         self._options = _of_cluster(options or AmqpOptions(), cluster_name, context.options.cluster_id)
-        core = Connection(self._options, context.node.now_ms(), certified_user)
-        super().__init__(context, conn, peer=peer, is_loopback=is_loopback, core=core)
+        core = Connection(self._options, context.node.now_ms(), client.get("certified_user"))
+        super().__init__(context, conn, core=core, **client)
         self._starting: deque[AmqpChannel] = deque()
         self.keeps_original = False  # until it shows itself to be a link
 

@@ -58,17 +58,15 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
         context: SessionContext,
         conn: int,
         *,
-        peer: str,
-        is_loopback: bool,
-        certified_user: str | None = None,
         options: Amqp10Options | None = None,
         default_vhost: str = "/",
+        **client: Any,
     ) -> None:
         options = options or Amqp10Options()
         if (cluster_name := context.node.metadata.parameters.cluster_name()) and cluster_name.isprintable():
             options = replace(options, properties={**options.properties, "cluster_name": cluster_name})
-        core = Connection(options, context.node.now_ms(), certified_user)
-        super().__init__(context, conn, peer=peer, is_loopback=is_loopback, core=core)
+        core = Connection(options, context.node.now_ms(), client.get("certified_user"))
+        super().__init__(context, conn, core=core, **client)
         self._default_vhost = default_vhost
         self._timeout_s = options.idle_ms // 1000
         self._properties: Table = {}

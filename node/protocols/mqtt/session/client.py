@@ -39,7 +39,7 @@ class MqttClient(ClientSession):
     """
 
     __slots__ = (
-        "certified_user", "expiry_s", "generation", "has_will", "home", "is_kept", "is_websocket", "mqtt",
+        "expiry_s", "generation", "has_will", "home", "is_kept", "is_websocket", "mqtt",
         "read_count", "script", "service", "uid",
     )  # fmt: skip
 
@@ -51,16 +51,14 @@ class MqttClient(ClientSession):
         context: SessionContext,
         conn: int,
         *,
-        peer: str,
-        is_loopback: bool,
         service: MqttService,
-        certified_user: str | None = None,
         is_websocket: bool = False,
+        core: Connection | None = None,
+        **client: Any,
     ) -> None:
-        self.mqtt = Connection(service.options, context.node.now_ms())
-        super().__init__(context, conn, peer=peer, is_loopback=is_loopback, core=self.mqtt)
+        self.mqtt = core or Connection(service.options, context.node.now_ms())
+        super().__init__(context, conn, core=self.mqtt, **client)
         self.service = service
-        self.certified_user = certified_user
         self.is_websocket = is_websocket
         self.client_id = ""
         self.home = self.uid = self.generation = self.expiry_s = self.read_count = 0

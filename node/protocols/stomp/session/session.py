@@ -1,6 +1,7 @@
 """The session of one STOMP connection: its login, its stats and its end."""
 
 from functools import partial
+from typing import Any
 
 from node.connection.lifecycle import Login
 from node.errors import AmqpError, NotAllowed
@@ -27,24 +28,14 @@ from node.session.topology.lookup import generate_name
 class StompSession(SessionWithChannels[StompChannel]):
     """The `ClientSession` of STOMP. A client knows nothing of its one channel, so no limit or statistic counts it."""
 
-    __slots__ = ("_certified_user", "_mechanism", "_options", "_wanted_vhost")
+    __slots__ = ("_mechanism", "_options", "_wanted_vhost")
 
     core: Connection
 
-    def __init__(
-        self,
-        context: SessionContext,
-        conn: int,
-        *,
-        peer: str,
-        is_loopback: bool,
-        certified_user: str | None = None,
-        options: StompOptions,
-    ) -> None:
+    def __init__(self, context: SessionContext, conn: int, *, options: StompOptions, **client: Any) -> None:
         core = Connection(options, context.node.now_ms())
-        super().__init__(context, conn, peer=peer, is_loopback=is_loopback, core=core)
+        super().__init__(context, conn, core=core, **client)
         self._options = options
-        self._certified_user = certified_user
         self._mechanism, self._wanted_vhost = "PLAIN", options.vhost
 
     @property
@@ -102,8 +93,8 @@ class StompSession(SessionWithChannels[StompChannel]):
 
     def _credentials(self, connect: Connect, vhost: str) -> Login:
         """A token needs no login. Raises LoginFailed."""
-        if not connect.login and self._options.logs_in_by_certificate and self._certified_user:
-            return Login("EXTERNAL", self._certified_user, "", vhost)
+        if not connect.login and self._options.logs_in_by_certificate and self.certified_user:
+            return Login("EXTERNAL", self.certified_user, "", vhost)
         if connect.login or connect.passcode:
             return Login("PLAIN", connect.login or "", connect.passcode or "", vhost)
         if self._options.anonymous_login is None:

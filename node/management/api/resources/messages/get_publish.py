@@ -5,8 +5,8 @@ from typing import Any, Literal
 
 from node.errors import AccessRefused, SoftError
 from node.management.api import errors
-from node.management.api.internal_client import Received
 from node.management.api.parsing.models import Count, Model, Properties, takes
+from node.management.api.queue_client import Fetched
 from node.management.api.request import ApiRequest
 from node.management.api.resource import LargeRows, Resource
 from node.management.api.resources.messages.browse import shown_properties
@@ -14,19 +14,13 @@ from node.management.api.resources.topology.exchanges import exchange_name
 from node.management.api.resources.topology.queues import find_queue, refuse_stream
 from node.management.api.resources.topology.route_trace import BINDINGS_MAX, trace_route
 from node.management.api.responses.json_writer import drain
+from node.message.channel_events import Disposition
 from node.message.field_types import shown_text
-from node.message.properties import decode_header
-from node.protocols.amqp091.wire.methods import (
-    BasicAck,
-    BasicGet,
-    BasicNack,
-    BasicPublish,
-    BasicReturn,
-    ConfirmSelect,
-)
 
 GET_BYTES_MAX = 16 << 20
 """No further message is fetched beyond this: all of them stay in memory until the response is sent."""
+OUTCOMES = {"ack_requeue_false": Disposition.ACK, "reject_requeue_false": Disposition.REJECT}
+"""By `ackmode`. The other two requeue."""
 
 
 class GetBody(Model):
@@ -51,20 +45,16 @@ class QueueGet(Resource, path="queues/{vhost}/{queue}/get", is_long=True):
         """Fetch up to `count` with basic.get, then ack, reject or requeue them according to `ackmode`."""
         body = request.body(GetBody)
         refuse_stream(find_queue(request), "it does not support basic.get, so browse its messages")
-        deliveries: list[Received] = []
+        deliveries: list[Fetched] = []
         size_bytes = 0
-        async with request.amqp(request.vhost) as client:
+        async with request.client() as client:
             while len(deliveries) < body.count and size_bytes < GET_BYTES_MAX:
-                delivery = await client.request(BasicGet(queue=request["queue"]))
-                if not delivery.header:
+                if (delivery := await client.get(request["queue"])) is None:
                     break
                 deliveries.append(delivery)
-                size_bytes += len(delivery.header) + len(delivery.body)
+                size_bytes += len(delivery.record.header) + len(delivery.record.body)
             if deliveries:
-                last = deliveries[-1].method.delivery_tag
-                requeue = body.ackmode.endswith("true")
-                is_acked = body.ackmode == "ack_requeue_false"
-                client.send(BasicAck(last, True) if is_acked else BasicNack(last, True, requeue))
+                client.settle(deliveries, OUTCOMES.get(body.ackmode, Disposition.REQUEUE))
         return LargeRows(_show(delivery, body.encoding, body.truncate) for delivery in drain(deliveries))
 
 
@@ -77,18 +67,14 @@ class ExchangePublish(Resource, path="exchanges/{vhost}/{exchange}/publish"):
         body = request.body(PublishBody)
         routing_key, properties = body.routing_key, body.properties
         payload = read_payload(body.payload, body.payload_encoding)
-        publish = BasicPublish(exchange=exchange_name(request), routing_key=routing_key, mandatory=True)
         try:
-            async with request.amqp(request.vhost) as client:
-                await client.request(ConfirmSelect())
+            async with request.client() as client:
                 # Nothing can change between these two lines.
                 trace, is_random = trace_route(request, routing_key, properties)
-                client.publish(publish, properties, payload)
-                reply = await client.receive()
-                is_routed = not isinstance(reply.method, BasicReturn)
-                if not is_routed:
-                    reply = await client.receive()
-                if isinstance(reply.method, BasicNack):
+                is_routed, is_accepted = await client.publish(
+                    exchange_name(request), routing_key, properties, payload
+                )
+                if not is_accepted:
                     raise errors.bad_request("a queue is full and rejected the message")
         except AccessRefused:
             raise
@@ -101,16 +87,17 @@ class ExchangePublish(Resource, path="exchanges/{vhost}/{exchange}/publish"):
         return {"routed": is_routed, "queues": [queue.name for queue in trace.queues[:BINDINGS_MAX]]}
 
 
-def _show(delivery: Received, encoding: str, truncate: int | None) -> dict[str, Any]:
-    payload = delivery.body[:truncate]
+def _show(delivery: Fetched, encoding: str, truncate: int | None) -> dict[str, Any]:
+    record = delivery.record
+    payload = record.body[:truncate]
     text = _as_text(payload) if encoding == "auto" else None
     return {
-        "payload_bytes": len(delivery.body),
-        "redelivered": delivery.method.redelivered,
-        "exchange": delivery.method.exchange,
-        "routing_key": shown_text(delivery.method.routing_key),
-        "message_count": delivery.method.message_count,
-        "properties": shown_properties(decode_header(delivery.header)[1]),
+        "payload_bytes": len(record.body),
+        "redelivered": delivery.is_redelivered,
+        "exchange": record.exchange,
+        "routing_key": shown_text(record.routing_key),
+        "message_count": delivery.remaining,
+        "properties": shown_properties(record.properties),
         "payload": b64encode(payload).decode() if text is None else text,
         "payload_encoding": "base64" if text is None else "string",
     }

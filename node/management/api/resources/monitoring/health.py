@@ -14,7 +14,7 @@ from node.management.api.request import ApiRequest
 from node.management.api.resource import Failed, Resource
 from node.management.health import own_processes
 from node.message.properties import BasicProperties
-from node.protocols.amqp091.wire.methods import BasicGet, BasicPublish, ConfirmSelect, QueueDeclare
+from node.session.topology import declare
 from node.system.cooperative import filter_cooperatively
 
 PASSED = {"status": "ok"}
@@ -231,12 +231,10 @@ class AlivenessTest(Resource, path="aliveness-test/{vhost}"):
 
     async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
         """Publish a message to the queue `aliveness-test`, and get it back."""
-        async with request.amqp(request.vhost) as client:
-            await client.request(QueueDeclare(queue=ALIVENESS_QUEUE))
-            await client.request(ConfirmSelect())
-            publish = BasicPublish(routing_key=ALIVENESS_QUEUE)
-            client.publish(publish, BasicProperties(), b"test_message")
-            await client.receive()
-            reply = await client.request(BasicGet(queue=ALIVENESS_QUEUE, no_ack=True))
+        async with request.client() as client:
+            flags = {"durable": False, "exclusive": False, "auto_delete": False}
+            await client.run(declare.declare_queue, "queue", ALIVENESS_QUEUE, {}, **flags)
+            await client.publish("", ALIVENESS_QUEUE, BasicProperties(), b"test_message")
+            fetched = await client.get(ALIVENESS_QUEUE, no_ack=True)
         # Another test of the same moment may have taken the message, and left its own to us.
-        return PASSED if reply.header else _failed("the message did not come back")
+        return PASSED if fetched else _failed("the message did not come back")

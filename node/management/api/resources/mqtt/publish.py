@@ -1,23 +1,42 @@
 """`/api/mqtt/publish`: publish to a topic as an MQTT client does."""
 
+from functools import partial
 from typing import Any, Final, Literal
+from urllib.parse import quote
 
 from pydantic import Field
 
 from node.broker.version import Behaviour
+from node.errors import AccessRefused, AmqpError, ConnectionForced, PreconditionFailed
 from node.management.api import errors
+from node.management.api.internal_client import InternalClient, Wireless
 from node.management.api.parsing.models import Count, Flag, Model, takes
-from node.management.api.request import ApiRequest
+from node.management.api.request import ApiRequest, logged_in
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.get_publish import read_payload
-from node.management.api.resources.mqtt.internal_client import connected
 from node.management.api.resources.mqtt.paging import check_text
+from node.protocols.mqtt.connection.connection import Connection
+from node.protocols.mqtt.connection.events import Connect, Publish, Unsubscribe
 from node.protocols.mqtt.message import Header
-from node.protocols.mqtt.wire.fields import STRING_BYTES_MAX, check_topic, decode_name
-from node.protocols.mqtt.wire.reasons import PacketError
+from node.protocols.mqtt.session.service import MqttService
+from node.protocols.mqtt.session.session import MqttSession
+from node.protocols.mqtt.wire.fields import STRING_BYTES_MAX, check_topic, decode_name, encode_varint
+from node.protocols.mqtt.wire.reasons import PacketError, Reason
 
 QOS_MAX: Final = 2
 EXPIRY_S_MAX: Final = 0xFFFFFFFF
+_ERRORS: Final[dict[int, type[AmqpError]]] = {
+    Reason.BAD_USER_NAME_OR_PASSWORD: AccessRefused,
+    Reason.NOT_AUTHORIZED: AccessRefused,
+    Reason.SERVER_UNAVAILABLE: ConnectionForced,
+    Reason.SERVER_SHUTTING_DOWN: ConnectionForced,
+    Reason.ADMINISTRATIVE_ACTION: ConnectionForced,
+}
+_TEXTS: Final[dict[int, str]] = {
+    Reason.IMPLEMENTATION_SPECIFIC_ERROR: "a queue is full and rejected the message, or a node is out of reach",
+    Reason.QUOTA_EXCEEDED: "the virtual host has as many retained messages as it may: delete some",
+}
+"""Of the refusals that come without a text."""
 
 
 class MqttPublishBody(Model):
@@ -38,8 +57,57 @@ class MqttPublish(Resource, path="mqtt/publish/{vhost}"):
         vhost, body = request.vhost, request.body(MqttPublishBody)
         header, payload = _header(body), read_payload(body.payload, body.payload_encoding)
         await request.require(Behaviour.RELEASE_0_4)
-        async with connected(request, vhost) as client:
-            return {"routed": await client.publish(header, payload)}
+        service = request.node.core.service(MqttService)
+        core = _Core(service.options, request.node.core.now_ms())
+        peer = request.node.accept(
+            partial(MqttSession, service=service, core=core)
+        )  # it needs no listener for MQTT
+        client = InternalClient(peer, request.host, core)
+        async with logged_in(client, _connect(request, vhost)):
+            _check_size(header, payload, service.options.packet_bytes_max)
+            if header.expiry_s >= 0:
+                header = header._replace(published_ms=request.node.core.cluster_ms())
+            if header.qos:
+                reason = await client.ask(Publish(header, [payload], [1]))
+                return {"routed": reason != Reason.NO_MATCHING_SUBSCRIBERS}
+            # Requests are served in order, so the second is answered after the message is routed or refused.
+            await client.ask(Publish(header, [payload], []), Unsubscribe(1, ["#"]))
+            return {"routed": None}
+
+
+class _Core(Wireless, Connection):
+    """It stands for a client of MQTT 5, which is told why a request is refused."""
+
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self.version = 5
+
+    def send_acks(self, _kind: object, _packet_ids: object, reason: int = Reason.SUCCESS) -> None:
+        self.answer(reason if reason < Reason.UNSPECIFIED_ERROR else _error(reason, ""))
+
+    def send_unsuback(self, _packet_id: int, _reasons: object) -> None:
+        self.answer(None)
+
+    def _error_for_caller(self, error: AmqpError) -> AmqpError:
+        assert isinstance(error, PacketError), error
+        return _error(error.reason, error.text)
+
+
+def _error(reason: int, text: str) -> AmqpError:
+    return _ERRORS.get(reason, PreconditionFailed)(text or _TEXTS.get(reason, Reason(reason).name))
+
+
+def _connect(request: ApiRequest, vhost: str) -> Connect:
+    """The node assigns the client id. It expects vhost and user name percent-encoded from an internal client."""
+    name = ":".join(quote(each, safe="", errors="surrogateescape") for each in (vhost, request.caller.name))
+    return Connect("", True, 0, name, request.password.encode(errors="surrogateescape"), None)
+
+
+def _check_size(header: Header, payload: bytes, bytes_max: int) -> None:
+    """The bound is that of a PUBLISH, which also has the topic's length, the packet id and the properties."""
+    length = len(header.topic.encode()) + len(payload) + 3 + 2 * (header.qos > 0) + 5 * (header.expiry_s >= 0)
+    if (size_bytes := 1 + len(encode_varint(length)) + length) > bytes_max:
+        raise errors.bad_request(f"PUBLISH has {size_bytes} bytes; the limit is {bytes_max}")
 
 
 def _header(body: MqttPublishBody) -> Header:

@@ -19,7 +19,7 @@ from node.management.api.resource import Created, Resource
 from node.management.api.resources.topology.exchanges import exchange_name, find_exchange
 from node.management.api.resources.topology.queues import find_queue
 from node.management.api.responses.pagination import Listing
-from node.protocols.amqp091.wire.methods import ExchangeBind, ExchangeUnbind, QueueBind, QueueUnbind
+from node.session.topology import declare
 from node.system.cooperative import filter_cooperatively
 
 
@@ -101,14 +101,10 @@ class BindingsBetween(Resource, path="bindings/{vhost}/e/{exchange}/{kind}/{dest
         body = request.body(BindingBody)
         routing_key, arguments = body.routing_key, body.arguments
         source, target = exchange_name(request), request["destination"]
-        bind = (
-            ExchangeBind(destination=target, source=source, routing_key=routing_key, arguments=arguments)
-            if to_exchange
-            else QueueBind(queue=target, exchange=source, routing_key=routing_key, arguments=arguments)
-        )
+        binding = BindingRecord(request.vhost, source, target, to_exchange, routing_key, arguments)
         try:
-            async with request.amqp(request.vhost) as client:
-                await client.request(bind)
+            async with request.client() as client:
+                await client.change_binding(declare.bind, binding)
         except AccessRefused as error:
             # The user may have all permissions and still be refused here, so the cause is needed.
             if EVENT_EXCHANGE in (source, target):
@@ -128,15 +124,8 @@ class OneBinding(Resource, path="bindings/{vhost}/e/{exchange}/{kind}/{destinati
     async def delete(self, request: ApiRequest) -> None:
         """Delete it."""
         binding = await self._find(request)
-        source, target = binding.source, binding.destination
-        key, arguments = binding.routing_key, dict(binding.arguments)
-        unbind = (
-            ExchangeUnbind(destination=target, source=source, routing_key=key, arguments=arguments)
-            if binding.to_exchange
-            else QueueUnbind(queue=target, exchange=source, routing_key=key, arguments=arguments)
-        )
-        async with request.amqp(request.vhost) as client:
-            await client.request(unbind)
+        async with request.client() as client:
+            await client.change_binding(declare.unbind, binding)
 
     async def _find(self, request: ApiRequest) -> BindingRecord:
         return errors.found(await find_binding(await _between(request), request["properties_key"]))

@@ -17,7 +17,7 @@ from node.management.api.responses.pagination import Listing
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import exchange_stats
 from node.management.stats.time_series import Key
-from node.protocols.amqp091.wire.methods import ExchangeDeclare, ExchangeDelete
+from node.session.topology import declare
 
 
 class ExchangeBody(Model):
@@ -66,21 +66,19 @@ class OneExchange(Resource, path="exchanges/{vhost}/{exchange}"):
     async def put(self, request: ApiRequest) -> Created | None:
         """Declare it. The default type is `direct`."""
         body = request.body(ExchangeBody)
-        is_new = request.metadata.topology.exchange(request.vhost, exchange_name(request)) is None
-        declare = ExchangeDeclare(exchange=exchange_name(request), **dict(body))
-        async with request.amqp(request.vhost) as client:
-            await client.request(declare)
+        name, flags = exchange_name(request), body.model_dump(exclude={"type", "arguments"})
+        is_new = request.metadata.topology.exchange(request.vhost, name) is None
+        async with request.client() as client:
+            await client.run(declare.declare_exchange, "exchange", name, body.type, body.arguments, **flags)
         return Created() if is_new else None
 
     @takes(query=DeleteParams)
     async def delete(self, request: ApiRequest) -> None:
         """Delete it; with `if-unused=true`, only if it is the source of no binding."""
         find_exchange(request)
-        delete = ExchangeDelete(
-            exchange=exchange_name(request), if_unused=request.params(DeleteParams).if_unused
-        )
-        async with request.amqp(request.vhost) as client:
-            await client.request(delete)
+        flags = dict(request.params(DeleteParams))
+        async with request.client() as client:
+            await client.run(declare.delete_exchange, "exchange", exchange_name(request), **flags)
 
 
 def exchange_name(request: ApiRequest) -> str:

@@ -39,7 +39,7 @@ from node.management.stats.sole_clients import SoleClients, find_sole_clients
 from node.management.stats.streams import StreamStats
 from node.management.stats.time_series import Key
 from node.management.stats.totals import total
-from node.protocols.amqp091.wire.methods import QueueDeclare, QueueDelete, QueuePurge
+from node.session.topology import declare
 from node.system.cooperative import map_cooperatively
 
 STATS = "message_stats."
@@ -130,18 +130,19 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
     async def put(self, request: ApiRequest) -> Created | None:
         """Declare it."""
         is_new = request.metadata.topology.queue(request.vhost, request["queue"]) is None
-        declare = QueueDeclare(queue=request["queue"], **dict(request.body(QueueBody)))
-        async with request.amqp(request.vhost) as client:
-            await client.request(declare)
+        body = request.body(QueueBody)
+        flags = {"durable": body.durable, "auto_delete": body.auto_delete, "exclusive": False}
+        async with request.client() as client:
+            await client.run(declare.declare_queue, "queue", request["queue"], body.arguments, **flags)
         return Created() if is_new else None
 
     @takes(query=DeleteParams)
     async def delete(self, request: ApiRequest) -> None:
         """Delete it, optionally only `if-empty` or `if-unused`."""
         find_queue(request)
-        delete = QueueDelete(queue=request["queue"], **dict(request.params(DeleteParams)))
-        async with request.amqp(request.vhost) as client:
-            await client.request(delete)
+        flags = dict(request.params(DeleteParams))
+        async with request.client() as client:
+            await client.run(declare.delete_queue, "queue", request["queue"], **flags)
 
     @takes(QueuePatchBody)
     async def patch(self, request: ApiRequest) -> None:
@@ -190,8 +191,8 @@ class QueueContents(Resource, path="queues/{vhost}/{queue}/contents"):
 
     async def delete(self, request: ApiRequest) -> None:
         """Purge it."""
-        async with request.amqp(request.vhost) as client:
-            await client.request(QueuePurge(queue=request["queue"]))
+        async with request.client() as client:
+            await client.run(declare.purge_queue, "queue", request["queue"])
 
 
 def find_queue(request: ApiRequest) -> QueueRecord:

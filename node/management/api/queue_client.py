@@ -1,0 +1,213 @@
+"""The HTTP API's client for queues and exchanges. It runs the scripts of node/session/ with the caller's rights.
+
+It takes only what AMQP could carry, so that a client of AMQP can name and get all that the API has made.
+"""
+
+import asyncio
+from collections.abc import Callable, Generator
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+from node.broker.argument_tables import check_size_and_depth
+from node.broker.effects import Slice
+from node.broker.metadata.accounts.permissions import resource_name
+from node.broker.metadata.changes import strip_name
+from node.broker.metadata.records import BindingRecord
+from node.connection.lifecycle import ConnectionClosing, Login
+from node.errors import PreconditionFailed
+from node.management.api.internal_client import InternalClient, Wireless
+from node.message import codec
+from node.message.channel_events import Disposition, Publish, Request, Settle
+from node.message.field_types import Reader, encode_shortstr
+from node.message.properties import BasicProperties, encode_header
+from node.message.published_run import MANDATORY_FLAG
+from node.message.records import Record, read_record
+from node.protocols.amqp091.connection.content import Assembly, AssemblyBudget
+from node.protocols.amqp091.connection.handshake import AmqpOptions
+from node.protocols.unacked import merged
+from node.session.access import login
+from node.session.channels import consume
+from node.session.channels.channel import ClientChannel
+from node.session.channels.session import SessionWithChannels
+from node.session.clients.client import Handshake
+from node.session.flow_control import charges
+from node.session.pending_requests import Runner, Script
+from node.session.topology import declare
+
+METHOD_BYTES: Final = 7
+"""What the frame of a declaration has beside its names and its table."""
+FRAME_BYTES_MAX: Final = 1 << 20
+"""In place of the setting, if that allows frames of any size."""
+
+AnyScript = Callable[..., Generator[None, Any, Any]]
+
+
+class Fetched(NamedTuple):
+    """`remaining`: the messages behind it in its queue. `delivery`: as in a `Settle`."""
+
+    record: Record
+    is_redelivered: bool
+    remaining: int
+    delivery: tuple[int, int, int]
+
+
+class QueueClient(InternalClient):
+    """Its methods raise AmqpError. `accept` is `Listener.accept`, and `options` has the bounds of sizes."""
+
+    _core: "_Core"
+
+    def __init__(
+        self, accept: Callable[..., asyncio.Protocol], host: str, options: AmqpOptions, now_ms: int
+    ) -> None:
+        core = _Core(now_ms)
+        self._frame_max = options.frame_max or FRAME_BYTES_MAX
+        self._body_bytes_max = options.message_size_bytes_max
+        super().__init__(accept(partial(_Session, core=core)), host, core)
+
+    async def run(self, script: AnyScript, kind: str, name: str, *arguments: Any, **flags: Any) -> Any:
+        """Return the result of `script(channel, name, ...)`. It concerns a "queue" or an "exchange", as `kind` says."""
+        name, *carried = self._carry(name, *arguments)
+        if (
+            carried and flags.get("change") is not declare.unbind
+        ):  # that must name any binding of an earlier release
+            check_size_and_depth(carried[-1])
+        name = strip_name(name)
+        call = _Call(kind, name, lambda channel: script(channel, name, *carried, **flags))
+        return await self.ask(Request(self._core, call))
+
+    def _carry(self, *values: Any) -> list[Any]:
+        """Names and tables as a frame would deliver them."""
+        try:
+            parts = [
+                encode_shortstr(each) if isinstance(each, str) else codec.write_table(each) for each in values
+            ]
+        except ValueError as error:
+            raise PreconditionFailed(f"invalid arguments: {error}") from None
+        if METHOD_BYTES + sum(map(len, parts)) > self._frame_max:
+            raise PreconditionFailed(f"invalid arguments: larger than a frame of {self._frame_max} bytes")
+        return [
+            Reader(part).shortstr()
+            if isinstance(value, str)
+            else codec.read_table(part, 0, "surrogateescape")[0]
+            for value, part in zip(values, parts, strict=True)
+        ]
+
+    async def change_binding(self, change: AnyScript, binding: BindingRecord) -> None:
+        """`change` is `declare.bind` or `declare.unbind`."""
+        _, source, destination, to_exchange, routing_key, arguments = binding
+        kind, fields = (
+            "exchange" if to_exchange else "queue",
+            (destination, source, routing_key, dict(arguments)),
+        )
+        await self.run(_change_binding, kind, *fields, change=change, to_exchange=to_exchange)
+
+    async def publish(
+        self, exchange: str, routing_key: str, properties: BasicProperties, body: bytes
+    ) -> tuple[bool, bool]:
+        """Returns whether it was routed, and whether no queue has refused it.
+
+        Raises ValueError if a name or a property does not fit its field, or the properties do not fit a frame.
+        """
+        header = encode_header(len(body), properties)
+        if len(header) > self._frame_max:
+            raise ValueError(f"the properties have {len(header)} bytes, and a frame has {self._frame_max}")
+        args = encode_shortstr(exchange) + encode_shortstr(routing_key) + MANDATORY_FLAG.to_bytes()
+        message = Assembly(args, AssemblyBudget(self._body_bytes_max))
+        message.add_header(header)
+        message.add_body(body)
+        self._core.is_routed = True
+        is_accepted = await self.ask(Publish(self._core, [message.run()], 1))
+        return self._core.is_routed, is_accepted
+
+    async def get(self, queue: str, *, no_ack: bool = False) -> Fetched | None:
+        fetched: Fetched | None = await self.run(_get, "queue", queue, no_ack=no_ack)
+        return fetched
+
+    def settle(self, messages: list[Fetched], outcome: Disposition) -> None:
+        """It takes effect with the next request, or at `log_out`."""
+        self._core.requests.append(Settle(self._core, outcome, merged([each.delivery for each in messages])))
+
+    async def log_out(self) -> None:
+        """On return, all earlier requests have taken effect."""
+        await self.ask(ConnectionClosing(None))
+
+
+def _change_binding(
+    channel: ClientChannel, destination: str, source: str, *rest: Any, change: AnyScript, to_exchange: bool
+) -> Script:
+    return change(
+        channel, BindingRecord(channel.session.vhost, strip_name(source), destination, to_exchange, *rest)
+    )
+
+
+def _get(channel: ClientChannel, queue: str, *, no_ack: bool) -> Generator[None, Any, Fetched | None]:
+    if (got := (yield from consume.get(channel, queue, no_ack=no_ack))) is None:
+        return None
+    holder, result, data, offset = got
+    record, end = read_record(data, offset)
+    channel.count_output(end - offset)
+    return Fetched(record, bool(result.slice.redelivered), result.remaining, (holder, *result.slice.ids))
+
+
+# The node's side
+
+
+class _Call(NamedTuple):
+    kind: str
+    name: str
+    start: AnyScript
+
+
+class _Core(Wireless):
+    """It is also the `ChannelHandle` of its only channel."""
+
+    number = 1
+    session: Any = None
+    is_routed = True
+
+    def confirm(self, ranges: list[tuple[int, int]], *, ok: bool = True) -> None:  # noqa: ARG002 - there is only one
+        self.answer(ok)
+
+
+class _Channel(ClientChannel):
+    wire: _Core
+
+    def start(self, call: _Call) -> None:
+        self.run(self._execute(call))
+
+    def _execute(self, call: _Call) -> Script:
+        self.wire.answer((yield from call.start(self)))
+        self.session.touch()
+
+    def _subject(self) -> str:
+        return resource_name(self.method.kind, self.method.name, self.session.vhost)
+
+    def send_returned(self, count: int, packed: bytes) -> None:  # noqa: ARG002 - the caller has the message
+        self.wire.is_routed = False
+
+    def write_records(self, data: bytes, offset: int, piece: Slice, head: bytes, holder: int) -> None:
+        raise NotImplementedError  # it has no consumers
+
+    def unacked_holders(self) -> set[int]:
+        return set(self.holders)
+
+
+class _Session(SessionWithChannels[_Channel]):
+    core: _Core
+    protocol = "HTTP API"
+    handshake = Handshake(protocol, "PLAIN", {}, timeout_s=0)
+
+    def _control(self, event: object) -> None:
+        if isinstance(event, Login):
+            self.log_in(partial(self._check, credentials=event), self._open)
+
+    def _check(self, runner: Runner, credentials: Login) -> Script:
+        """An authentication backend is asked as at the login to the API, without a vhost."""
+        yield from login.authenticate(runner, self, credentials._replace(vhost=""), charges.LOGIN)
+        yield from self.enter(runner, credentials.vhost)
+        if error := self.admit_channel():
+            raise error
+
+    def _open(self) -> None:
+        self.add_channel(_Channel(self, self.core, _Channel.start, self.channel_closed))
+        self.core.accept()
