@@ -19,6 +19,7 @@ from cluster.roster import Departure, Roster
 from cluster.transport.hello import TransportError
 from cluster.transport.network import Network
 from cluster.transport.peer_connection import ConnectionEvents
+from cluster.transport.pieces import Admission
 from cluster.transport.seeds import Seeds
 from cluster.types import METADATA_GROUP
 from node import __version__
@@ -283,8 +284,12 @@ class Node:
             ),
             on_query=self._queries.answer_peer,
             admit=partial(admit, host.membership, host.health, host.groups[METADATA_GROUP]),
-            room_bytes=lambda: (
-                self._core.frontend.context.memory.own_room.budget_bytes // 2 - self._writer.unwritten_bytes
+            admission=Admission(
+                lambda: (
+                    self._core.frontend.context.memory.own_room.budget_bytes // 2
+                    - self._writer.unwritten_bytes
+                ),
+                self._writer.watch,
             ),
         )
         self._core.relay.unsent_bytes = self._network.answer_bytes

@@ -60,7 +60,6 @@ class NodeCore:
         shards: the queue machines of the replicas that serve this node's sessions. They come and go.
         queues: these, and the machine of this node's transient queues.
         relayed: the other shards.
-        read_waiters: each is called once, by the next `prefetched`.
     """
 
     def __init__(
@@ -114,7 +113,6 @@ class NodeCore:
         self._draw_bytes = draw_bytes
         self._queue_queries: dict[int, tuple[int, int]] = {}  # (group, uid) by request id
         self._ids = 0
-        self.read_waiters: list[Callable[[], None]] = []
         # For each transient group of another node: positions in its command pipeline, with the requests up to there.
         self._forwarded: dict[int, deque[tuple[int, list[int]]]] = {}
 
@@ -304,9 +302,6 @@ class NodeCore:
         self.frontend.on_records()
         self.relay.serve_waiting()
         self.leader_tasks.tick()
-        waiters, self.read_waiters = self.read_waiters, []
-        for wake in waiters:
-            wake()
 
     def peer_up(self, node: int, boot: int, version: int) -> None:
         self.host.peer_up(node, boot, version)

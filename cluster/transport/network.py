@@ -1,7 +1,6 @@
 """All connections of a node to its peers: one to each peer, and the server that the peers call."""
 
 import asyncio
-import sys
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
@@ -9,6 +8,7 @@ from cluster.replication.envelope import Envelope
 from cluster.transport.hello import PeerIdentity
 from cluster.transport.join import Admit, admit_nobody
 from cluster.transport.peer_connection import ConnectionEvents, PeerConnection
+from cluster.transport.pieces import Admission
 from cluster.transport.query import QueryHandler, ignore_query
 from cluster.transport.server import Endpoint, PeerServer
 
@@ -26,7 +26,7 @@ class Network:
         *,
         on_query: QueryHandler = ignore_query,
         admit: Admit = admit_nobody,
-        room_bytes: Callable[[], int] = lambda: sys.maxsize,
+        admission: Admission | None = None,
     ) -> None:
         self._listen = listen
         self._events = events
@@ -41,7 +41,7 @@ class Network:
             self._dial,
             on_query=on_query,
             admit=admit,
-            room_bytes=room_bytes,
+            admission=admission,
         )
         self.set_peers(peers)
 

@@ -8,8 +8,10 @@ The receiver takes large payloads only as fast as its disk does, however many pe
 """
 
 import asyncio
+import sys
 import time
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from io import BytesIO
 
 from cluster.replication.envelope import Envelope
@@ -22,7 +24,6 @@ WHOLE_BYTES_MAX = 2 * PIECE_BYTES
 """A payload up to this size stays in the frame of its envelope."""
 PAYLOAD_BYTES_MAX = 1 << 30
 """More than any entry has."""
-POLL_S = 0.005
 WAIT_S_MAX = 5.0
 """The first in line waits no longer."""
 SILENT_S_MAX = 2.0
@@ -51,23 +52,43 @@ class Admission:
 
     Args:
         room_bytes: how much the node may still take until its disk has caught up. The last payload may exceed it.
+        watch_disk: gets a function, which it calls once when the disk has written more.
     """
 
-    def __init__(self, room_bytes: Callable[[], int]) -> None:
+    def __init__(
+        self,
+        room_bytes: Callable[[], int] = lambda: sys.maxsize,
+        watch_disk: Callable[[Callable[[], None]], None] = lambda _: None,
+    ) -> None:
+        self._watch_disk = watch_disk
+        self._changed = asyncio.Event()
         self._room_bytes = room_bytes
         self._line = asyncio.Lock()
         self.admitted: dict[Reassembly, None] = {}
 
     async def admit(self, assembly: "Reassembly") -> None:
         async with self._line:
-            deadline_s = time.monotonic() + WAIT_S_MAX
-            while self._taken_bytes() >= self._room_bytes() and time.monotonic() < deadline_s:  # noqa: ASYNC110 - the disk tells nobody here
-                await asyncio.sleep(POLL_S)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(WAIT_S_MAX):
+                    await self._await_room()
             self.admitted[assembly] = None
 
-    def _taken_bytes(self) -> int:
-        since_s = time.monotonic() - SILENT_S_MAX
-        return sum([each.size_bytes for each in self.admitted if each.moved_s >= since_s])
+    def release(self, assembly: "Reassembly") -> None:
+        self.admitted.pop(assembly, None)
+        self._changed.set()
+
+    async def _await_room(self) -> None:
+        """There may be more when the disk has written, and when another payload has ended or fallen silent."""
+        while True:
+            since_s = time.monotonic() - SILENT_S_MAX
+            moving = [each for each in self.admitted if each.moved_s > since_s]
+            if sum([each.size_bytes for each in moving]) < self._room_bytes():
+                return
+            self._changed.clear()
+            self._watch_disk(self._changed.set)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(min([each.moved_s - since_s for each in moving], default=None)):
+                    await self._changed.wait()
 
 
 class Reassembly:
@@ -106,4 +127,4 @@ class Reassembly:
         return from_frame(frame, data, sender, boot, receiver)
 
     def close(self) -> None:
-        self._admission.admitted.pop(self, None)
+        self._admission.release(self)

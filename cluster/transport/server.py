@@ -3,7 +3,6 @@
 import contextlib
 import logging
 import resource
-import sys
 from collections.abc import Callable, Container
 
 import grpc
@@ -12,6 +11,7 @@ from cluster.replication.envelope import Envelope
 from cluster.transport.channels import open_port
 from cluster.transport.hello import EXCHANGE, QUERY_METHOD, SERVER_OPTIONS, SERVICE, PeerIdentity
 from cluster.transport.join import Admit, admit_nobody
+from cluster.transport.pieces import Admission
 from cluster.transport.query import QueryHandler, ignore_query
 from cluster.transport.servicer import PeerServicer
 from cluster.wire import peer_pb2 as pb
@@ -50,7 +50,7 @@ class PeerServer:
         *,
         on_query: QueryHandler = ignore_query,
         admit: Admit = admit_nobody,
-        room_bytes: Callable[[], int] = lambda: sys.maxsize,
+        admission: Admission | None = None,
     ) -> None:
         self.port = 0
         self._identity = identity
@@ -58,7 +58,13 @@ class PeerServer:
         options = [*SERVER_OPTIONS, ("grpc.max_allowed_incoming_connections", connections)]
         self._server = grpc.aio.server(options=options)
         self._servicer = PeerServicer(
-            identity, peers, receive, on_peer_activity, on_query=on_query, admit=admit, room_bytes=room_bytes
+            identity,
+            peers,
+            receive,
+            on_peer_activity,
+            on_query=on_query,
+            admit=admit,
+            admission=admission or Admission(),
         )
         exchange: grpc.RpcMethodHandler[bytes, pb.HelloReply] = grpc.stream_stream_rpc_method_handler(
             self._servicer.exchange,

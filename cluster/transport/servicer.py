@@ -59,7 +59,6 @@ class PeerServicer:
             envelope.
         on_peer_activity: gets the number and the IP address of a peer that has just sent a hello, even if it is
             refused. It also gets the number of a peer whose last stream has ended, with an empty address.
-        room_bytes: see `Admission`.
     """
 
     def __init__(
@@ -71,9 +70,9 @@ class PeerServicer:
         *,
         on_query: QueryHandler,
         admit: Admit,
-        room_bytes: Callable[[], int],
+        admission: Admission,
     ) -> None:
-        self._admission = Admission(room_bytes)
+        self._admission = admission
         self._admit = admit
         self._identity = identity
         self._peers = peers

@@ -2,7 +2,7 @@
 
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -17,7 +17,7 @@ from node.links.catalog import DesiredLink
 from node.links.guard import Guard
 from node.links.interfaces import Dialer, LinkContext, RunningLink, State, Status, Stop
 from node.links.spec import LinkStart
-from node.session.pending_requests import NoReply, Runner, Script
+from node.session.pending_requests import NoReply, Runner, Script, Signal
 
 SAMPLE_MS: Final = 1_000
 SAVE_MS: Final = 5 * SAMPLE_MS
@@ -49,6 +49,7 @@ class LinkEnvironment:
     cluster_name: Callable[[], str]
     message_bytes_max: int
     budget: Budget
+    link_stopped: Signal = field(default_factory=Signal)
 
 
 class Instance:
@@ -171,6 +172,7 @@ class Instance:
             message_bytes_max=node.message_bytes_max,
             budget=node.budget,
             has_lease=lambda: core.lease.is_valid,
+            on_stopped=node.link_stopped.fire,
         )
         progress = partial(core.metadata.links.progress, link[:3], link.within_parameter)
         self._link = spec.build(

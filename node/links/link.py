@@ -458,6 +458,7 @@ class Link:
         self._close_suspended()
         self._drop_destination()
         self._show(State.STOPPED, error if self._stop is Stop.DELETED else "")
+        self._context.on_stopped()
 
     def _returnable(self) -> list[Message]:
         """A returned message loses its number. So one that may have arrived stays reserved, with all before it.

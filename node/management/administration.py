@@ -25,13 +25,14 @@ from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.errors import AmqpError, PreconditionFailed, ResourceError
 from node.limits import REQUEST_TIMEOUT_MS
+from node.management.awaiting import NO_QUORUM, run_script
 from node.management.drain_watch import DrainWatch
 from node.management.interfaces import Caller, UnansweredError
 from node.management.links import await_stopped
 from node.management.queries import Queries
 from node.session.access.token_scopes import Identity
 from node.session.flow_control import charges
-from node.session.pending_requests import Args, NoReply, Runner, Script, T
+from node.session.pending_requests import Args, Runner, T
 from node.session.topology.queue_creation import arguments_command, create_command
 from node.system.cooperative import yield_if_due, yield_to_loop
 
@@ -54,8 +55,6 @@ VERSION_S_MAX = REQUEST_TIMEOUT_MS / 1000
 ROSTER_S_MAX = REQUEST_TIMEOUT_MS / 1000
 """How long a request waits for its change of the roster to commit."""
 POLL_S = TICK_MS / 1000
-NO_QUORUM = "no quorum responded; the change may still be applied"
-CUT_OFF = "this node was cut off from the others; check whether the change was applied"
 NOT_CURRENT = "no quorum responded, so nothing was changed"
 ACCOUNTS_CHANGED = "users or permissions have changed while this node was cut off: repeat the request"
 NO_SESSION = 0
@@ -374,22 +373,8 @@ class Administration:
         *args: *Args,
         user: str = INTERNAL_USER,
     ) -> asyncio.Future[T]:
-        """The result of a script, which starts at once. Cancelling the future closes it."""
-        reply: asyncio.Future[T] = asyncio.get_running_loop().create_future()
-        requests = self._core.frontend.context.requests
-        started = requests.run(lambda runner: _pass_result(script(runner, *args), reply), user=user)
-        if not reply.done():
-            reply.add_done_callback(lambda _: started.close())
+        """`run_script`, for one that may submit commands."""
+        result = run_script(self._core, script, *args, user=user)
+        if not result.done():
             self._wake()
-        return reply
-
-
-def _pass_result(script: Generator[None, Any, T], reply: asyncio.Future[T]) -> Script:
-    try:
-        value = yield from script
-    except NoReply as error:
-        if not reply.cancelled():
-            reply.set_exception(UnansweredError(NO_QUORUM if error.is_expired else CUT_OFF))
-    else:
-        if not reply.cancelled():
-            reply.set_result(value)
+        return result

@@ -1,7 +1,7 @@
 """Links, for the HTTP API and the definitions: their rows in the whole cluster, and the commands of a caller."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final
@@ -20,15 +20,17 @@ from node.links.kinds import COMPANIONS, KINDS
 from node.links.link import STOP_MS
 from node.links.manager import TICK_MS, LinkManager
 from node.links.rights import check_creator
+from node.management.awaiting import run_script
 from node.management.interfaces import Caller
-from node.management.queries import Queries, Reported
+from node.management.queries import RETRY_TIMEOUT_S, Queries, Reported
 from node.system.cooperative import map_cooperatively
 
 Command = Callable[[int], changes.Parts]
 
-POLL_S: Final = 0.02
 STOP_S_MAX: Final = (STOP_MS + 4 * TICK_MS) / 1000
 """By then an owner has aborted a link that does not stop."""
+HOLD_MS: Final = int(1000 * RETRY_TIMEOUT_S) // 2
+"""An owner holds its answer for so long. If it took longer, it could count as unreachable, and so as stopped."""
 
 
 class ListLinks(Query, about="links"):
@@ -48,8 +50,17 @@ async def await_stopped(queries: Queries, index: int) -> None:
     """
     with suppress(TimeoutError):
         async with asyncio.timeout(STOP_S_MAX):
-            while (await queries.ask_all(LinksBehind(index))).rows:  # noqa: ASYNC110 - other nodes have the state
-                await asyncio.sleep(POLL_S)
+            while (await queries.ask_all(LinksBehind(index))).rows:
+                pass  # an owner that is behind has held its answer
+
+
+async def answer_behind(
+    core: NodeCore, links: LinkManager | None, query: LinksBehind
+) -> AsyncIterator[list[bool]]:
+    """An owner that is behind answers as soon as a link has stopped, or after `HOLD_MS`."""
+    if links is not None and links.is_behind(query.index):
+        await run_script(core, links.await_progress, query.index, HOLD_MS)
+        yield [True] if links.is_behind(query.index) else []
 
 
 async def cluster_links(queries: Queries, manager: LinkManager | None) -> Reported:

@@ -7,7 +7,7 @@ from node.management import recovery
 from node.management.api.request import ManagedNode
 from node.management.api.resources.messages.keys import ShardKeys, answer_keys
 from node.management.api.resources.messages.remote_search import MessageSearch, answer_search
-from node.management.links import LinksBehind, ListLinks
+from node.management.links import LinksBehind, ListLinks, answer_behind
 from node.management.metrics.endpoints import Scrape, Scrapes
 from node.management.protocol_stats import PROTOCOL_STATS
 from node.management.tap_queries import ReadTap, answer_tap
@@ -22,7 +22,7 @@ def serve_queries(managed: ManagedNode, wake: Callable[[], None]) -> None:
     queries.serve(Scrape, Scrapes(managed.status, managed).answer)
     if (links := managed.links) is not None:
         queries.serve(ListLinks, lambda _query: links.rows())
-    queries.serve(LinksBehind, lambda query: [True] if links and links.is_behind(query.index) else [])
+    queries.serve(LinksBehind, partial(answer_behind, core, links))
     recovery.serve(queries, core, wake)
     for protocol in PROTOCOL_STATS:
         protocol.serve(queries, core, managed.changes, managed.stats.local.name_of)

@@ -55,6 +55,7 @@ class Writer:
         self._loop = loop
         self._on_durable = on_durable
         self._on_failure = on_failure
+        self._watcher: Callable[[], None] | None = None
         self._waiting: deque[tuple[int, Sequence[GroupWrite]]] = deque()
         self._prepared: _NextRecord | None = None
         self._is_flush_requested = False
@@ -78,6 +79,10 @@ class Writer:
         """Of the turns that are not durable yet, which stay in memory until they are."""
         prepared = self._prepared[2].length if self._prepared else 0
         return prepared + sum([_bytes(write) for _, turn in self._waiting for write in turn])
+
+    def watch(self, watcher: Callable[[], None]) -> None:
+        """Call it once, when `unwritten_bytes` has fallen. It replaces an earlier one."""
+        self._watcher = watcher
 
     def flush_soon(self) -> None:
         """Flush all that is durable into LMDB. Only then do trimmed rows free their space."""
@@ -167,6 +172,9 @@ class Writer:
                 self._fail(error)
             return
         self._on_durable(number)
+        if self._watcher is not None:
+            watcher, self._watcher = self._watcher, None
+            watcher()
         if self._waiting or self._is_flush_requested:
             self._begin()
 

@@ -6,6 +6,7 @@ import pytest
 
 from node.links import catalog
 from node.links.manager import TICK_MS, LinkManager, ManagerOptions
+from node.management import links
 from tests.links.managed import LOCAL, Site
 from tests.management.api.simulated import SimulatedApi
 from tests.protocols.mqtt.session.fleet import Fleet
@@ -61,6 +62,18 @@ def test_a_message_that_follows_the_answer_stays_at_the_source(change, steps, mo
     client.flush()
     fleet.wait(1_000)
     assert (fleet.counts("in"), fleet.counts("out")) == ((1, 0, 0), (1, 0, 0))
+
+
+def test_the_owner_is_asked_once_and_answers_when_its_link_has_stopped(monkeypatch):
+    monkeypatch.setattr(links, "HOLD_MS", 1_500)
+    fleet = Linked()
+    assert fleet.apis[1]("PUT", PARAMETER, {"value": LOCAL}).status == 201
+    fleet.wait(1_500)
+    api = next(fleet.apis[node] for node, manager in fleet.managers.items() if not list(manager.rows()))
+    api.queries.clear()
+    asked_ms = fleet.world.now_ms
+    assert api("PUT", "links/%2F/shovel/s/pause").status == 204
+    assert (len(api.queries), fleet.world.now_ms - asked_ms < links.HOLD_MS) == (2, True)
 
 
 def test_an_owner_without_its_lease_forwards_nothing(monkeypatch):

@@ -103,8 +103,8 @@ def test_payloads_of_many_peers_begin_one_after_the_other_while_there_is_no_room
 ) -> None:
     monkeypatch.setattr(pieces, "WAIT_S_MAX", 600)
     monkeypatch.setattr(pieces, "SILENT_S_MAX", 600)
-    room_bytes, held = [0], []
-    admission = Admission(lambda: room_bytes[0])
+    room_bytes, held, watchers = [0], [], []
+    admission = Admission(lambda: room_bytes[0], watchers.append)
 
     async def receive() -> None:
         with closing(Reassembly(admission)) as assembly:
@@ -119,10 +119,25 @@ def test_payloads_of_many_peers_begin_one_after_the_other_while_there_is_no_room
             await asyncio.sleep(0)
         assert not held
         room_bytes[0] = 1
+        (watcher,) = watchers
+        watcher()
         await peers
 
     asyncio.run(run())
     assert set(held) == {len(LARGE)}
+
+
+def test_silent_peer_holds_up_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(pieces, "WAIT_S_MAX", 600)
+    monkeypatch.setattr(pieces, "SILENT_S_MAX", 0.01)
+    admission = Admission(lambda: 1)
+
+    async def begin_two() -> None:
+        for _ in range(2):
+            await Reassembly(admission).add(next(to_frames(_envelope(LARGE))))
+
+    asyncio.run(begin_two())
+    assert len(admission.admitted) == 2
 
 
 def test_stalled_disk_stops_no_stream(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -9,6 +9,7 @@ from node.broker.queues.browse import BrowsedRun, MessageState, cursor_after
 from node.broker.queues.state.history import Extent, History
 from node.core import NodeCore
 from node.management.api.resources.messages.search import Cursor, Filters, FoundMessage, Search, kept_messages
+from node.management.awaiting import await_readable
 from node.system.cooperative import yield_if_due
 
 
@@ -35,7 +36,7 @@ class HistorySearch(Search):
                 try:
                     entry = self._entry(run, 0)
                 except ReadPending:
-                    await self._prefetched()
+                    await await_readable(self._core)
                     continue
             if entry is None:
                 self.left -= 1

@@ -1,6 +1,5 @@
 """`.../keys`: the busy keys of an ordered queue. A key is part of a message, so it needs the permission to read."""
 
-import asyncio
 from collections.abc import AsyncIterator
 from typing import Any, Final
 
@@ -16,6 +15,7 @@ from node.management.api.parsing.models import Count, Model, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.browse import COUNT_DEFAULT, COUNT_MAX, name_holders, open_queue
+from node.management.awaiting import await_readable
 from node.management.partial_results import require_shards
 from node.management.stats.shard_queries import ShardQuery
 from node.system.cooperative import yield_if_due
@@ -76,9 +76,7 @@ async def _read_key(core: NodeCore, group: int, order_by: str, busy: BusyKey) ->
         try:
             found = find(core.host.repair.entry(group, index).data, command_offset, record, 1)
         except ReadPending:
-            event = asyncio.Event()
-            core.read_waiters.append(event.set)
-            await event.wait()
+            await await_readable(core)
         except (RepairPending, KeyError):
             break
         else:

@@ -4,7 +4,6 @@ Inspecting a message reads its log entry, so a search is bounded and returns a c
 resumes. It yields to the event loop as it goes.
 """
 
-import asyncio
 import json
 import math
 import time
@@ -22,6 +21,7 @@ from node.broker.queues.browse import START, BrowsedRun, MessageState, Position,
 from node.core import NodeCore
 from node.management.api import errors
 from node.management.api.parsing.models import CommaStrings, Count, LongCount, Model, check_unicode
+from node.management.awaiting import await_readable
 from node.message.properties import BasicProperties
 from node.message.records import Record, read_record
 from node.system.cooperative import yield_if_due
@@ -277,7 +277,7 @@ class Search:
                     continue
                 for run in step:
                     while (messages := self._try_read(run)) is None:
-                        await self._prefetched()
+                        await await_readable(self._core)
                         if self._core.queues.get(self._group) is not machine:
                             return
                     for message in messages:
@@ -295,11 +295,6 @@ class Search:
             return chain([next(messages, None)], messages)
         except ReadPending:
             return None
-
-    async def _prefetched(self) -> None:
-        event = asyncio.Event()
-        self._core.read_waiters.append(event.set)
-        await event.wait()
 
     def _skip(self, step: Sequence[BrowsedRun]) -> bool:
         """Skip a step of ready messages that all precede the requested position. Returns whether it did."""
