@@ -210,7 +210,7 @@ QUEUE_ARGUMENTS: dict[str, QueueArgument] = {
         QueueArgument("x-member-placement-tag", _text),
         _online("x-order-by", _order_by, "order_by", Behaviour.RELEASE_0_5),
         _online("x-retain-acked", _retention, "retain_acked", Behaviour.RELEASE_0_5),
-        _online("x-retain-acked-bytes", _not_negative, "retained_bytes_max", Behaviour.RELEASE_1_0),
+        _online("x-retain-acked-bytes", _not_negative, "history_bytes_max", Behaviour.RELEASE_1_0),
     )
 }
 STREAM_SETTINGS = frozenset({"x-queue-type", "x-max-age", "x-max-length-bytes", "x-consumer-timeout"})
@@ -272,7 +272,7 @@ class Settings:
         max_age: how long a stream keeps a message; see `age_ms`.
         order_by: where a message's key is: `BY_ROUTING_KEY`, `BY_GROUP_ID`, or `BY_HEADER` and a name. Empty: none.
         retain_acked: how long a queue keeps an acknowledged message; see `age_ms`.
-        retained_bytes_max: most bytes of the bodies of such messages, -1: no limit.
+        history_bytes_max: most bytes of the bodies of such messages, -1: no limit.
     """
 
     type: str = "classic"
@@ -294,7 +294,7 @@ class Settings:
     max_age: str = ""
     order_by: str = ""
     retain_acked: str = ""
-    retained_bytes_max: int = -1
+    history_bytes_max: int = -1
 
     @cached_property
     def is_stream(self) -> bool:
@@ -308,7 +308,7 @@ class Settings:
     @cached_property
     def counts_bytes(self) -> bool:
         """Whether the queue knows the sizes of its messages."""
-        return self.bytes_max >= 0 or self.retained_bytes_max >= 0 or self.is_stream
+        return self.bytes_max >= 0 or self.history_bytes_max >= 0 or self.is_stream
 
     @cached_property
     def is_limited(self) -> bool:

@@ -273,8 +273,8 @@ def _of_retention(
         yield Effect.ENDS_RETENTION, text if count == 0 else f"{text}, and {retained} {fate}"
     elif has_retained and new.retain_acked and _is_lower(old.retention_ms or -1, new.retention_ms):
         yield Effect.DROPS_MESSAGES, f"retain-acked {new.retain_acked}: older ones of {retained} are dropped"
-    if has_retained and _is_lower(old.retained_bytes_max, new.retained_bytes_max):
-        limit = f"retain-acked-bytes {new.retained_bytes_max:,}"
+    if has_retained and _is_lower(old.history_bytes_max, new.history_bytes_max):
+        limit = f"retain-acked-bytes {new.history_bytes_max:,}"
         yield Effect.DROPS_MESSAGES, f"{limit}: the oldest of {retained} are dropped if they exceed that"
 
 

@@ -49,6 +49,6 @@ def test_a_run_that_is_handed_over_leads_to_the_same_state_as_one_that_is_put_an
 ) -> None:
     log, expected = read(FOLDER / f"{NEWEST}-shard.txt")
     offered: list[object] = []
-    monkeypatch.setattr("node.broker.queues.engine.hand_over", lambda _queue, run, *_: offered.append(run))
+    monkeypatch.setattr("node.broker.queues.fifo.kind.hand_over", lambda _queue, run, *_: offered.append(run))
     assert replay(GROUPS["shard"], log) == expected
     assert offered

@@ -306,5 +306,7 @@ class Backups(Part):
 
 def _being_read(machine: QueueMachine | MetadataMachine) -> int:
     queues = machine._queues.values() if isinstance(machine, QueueMachine) else ()
-    readers = [each for queue in queues if queue.stream for each in queue.consumers.by_key.values()]
+    readers = [
+        each for queue in queues if queue.settings.is_stream for each in queue.consumers.by_key.values()
+    ]
     return sum(run[3] for each in readers for chunk in each.chunks.values() for _, run in chunk if run[0])

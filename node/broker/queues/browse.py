@@ -100,8 +100,6 @@ def first_waiting(queue: Queue) -> int:
 
     Read-ahead was in the queue a moment ago. So it counts only if nothing else waits.
     """
-    if queue.stream is not None:
-        return 0
     if queue.ready_count:
         return min([index for lane in queue.fronts if (index := lane.first_index)])
     return min([_first_ahead(consumer)[1] for consumer in queue.consumers.reading_ahead.values()], default=0)
@@ -124,12 +122,9 @@ def _ready(queue: Queue, start: Position) -> list[BrowsedRun]:
             runs = [] if begin[2] else lane.returned_from(begin[3:], RUNS_AT_ONCE)
             if runs:
                 return [_browsed((rank, 0, 0, *run[:3]), MessageState.READY, run) for run in runs]
-            if (
-                queue.order is not None
-                and not lane.priority
-                and (batch := _parked(queue.order.parked, begin))
-            ):
-                return batch
+            for parked in () if lane.priority else queue.kind.parked:
+                if batch := _parked(parked, begin):
+                    return batch
             begin = START
         batch = _never_delivered(lane, rank, begin)
         if batch:

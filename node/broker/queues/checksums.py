@@ -68,25 +68,11 @@ def _checksum(queue: Queue) -> int:
             taken & _MASK,
             queue.dedup_window.end_position,
         )
-    if (history := queue.history) is not None:
+    if (history := queue.kind.history) is not None:
         numbers += (history.start, history.end, history.count, history.size_bytes, history.last_ts)
         for extent in islice(history.extents(0), 1):
             _add_run(extent.run, numbers)
-    if queue.replay is not None:
-        numbers += (queue.replay.start, queue.replay.stop, queue.replay.remaining)
-    if queue.stream is not None:
-        numbers += (
-            queue.stream.merged_end,
-            sum([each.offset for each in queue.stream.offsets.values()]) & _MASK,
-        )
-    if (order := queue.order) is not None:
-        numbers += (
-            len(order.busy),
-            len(order.since),
-            order.parked.count,
-            order.parked.end,
-            order.is_rekeying,
-        )
+    numbers += [number & _MASK for number in queue.kind.checksum_numbers()]
     if queue.revision:
         numbers += (queue.revision & _MASK, queue.backfill_pending[0] & _MASK)
     if queue.consumers.pause is not None:

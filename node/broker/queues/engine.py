@@ -4,19 +4,15 @@ A handler changes a queue and then calls `follow_up`: messages expire, consumers
 and entries that no message needs any more are released.
 """
 
-from collections import ChainMap
+from collections import ChainMap, defaultdict
 from collections.abc import Iterable, Mapping
 from itertools import chain
 
-from node.broker.queues import read_ahead, retention
 from node.broker.queues.checkpoint.machine_rows import DirtyQueues
 from node.broker.queues.commands import QueueConfig
+from node.broker.queues.commands.consuming import pairs
 from node.broker.queues.effect_buffer import EffectBuffer
-from node.broker.queues.fifo import basic_get
-from node.broker.queues.fifo.assignment import assign, hand_over
-from node.broker.queues.ordering import dispatch
-from node.broker.queues.ordering.key_order import KeyOrder
-from node.broker.queues.replay import feeding
+from node.broker.queues.kind import Ranges
 from node.broker.queues.state import columns
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.consumer_registry import ConsumerRegistry
@@ -25,8 +21,6 @@ from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.refcounts import EntryRefCounts
 from node.broker.queues.state.runs import Run
 from node.broker.queues.state.timer_heap import TimerHeap
-from node.broker.queues.streams import appending, merging, overtaking, readers
-from node.broker.queues.streams.stream import Stream
 from node.broker.version import Behaviour
 
 ASSIGN_SLICES_MAX = 8192
@@ -41,6 +35,8 @@ class Engine:
     """What the handlers work on. The indexes follow from `queues`, `ended` and `expired`.
 
     Attributes:
+        now: the time of the present entry.
+        slices_left: of its `ASSIGN_SLICES_MAX`.
         expired: uids of queues that ended by themselves, and are still in the metadata.
         ended: the outboxes of queues that have ended, each in an otherwise empty `Queue`. No client reaches them.
         departed: uids of queues that have moved to another shard.
@@ -67,10 +63,10 @@ class Engine:
         self.inbox = inbox
         self.departed: set[int] = set()
         self.dirty = DirtyQueues()
-        self.settled: dict[int, int] = {}
+        self.settled: defaultdict[int, int] = defaultdict(int)
         self.version = self.incarnation = 0
-        self._now = 0
-        self._slices_left = 0
+        self.now = 0
+        self.slices_left = 0
         self.load({}, ())
 
     def load(self, stored: Mapping[int, Queue], expired: Iterable[int]) -> None:
@@ -83,10 +79,8 @@ class Engine:
         self.retimed = {uid: None for uid, queue in queues.items() if queue.is_timed}
         self.rearm()
         self.refcounts = EntryRefCounts(stored.values())
-        self.unfinished = {uid: None for uid, queue in queues.items() if _is_unfinished(queue)}
-        self.to_merge = {
-            uid: None for uid, queue in queues.items() if queue.stream and queue.stream.is_merge_due
-        }
+        self.unfinished = {uid: None for uid, queue in queues.items() if queue.kind.is_unfinished(queue)}
+        self.to_merge = {uid: None for uid, queue in queues.items() if queue.kind.is_merge_due}
         self.with_dead_letters = {uid: None for uid, queue in stored.items() if queue.outbox.run_count}
         self.backfill_pending = {
             uid: queue.backfill_pending for uid, queue in queues.items() if queue.backfill_pending[1]
@@ -109,66 +103,25 @@ class Engine:
         """Start an entry: resume unfinished assignments, and fire the timers that are due."""
         effects = self.effects
         effects.items, effects.deliveries = [], {}
-        self._now = effects.now = now
+        self.now = effects.now = now
         self.version, self.incarnation = version, incarnation
-        self._slices_left = ASSIGN_SLICES_MAX
+        self.slices_left = ASSIGN_SLICES_MAX
         if self.unfinished:
             for uid in sorted(self.unfinished):
                 self.follow_up(self.queues[uid])
         if self.timers.next_ts <= now:
             self._fire_timers()
         # That may have used up the budget. The new commands get their own.
-        self._slices_left = ASSIGN_SLICES_MAX
+        self.slices_left = ASSIGN_SLICES_MAX
 
-    def try_hand_over(self, queue: Queue, run: Run) -> bool:
-        """Deliver a new run that need not wait. False: nothing has changed; put it into the queue and follow up."""
-        consumers = queue.consumers
-        if queue.ready_count or queue.replay or not consumers.with_credit or self._slices_left <= 0:
-            return False
-        if consumers.reading_ahead or consumers.pending_gets or queue.gone:  # work for `follow_up`
-            return False
-        if not hand_over(queue, run, self._now, self.effects.deliver):
-            return False
-        self._slices_left -= 1
-        if queue.is_timed:
-            self.retimed[queue.uid] = None
-        return True
-
-    def follow_up(self, queue: Queue, *, allow_read_ahead: bool = True) -> None:  # noqa: C901 - the hot path
+    def follow_up(self, queue: Queue, *, allow_read_ahead: bool = True) -> None:
         """Serve the consumers of a queue and enforce its rules. Call it after each change to the queue."""
-        if queue.stream is not None:
-            self._follow_up_stream(queue, queue.stream)
-            return
-        if queue.order is not None:
-            self._follow_up_ordered(queue, queue.order)
-            return
-        now, uid, consumers = self._now, queue.uid, queue.consumers
+        now, uid = self.now, queue.uid
         if queue.is_timed:
-            queue.expire(now, is_served=False)
             self.retimed[uid] = None
-        if consumers.pending_gets:
-            self._answer_gets(queue)
-        if queue.replay:
-            self.dirty.touched[uid] = None
-            self._slices_left -= feeding.serve(
-                queue, self._slices_left, now, self.effects.deliver, allow_read_ahead=allow_read_ahead
-            )
-        if queue.ready_count and (consumers.with_credit or consumers.with_read_ahead_credit):
-            self.dirty.touched[uid] = None
-            if self._slices_left > 0 and not queue.replay:
-                allow_read_ahead = allow_read_ahead and read_ahead.is_worthwhile(queue)
-                self._slices_left -= assign(
-                    queue,
-                    self._slices_left,
-                    now,
-                    self.effects.deliver,
-                    allow_read_ahead=allow_read_ahead,
-                    by_stretch=self.version >= Behaviour.RELEASE_0_5,
-                )
-        if (queue.ready_count or queue.replay) and consumers.with_credit:
-            self.unfinished[uid] = None
-        elif uid in self.unfinished:
-            del self.unfinished[uid]
+            if queue.ready_count:
+                queue.expire(now, is_served=False)
+        must_finish = queue.kind.serve(queue, self, allow_read_ahead=allow_read_ahead)
         if queue.ready_count:
             if queue.is_limited:
                 before = queue.ready_count
@@ -176,10 +129,16 @@ class Engine:
                 self.overflowed += before - queue.ready_count
             if queue.is_timed:
                 queue.expire(now, is_served=True)
-        elif consumers.reading_ahead and (consumers.with_credit or consumers.pending_gets):
-            self.starved[uid] = None
+        if must_finish and queue.kind.finish(queue):
+            self.unfinished[uid] = None
+        elif uid in self.unfinished:
+            del self.unfinished[uid]
         if queue.gone or queue.gone_blocks:
-            self._release_gone(queue)
+            self.refcounts.release(queue, queue.gone)
+            queue.gone = []
+            if queue.gone_blocks:
+                self._release_blocks(queue, queue.gone_blocks)
+                queue.gone_blocks = []
         if queue.outbox.run_count:
             self.with_dead_letters[uid] = None
 
@@ -187,105 +146,36 @@ class Engine:
         """Leave the consumers of a changed queue to the next entry."""
         if queue.is_timed:
             self.retimed[queue.uid] = None
-        if _is_unfinished(queue):
+        if queue.kind.is_unfinished(queue):
             self.unfinished[queue.uid] = None
         else:
             self.unfinished.pop(queue.uid, None)
 
-    def _follow_up_ordered(self, queue: Queue, order: KeyOrder) -> None:
-        now, uid = self._now, queue.uid
-        self.dirty.touched[uid] = None
-        if queue.is_timed:
-            queue.expire(now, is_served=False)
-            self.retimed[uid] = None
-        order.forget_settled(queue.in_order)
-        self._slices_left = dispatch.serve(queue, order, self._slices_left, self.effects, self.consumers)
-        if queue.is_limited:
-            before = queue.ready_count
-            queue.enforce_length_limits(now)
-            self.overflowed += before - queue.ready_count
-        if queue.is_timed:
-            queue.expire(now, is_served=True)
-        if not order.busy:  # an empty queue may move, and must have no rows of its order
-            order.forget_settled(queue.in_order)
-        if _is_unfinished(queue):
-            self.unfinished[uid] = None
-        elif uid in self.unfinished:
-            del self.unfinished[uid]
-        if queue.gone or queue.gone_blocks:
-            self._release_gone(queue)
-        if queue.outbox.run_count:
-            self.with_dead_letters[uid] = None
-
-    def _follow_up_stream(self, queue: Queue, stream: Stream) -> None:
-        now, uid, history = self._now, queue.uid, stream.history
-        self.dirty.touched[uid] = None
-        if queue.ready_count:
-            if stream.incarnation != self.incarnation:
-                self.begin_incarnation(queue, stream)
-            appending.append_ready(queue, stream, now)
-        if queue.is_timed:
-            retention.enforce_age(queue, history, now)
-            self.retimed[uid] = None
-        if queue.consumers.changed_names:
-            readers.promote(queue, stream)
-        self._slices_left -= readers.assign(
-            queue, history, self._slices_left, now, refcounts=self.refcounts, assigned=self.effects.deliver
-        )
-        retention.enforce_size(queue, history)  # last, so that a reader at the end gets a message of any size
-        if self.version >= Behaviour.RELEASE_1_0 and (
-            stream.overtaken_ts <= now
-            if stream.overtaken_ts
-            else queue.unacked_count and history.end - history.count > stream.overtaken_end
-        ):
-            overtaking.advance(queue, stream, self.effects)
-            self.retimed[uid] = None
-        if history.start > stream.merged_end if stream.is_merge_due else stream.unweighed < 0:
-            merging.plan(stream)
-        for index, is_listed in (
-            (self.unfinished, _is_unfinished(queue)),
-            (self.to_merge, stream.is_merge_due),
-        ):
-            if is_listed:
-                index[uid] = None
-            elif uid in index:
-                del index[uid]
-        if queue.gone or queue.gone_blocks:
-            self._release_gone(queue)
+    def release(self, consumer: Consumer, queue: Queue, ranges: Ranges) -> list[Run]:
+        """Take deliveries from a consumer that stays. The caller gives them their next place."""
+        before = consumer.unacked
+        match ranges:
+            case first, last:
+                runs = consumer.release(first, last)
+            case _:
+                runs = [run for pair in pairs(ranges) for run in consumer.release(*pair)]
+        if runs:
+            queue.unacked_count -= before - consumer.unacked
+            queue.kind.on_released(runs)
+            queue.consumers.dirty[consumer.key] = None
+            if queue.consumers.reading_ahead:
+                queue.consumers.update_reading_ahead(consumer)
+            self.dirty.touched[queue.uid] = None
+        return runs
 
     def recall_read_ahead(self) -> None:
         """Recall the read-ahead messages that other consumers could have at once."""
         for uid in self.starved:
-            queue = self.queues.get(uid)
-            if queue is None or queue.ready_count or (queue.replay and not queue.consumers.pending_gets):
-                continue
-            consumers = queue.consumers
-            if consumers.with_credit or consumers.pending_gets:
-                self.effects.recall(consumers.reading_ahead, needs_reply=bool(consumers.pending_gets))
+            if uid in self.queues and (queue := self.queues[uid]).kind.is_starved(queue):
+                self.effects.recall(
+                    queue.consumers.reading_ahead, needs_reply=bool(queue.consumers.pending_gets)
+                )
         self.starved = {}
-
-    def _answer_gets(self, queue: Queue) -> None:
-        """Answer the basic.gets that wait for the read-ahead of others, if a message came back or none is left."""
-        consumers = queue.consumers
-        for key, holder in sorted(consumers.pending_gets.items()):
-            if queue.replay:
-                feeding.feed_get(queue, 0)
-            if consumers.pause is not None:
-                value = None
-            elif queue.ready_count:
-                value = basic_get.take(queue, holder, 0, self._now)
-            elif any(other != key for other in consumers.reading_ahead):
-                break
-            else:
-                value = None
-            basic_get.answer(queue, holder, value, self.effects, self.consumers)
-
-    def _release_gone(self, queue: Queue) -> None:
-        self.refcounts.release(queue, queue.gone)
-        queue.gone = []
-        if queue.gone_blocks:
-            self._release_blocks(queue, queue.gone_blocks)
-            queue.gone_blocks = []
 
     def _release_blocks(self, queue: Queue, blocks: Iterable[bytes]) -> None:
         for block in blocks:
@@ -297,7 +187,7 @@ class Engine:
     def rearm(self) -> None:
         """Restore the invariant of `timers` for the queues in `retimed`."""
         for uid in self.retimed:
-            queue = self.queues.get(uid)
+            queue = self.queues[uid] if uid in self.queues else None  # noqa: SIM401 - `get` is a call
             if queue is not None and (due := queue.next_due()) and not 0 < queue.due_ts <= due:
                 queue.due_ts = due
                 self.timers.add(due, uid)
@@ -306,7 +196,7 @@ class Engine:
 
     def _fire_timers(self) -> None:
         due = []
-        while (uid := self.timers.pop_due(self._now)) is not None:
+        while (uid := self.timers.pop_due(self.now)) is not None:
             self.queues[uid].due_ts = 0
             self.retimed[uid] = None
             due.append(uid)
@@ -316,9 +206,9 @@ class Engine:
             self._on_timer(self.queues[uid])
 
     def _on_timer(self, queue: Queue) -> None:
-        now = self._now
-        if (queue.history is not None or queue.order is not None) and not 0 < queue.next_due() <= now:
-            return  # it is early, and a follow-up could change such a queue
+        now = self.now
+        if queue.kind.ignores_early_timers and not 0 < queue.next_due() <= now:
+            return
         self.dirty.touch(queue.uid)
         unused_ms = queue.settings.expires_ms
         if unused_ms and not queue.consumers.attached_count and queue.used_ts + unused_ms <= now:
@@ -326,8 +216,7 @@ class Engine:
                 queue.expire(queue.used_ts + unused_ms, is_served=True)
             self.expire_queue(queue)
             return
-        if queue.history is not None and queue.stream is None:
-            retention.enforce_age(queue, queue.history, now)
+        queue.kind.on_timer(queue, now)
         if queue.delayed.count:
             self.unsaved_runs += queue.release_delayed(now, self._release_budget(queue))
         if not (queue.has_timeouts and self._time_out_overdue(queue) and self.auto_delete(queue)):
@@ -338,7 +227,7 @@ class Engine:
         overdue = [
             consumer
             for consumer in queue.consumers.by_key.values()
-            if consumer.timeout_ms and 0 < consumer.deadline() <= self._now
+            if consumer.timeout_ms and 0 < consumer.deadline() <= self.now
         ]
         for consumer in sorted(overdue, key=lambda each: each.key):
             self.time_out(consumer, queue)
@@ -358,21 +247,14 @@ class Engine:
             self.effects.cancel(consumer)
         runs = queue.release(consumer, 1, consumer.next_id)
         self.consumers.remove(consumer, queue)
-        queue.requeue(runs, failed=False, now=self._now)
+        queue.kind.take_back(queue, runs, failed=False, now=self.now)
         queue.consumers.activate_next()
-
-    def begin_incarnation(self, queue: Queue, stream: Stream) -> None:
-        """Call this before a stream takes its first message in the group's present incarnation."""
-        stream.begin_incarnation(self.incarnation)
-        pinned = [each for each in queue.consumers.by_key.values() if each.is_pinned]
-        for reader in sorted(pinned, key=lambda each: each.number):
-            self.time_out(reader, queue)
 
     # --- the end of a queue ---
 
     def auto_delete(self, queue: Queue) -> bool:
         """Call this when a consumer has left. Returns whether it was the last of an auto-delete queue, which ends."""
-        queue.used_ts = self._now
+        queue.used_ts = self.now
         if queue.consumers.attached_count or not queue.config.auto_delete:
             return False
         self.expire_queue(queue)
@@ -424,12 +306,3 @@ class Engine:
         ):
             index.pop(queue.uid, None)
         self.dirty.drop(queue)
-
-
-def _is_unfinished(queue: Queue) -> bool:
-    consumers = queue.consumers
-    if queue.order is not None:
-        return dispatch.is_unfinished(queue, queue.order)
-    if queue.stream is not None:
-        return bool(consumers.with_credit or consumers.with_read_ahead_credit)
-    return bool((queue.ready_count or queue.replay) and consumers.with_credit)

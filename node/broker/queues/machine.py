@@ -9,6 +9,7 @@ lists the entries that must be kept. The commands of each node arrive exactly on
 `apply` never raises on what a client can cause: it replies with a `Rejection`, or ignores the command.
 """
 
+from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, KeysView, Mapping
 from functools import partial
 from typing import NamedTuple, TypeVar
@@ -31,6 +32,7 @@ from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import admin, reconfigure
 from node.broker.queues.handlers.reconfigure import Backfill
 from node.broker.queues.hollowing.census import Census
+from node.broker.queues.ordering.kind import order_of
 from node.broker.queues.ordering.summary import BusyKey, OrderSummary, busy_keys, summarize_order
 from node.broker.queues.part import Handler, ShardPart, StoredRows
 from node.broker.queues.parts import PARTS
@@ -41,6 +43,7 @@ from node.broker.queues.state.history import History
 from node.broker.queues.state.queue import TIME_MAX
 from node.broker.queues.state.refcounts import EntryRefCounts, LiveSnapshot
 from node.broker.queues.state.runs import COUNT, LOG_INDEX
+from node.broker.queues.streams.kind import stream_of
 from node.broker.queues.streams.overtaking import reference_count
 from node.broker.queues.streams.stream import Stream
 from node.broker.queues.streams.summary import AttachedReader, attached_readers
@@ -220,7 +223,7 @@ class QueueMachine:
         return self._engine.refcounts
 
     def live_snapshot(self) -> LiveSnapshot:
-        being_read = sum([reference_count(each) for each in self._queues.values() if each.stream is not None])
+        being_read = sum([reference_count(each) for each in self._queues.values() if stream_of(each)])
         return LiveSnapshot(self._engine.refcounts, being_read)
 
     def census(self, uses: Mapping[int, int]) -> Census:
@@ -252,30 +255,29 @@ class QueueMachine:
 
     def stream(self, uid: int) -> Stream | None:
         """None: there is no such stream here. Do not change it, or keep it."""
-        queue = self._queues.get(uid)
-        return queue.stream if queue is not None else None
+        return stream_of(self._queues.get(uid))
 
     def history(self, uid: int) -> History | None:
         """Like `stream`, for any queue that keeps messages."""
         queue = self._queues.get(uid)
-        return queue.history if queue is not None else None
+        return queue.kind.history if queue is not None else None
 
     def attached_readers(self, uid: int) -> list[AttachedReader]:
-        queue = self._queues.get(uid)
-        return attached_readers(queue, queue.stream) if queue is not None and queue.stream is not None else []
+        stream = self.stream(uid)
+        return attached_readers(self._queues[uid], stream) if stream is not None else []
 
     def retained(self, uid: int) -> Retained | None:
         queue = self._queues.get(uid)
-        return summarize_retained(queue) if queue is not None and queue.history is not None else None
+        return summarize_retained(queue) if queue is not None else None
 
     def order(self, uid: int) -> OrderSummary | None:
         """None: there is no such ordered queue here."""
-        queue = self._queues.get(uid)
-        return summarize_order(queue.order) if queue is not None and queue.order is not None else None
+        order = order_of(self._queues.get(uid))
+        return summarize_order(order) if order is not None else None
 
     def busy_keys(self, uid: int, count: int) -> list[BusyKey]:
-        queue = self._queues.get(uid)
-        return busy_keys(queue, queue.order, count) if queue is not None and queue.order is not None else []
+        order = order_of(self._queues.get(uid))
+        return busy_keys(self._queues[uid], order, count) if order is not None else []
 
     def consumers_above(self, uid: int, priority: int) -> ConsumerSummary | None:
         queue = self._queues.get(uid)
@@ -295,18 +297,12 @@ class QueueMachine:
     def counts(self, uid: int) -> tuple[int, int, int]:
         """Return (ready, unacked, attached consumers); zeros for a queue that is not here."""
         queue = self._queues.get(uid)
-        if queue is None:
-            return 0, 0, 0
-        waiting = queue.waiting_count
-        if queue.stream is not None:  # what its readers hold is among these
-            return waiting, 0, queue.consumers.attached_count
-        total = queue.unacked_count + queue.ready_count + (queue.replay.remaining if queue.replay else 0)
-        return waiting, total - waiting, queue.consumers.attached_count
+        return (*queue.kind.counts(queue), queue.consumers.attached_count) if queue is not None else (0, 0, 0)
 
     def backlog(self, uid: int) -> tuple[int, int, int]:
         """Like `counts`, but without the messages of a stream, which wait for nobody."""
         counts = self.counts(uid)
-        return (0, 0, counts[2]) if counts[0] and self._queues[uid].stream is not None else counts
+        return (0, 0, counts[2]) if counts[0] and self.stream(uid) else counts
 
     def state(self, uid: int) -> QueueState | Rejection:
         """Return the counts for declare-ok, or `Rejection.NO_QUEUE`."""
@@ -324,22 +320,20 @@ class QueueMachine:
         queue = self._queues.get(uid) or self._engine.ended.get(uid)
         if queue is None:
             return 0
-        return queue.stored_bytes + (queue.stream.history.size_bytes if queue.stream is not None else 0)
+        return queue.stored_bytes + (queue.kind.history.size_bytes if queue.kind.history is not None else 0)
 
     def message_bytes(self, uid: int) -> int | None:
         """Return what `stored_bytes` does. None: the queue has messages whose bytes it has not counted."""
         queue = self._queues.get(uid)
-        if queue is not None and queue.stream is not None:
-            return self.stored_bytes(uid)
         if queue is None or not (
             queue.ready_count
             or queue.unacked_count
             or queue.delayed.count
             or queue.outbox.run_count
-            or (queue.history and queue.history.count)
+            or queue.kind.keeps_messages
         ):
             return 0
-        return queue.stored_bytes if queue.counts_bytes and not queue.backfill_pending[1] else None
+        return self.stored_bytes(uid) if queue.counts_bytes and not queue.backfill_pending[1] else None
 
     def holding(self, indexes: Iterable[int]) -> dict[int, int]:
         """Return uid -> number of messages in these log entries. This is slow, as it scans all messages."""
@@ -348,7 +342,7 @@ class QueueMachine:
         for uid, queue in self._engine.stored.items():
             live = EntryRefCounts([queue])
             count = sum([live.get(index, 0) for index in log_indexes])
-            for reader in queue.consumers.by_key.values() if queue.stream is not None else ():
+            for reader in queue.consumers.by_key.values() if stream_of(queue) else ():
                 for chunk in reader.chunks.values():  # its references stand for no further messages
                     count -= sum([run[COUNT] for _, run in chunk if run[LOG_INDEX] in log_indexes])
             if count:
@@ -358,7 +352,7 @@ class QueueMachine:
     def first_waiting(self, uid: int) -> int:
         """The log index of the oldest message that waits in a queue. 0: there is none."""
         queue = self._queues.get(uid)
-        return first_waiting(queue) if queue is not None else 0
+        return first_waiting(queue) if queue is not None and not stream_of(queue) else 0
 
     def pause(self, uid: int) -> Pause | None:
         """Since when the consumers of a queue are paused, and by whom. None: they are not."""
@@ -385,17 +379,13 @@ class QueueMachine:
         return count
 
     def take_flows(self) -> dict[int, QueueFlow]:
-        """Return by uid the flow of the queues whose consumers have acked messages since the last call.
-
-        A queue is left out if a new message need not wait for all others: it has priorities, or a limit of length.
-        So is one with a replay, which publishers have not caused.
-        """
-        settled, self._engine.settled = self._engine.settled, {}
+        """Return by uid the flow of the queues whose consumers have acked messages since the last call."""
+        settled, self._engine.settled = self._engine.settled, defaultdict(int)
         flows = {}
         for uid, count in settled.items():
             queue = self._queues.get(uid)
-            if queue is not None and queue.settings.is_plain_fifo and not queue.replay:
-                flows[uid] = QueueFlow(count, queue.waiting_count, bool(queue.consumers.with_credit))
+            if queue is not None and (flow := queue.kind.flow(queue, count)) is not None:
+                flows[uid] = flow
         return flows
 
     # --- for the leader ---

@@ -12,14 +12,11 @@ def pending_of(engine: Engine, key: ConsumerKey) -> Pending:
         return Pending.NOTHING
     if not (consumer.has_credit or consumer.has_read_ahead_credit):
         return Pending.HELD
-    if queue.uid in engine.unfinished or (queue.order is not None and queue.order.is_rekeying):
-        return Pending.COMING
-    return Pending.HELD if queue.order is None else Pending.NOTHING  # there, all their keys are busy
+    return Pending.COMING if queue.uid in engine.unfinished else queue.kind.pending
 
 
 def _has_messages_for(consumer: Consumer, queue: Queue) -> bool:
     active = queue.consumers.active
     is_passive = active is not None and active is not consumer and active.attached
-    if is_passive or consumer.is_standby or not (consumer.attached and queue.waiting_count):
-        return False
-    return queue.stream is None or consumer.next_id <= queue.stream.history.end
+    is_served = consumer.attached and not (is_passive or consumer.is_standby)
+    return is_served and queue.kind.has_more_for(queue, consumer)

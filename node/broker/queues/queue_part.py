@@ -10,6 +10,7 @@ from node.broker.queues.checkpoint.layout import OVERFLOW_KEY
 from node.broker.queues.commands import CommandKind
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import acks, admin, consuming, gets, internal, link_consumers, publishing
+from node.broker.queues.kinds import kind_for
 from node.broker.queues.part import Handler, ShardPart, StoredRows
 from node.broker.queues.replay import handlers as replay
 from node.broker.queues.streams import handlers as streams
@@ -88,7 +89,7 @@ class QueuePart(ShardPart):
         engine = self._engine
         origins = {key for key, _ in rows if key[:1] == _OVERFLOW and len(key) == OVERFLOW_KEY.size}
         rows[:] = [row for row in rows if row[0] not in origins]
-        engine.load(*machine_rows.restore(rows, in_blocks=version >= Behaviour.RELEASE_0_4))
+        engine.load(*machine_rows.restore(rows, kind_for, in_blocks=version >= Behaviour.RELEASE_0_4))
         engine.dirty = machine_rows.DirtyQueues(is_started=bool(rows))
         self._saved_overflows = {OVERFLOW_KEY.unpack(key)[1] for key in origins}
         engine.effects.unreported_overflows = set(self._saved_overflows)

@@ -41,8 +41,8 @@ def is_near_timeout(consumer: Consumer, now: int) -> bool:
     return consumer.timeout_ms > 0 and consumer.deadline() <= now + NEAR_TIMEOUT_MS
 
 
-def is_worthwhile(queue: Queue) -> bool:
-    """Whether to assign read-ahead now.
+def is_worthwhile(queue: Queue, count: int) -> bool:
+    """Whether to assign read-ahead now, while `count` messages wait.
 
     In a short queue, a job is better off if it waits for whichever worker is free first. That costs the worker a round,
     which matters only to a fast one.
@@ -55,7 +55,6 @@ def is_worthwhile(queue: Queue) -> bool:
         queue.consumers.with_read_ahead_credit[max(queue.consumers.with_read_ahead_credit)][0].read_ahead
         >= FAST_READ_AHEAD
     )
-    count = queue.ready_count if queue.replay is None else queue.ready_count + queue.replay.remaining
     return is_fast or count > SHORT_COUNT * (queue.consumers.attached_count - 1)
 
 

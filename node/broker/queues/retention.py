@@ -3,7 +3,7 @@
 from typing import Final
 
 from node.broker.queue_arguments import NEVER_REACHED_BYTES, Settings
-from node.broker.queues.state.history import BODIES, HEADS, RETAINED, History
+from node.broker.queues.state.history import BODIES, HEADS, History
 from node.broker.queues.state.queue import Queue
 
 PRECISION: Final = 1024
@@ -16,10 +16,17 @@ def uneven_bytes_max(settings: Settings) -> int:
     return settings.bytes_max // PRECISION if settings.bytes_max >= 0 else NEVER_REACHED_BYTES
 
 
-def enforce_age(queue: Queue, history: History, now: int) -> None:
-    age_ms = queue.settings.retention_ms or history.kept_ms
-    if history.first_ts + age_ms <= now and history.start < (end := queue.ageing_end(history)):
-        truncate(queue, history, min(history.position_at(now - age_ms + 1), end))
+def next_due(history: History, age_ms: int, end: int) -> int:
+    """When the first message before the position `end` is too old. 0: there is none."""
+    # On whole seconds, or an idle queue would need an entry for each message that ages.
+    return -(-(history.first_ts + age_ms) // 1000) * 1000 if history.start < end else 0
+
+
+def aged_end(history: History, age_ms: int, end: int, now: int) -> int:
+    """The position, at most `end`, before which the messages are too old. 0: none is."""
+    if history.first_ts + age_ms <= now and history.start < end:
+        return min(history.position_at(now - age_ms + 1), end)
+    return 0
 
 
 def enforce_size(queue: Queue, history: History) -> None:
@@ -31,33 +38,10 @@ def enforce_size(queue: Queue, history: History) -> None:
         truncate(queue, history, history.position_behind(excess, HEADS))
 
 
-def enforce_retained_bytes(queue: Queue, history: History) -> None:
-    """The limit does not wait for a replay, which ends if it loses a message. Or a tenant could hold it off."""
-    if 0 <= (bytes_max := queue.settings.retained_bytes_max) < history.retained_bytes:
-        truncate(queue, history, history.position_behind(history.retained_bytes - bytes_max, RETAINED))
-
-
-def follow_settings(queue: Queue, history: History, before: Settings) -> None:
-    """What a queue has retained outlives the setting: another policy may have displaced that by accident."""
-    if queue.settings.retain_acked:
-        history.kept_ms = 0
-    elif before.retain_acked and history.count:
-        history.kept_ms = before.retention_ms
-    enforce_retained_bytes(queue, history)
-
-
 def truncate(queue: Queue, history: History, position: int) -> int:
     """Drop the messages before a position, and return their number."""
     before = history.count
-    if (replay := queue.replay) is not None and replay.start < position:
-        lost = history.count_between(replay.start, min(position, replay.stop))
-        replay.remaining, replay.total = replay.remaining - lost, replay.total - lost
-        replay.upcoming, replay.upcoming_count = [], 0
-        if not replay.remaining:
-            queue.end_replay()
     runs, blocks = history.drop_before(position)
     queue.gone += runs
     queue.gone_blocks += blocks
-    if not history.count and queue.replay is None:
-        history.kept_ms = 0
     return before - history.count

@@ -171,7 +171,7 @@ def test_history_joins_what_is_acked_one_by_one_within_a_second():
     scene.ack()
     scene.wait(1000)
     scene.drain()
-    assert [extent.end for extent in scene.queue.history.extents(0)] == [1, 10]
+    assert [extent.end for extent in scene.queue.kind.history.extents(0)] == [1, 10]
 
 
 def test_history_drops_messages_by_the_age_of_their_ack():

@@ -10,6 +10,7 @@ from cluster.replication.group import Group
 from cluster.types import Entry
 from node.broker.queues import read_ahead
 from node.broker.queues.machine import QueueMachine
+from node.broker.queues.ordering.kind import order_of
 from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import (
@@ -23,6 +24,7 @@ from node.broker.queues.state.runs import (
     size_of,
 )
 from node.broker.queues.streams import readers
+from node.broker.queues.streams.kind import stream_of
 from node.core import NodeCore
 from tests.broker.queues.whole_state import state_bytes
 from tests.sim.checks.history import Violation
@@ -148,8 +150,8 @@ def audit(who: str, machine: QueueMachine) -> None:
         for consumer in queue.consumers.by_key.values():
             runs = [run for chunk in consumer.chunks.values() for _, run in chunk]
             own: set[tuple[int, int, int]] = set()  # each reader of a stream has its own references
-            overtaken = [run for run in runs if queue.stream is not None and run[LOG_INDEX] == NO_ENTRY]
-            count = _place(who, uid, runs[len(overtaken) :], seen if queue.stream is None else own)
+            overtaken = [run for run in runs if stream_of(queue) is not None and run[LOG_INDEX] == NO_ENTRY]
+            count = _place(who, uid, runs[len(overtaken) :], seen if stream_of(queue) is None else own)
             count += sum(run[COUNT] for run in overtaken)
             references.update([index for index, _, _ in own])
             if count != consumer.unacked:
@@ -183,21 +185,21 @@ def audit(who: str, machine: QueueMachine) -> None:
 
 
 def _ready(queue: Queue) -> list[Run]:
-    parked = [run for _, run in queue.order.parked.items()] if queue.order is not None else []
+    parked = [run for each in queue.kind.parked for _, run in each.items()]
     return parked + [run for lane in queue.lanes.values() for run in (*lane.runs(), *lane.returned)]
 
 
 def _keys(who: str, machine: QueueMachine, queue: Queue) -> None:
     """The busy keys are those that are out, and no consumer with credit waits beside a message with another key."""
-    if queue.order is None or queue.order.is_rekeying:
+    if (order := order_of(queue)) is None or order.is_rekeying:
         return
     out = [run for _, run in queue.delayed if run[RETURNS]]
     out += [
         run for each in queue.consumers.by_key.values() for chunk in each.chunks.values() for _, run in chunk
     ]
     busy = Counter(key_of(run) for run in out for _ in range(run[COUNT]))
-    if dict(busy) != queue.order.busy:
-        raise Violation("busy keys", f"{who}: {queue.order.busy}, not {dict(busy)}")
+    if dict(busy) != order.busy:
+        raise Violation("busy keys", f"{who}: {order.busy}, not {dict(busy)}")
     is_idle = queue.consumers.with_credit and not (queue.base.returned or machine.leader_tasks().unfinished)
     if is_idle and any(key_of(run) not in busy for run in _ready(queue)):
         raise Violation("service", f"{who}: a free key waits")
@@ -205,7 +207,7 @@ def _keys(who: str, machine: QueueMachine, queue: Queue) -> None:
 
 def _history(who: str, queue: Queue) -> list[Run]:
     """Recount the history of a queue, and return its runs."""
-    history = queue.history
+    history = queue.kind.history
     if history is None:
         return []
     extents = list(history.extents(0))
@@ -213,8 +215,8 @@ def _history(who: str, queue: Queue) -> list[Run]:
     if found != (history.count, history.size_bytes):
         raise Violation("counts", f"{who} keeps {found}, not {history.count, history.size_bytes}")
     found = (sum(each.head_bytes for each in extents), size_of(each.run for each in extents))
-    if found != (history.head_bytes, history.retained_bytes):
-        raise Violation("counts", f"{who} keeps {found}, not {history.head_bytes, history.retained_bytes}")
+    if found != (history.head_bytes, history.acked_bytes):
+        raise Violation("counts", f"{who} keeps {found}, not {history.head_bytes, history.acked_bytes}")
     return [each.run for each in extents]
 
 
@@ -271,8 +273,8 @@ def _service(who: str, queue: Queue) -> None:
         raise Violation("pause", f"{who} serves consumers although it is paused")
     if queue.consumers.pause is None and not queue.settings.single_active:
         for taker in queue.consumers.by_key.values():
-            if queue.stream is not None:
-                history = queue.stream.history
+            if stream_of(queue) is not None:
+                history = queue.kind.history
                 is_at_end = taker.next_id > history.end or not history.count
                 if taker.is_standby or is_at_end or taker.unacked >= readers.WINDOW_MAX:
                     continue

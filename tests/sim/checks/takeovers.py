@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from typing import Any
 from unittest.mock import patch
 
-from node.broker.queues import engine
+from node.broker.queues.fifo import kind as fifo
 from node.broker.queues.replay import feeding
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.queue import Queue
@@ -48,7 +48,7 @@ class Takeovers:
             return original_hold_all(consumer, runs)
 
         with (
-            patch.multiple(engine, assign=serving(engine.assign), hand_over=serving(engine.hand_over)),
+            patch.multiple(fifo, assign=serving(fifo.assign), hand_over=serving(fifo.hand_over)),
             patch.object(feeding, "assign", serving(feeding.assign)),
             patch.object(Queue, "take", serving(Queue.take)),
             patch.multiple(Consumer, hold=hold, hold_all=hold_all),

@@ -106,11 +106,11 @@ class Rekeyer(Actor):
         if node.paused or record is None or record.group not in core.shards:
             return
         queue = core.shards[record.group]._queues.get(record.uid)
-        if queue is None or queue.order is None or not core.has_version(METADATA_GROUP, KeyOrder.since):
+        if queue is None or not queue.kind.parked or not core.has_version(METADATA_GROUP, KeyOrder.since):
             return
         if queue.settings.order_by != record.settings.order_by:
             core.submit(record.group, arguments_command(core.metadata, record.uid, 0))
-        elif count < CHANGES_MAX and queue.order.parked.count and self.rng.random() < 0.3:
+        elif count < CHANGES_MAX and queue.kind.order.parked.count and self.rng.random() < 0.3:
             run.changes["changes of a key"] += 1
             arguments = {"x-order-by": f"header:{HEADERS[(count + 1) % 2]}"}
             core.submit(METADATA_GROUP, changes.change_queue(0, "/", KeyOrder.name, arguments))

@@ -29,8 +29,8 @@ from cluster.replication.transient_group import TransientProxy
 from cluster.types import Configuration, EntryKind, SnapshotMeta
 from node.broker.errors import UnknownCommand
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.queues import engine
 from node.broker.queues.commands import framing, publishing
+from node.broker.queues.fifo import kind as fifo
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import consumer
 from node.broker.queues.state.queue import Queue
@@ -311,7 +311,7 @@ def transient_batches_are_not_resent(patch: Patch) -> None:
 
 def consumers_stand_in_no_order(patch: Patch) -> None:
     """A set instead of a line: which consumer is served depends on where objects lie in memory."""
-    original = engine.assign
+    original = fifo.assign
 
     def assign(which: Queue, slices_max: int, now: int, assigned: Any, **flags: bool) -> int:
         for priority, line in which.consumers.with_credit.items():
@@ -320,7 +320,7 @@ def consumers_stand_in_no_order(patch: Patch) -> None:
             )
         return original(which, slices_max, now, assigned, **flags)
 
-    patch.setattr(engine, "assign", assign)
+    patch.setattr(fifo, "assign", assign)
 
 
 def apply_reads_the_clock(patch: Patch) -> None:
@@ -359,7 +359,7 @@ def returned_messages_go_to_the_end(patch: Patch) -> None:
 
 def windows_are_passed_by_one(patch: Patch) -> None:
     """A consumer is assigned one message more than its window."""
-    original = engine.assign
+    original = fifo.assign
 
     def assign(which: Queue, *rest: Any, **flags: bool) -> int:
         consumers = [holder for line in which.consumers.with_credit.values() for holder in line]
@@ -370,7 +370,7 @@ def windows_are_passed_by_one(patch: Patch) -> None:
             holder.window -= 1
         return given
 
-    patch.setattr(engine, "assign", assign)
+    patch.setattr(fifo, "assign", assign)
 
 
 def a_settled_range_is_one_too_long(patch: Patch) -> None:

@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from node.broker.queues.handlers import reconfigure
+from node.broker.queues.kind import Kind
 from node.broker.queues.ordering import dispatch
 from node.broker.queues.ordering import rows as key_orders
 from node.broker.queues.state.lane import Lane
@@ -35,8 +36,8 @@ def a_retry_frees_its_key(patch: Patch) -> None:
 
     def delay(queue: Queue, run: Run, due: int) -> None:
         original(queue, run, due)
-        if queue.order is not None and run[RETURNS]:
-            queue.order.unlock([run])
+        if run[RETURNS]:
+            queue.kind.on_released([run])
 
     patch.setattr(Queue, "delay", delay)
     patch.setattr(Queue, "mark_undelayed", lambda *_: None)
@@ -46,9 +47,9 @@ def a_lost_consumer_keeps_its_keys(patch: Patch) -> None:
     original = Queue.release
 
     def release(queue: Queue, *values: Any) -> list[Run]:
-        order, queue.order = queue.order, None
+        kind, queue.kind = queue.kind, Kind()
         runs = original(queue, *values)
-        queue.order = order
+        queue.kind = kind
         return runs
 
     patch.setattr(Queue, "release", release)

@@ -10,7 +10,8 @@ from node.broker.queues import commands
 from node.broker.queues.checkpoint import layout
 from node.broker.queues.commands.framing import HEAD
 from node.broker.queues.engine import Engine
-from node.broker.queues.handlers import message_ops, publishing, reconfigure
+from node.broker.queues.fifo.kind import FifoKind
+from node.broker.queues.handlers import message_ops, reconfigure
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import lane
 from node.broker.queues.state.consumer import Consumer
@@ -211,12 +212,12 @@ def dedup_ids_are_forgotten_at_restore(patch: Patch) -> None:
 @needs(features.Dedup)
 def dedup_ids_are_ignored(patch: Patch) -> None:
     """What is sent again is there twice."""
-    original = publishing.admit
+    original = FifoKind.admit
 
     def admit(queue: Any, run: Any, options: Any, *rest: Any) -> Any:
         return original(queue, run, options and options._replace(dedup_ids=()), *rest)
 
-    patch.setattr(publishing, "admit", admit)
+    patch.setattr(FifoKind, "admit", staticmethod(admit))
 
 
 @needs(features.Priorities)

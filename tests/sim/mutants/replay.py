@@ -5,30 +5,31 @@ from typing import Any
 import pytest
 
 from node.broker.queues.checkpoint import histories
-from node.broker.queues.replay import feeding, retaining
+from node.broker.queues.replay import feeding, kind
+from node.broker.queues.replay.replay import NO_REPLAY
 from node.broker.queues.state.history import History
 
 Patch = pytest.MonkeyPatch
 
 
 def replay_takes_what_is_acked_again(patch: Patch) -> None:
-    original = retaining.retain
+    original = kind.ReplayableKind.keep
 
-    def retain(queue: Any, runs: Any, now: int) -> None:
-        original(queue, runs, now)
-        if (replay := queue.replay) is not None:
-            replay.remaining += queue.history.end - replay.stop
-            replay.stop = queue.history.end
+    def keep(own: Any, *rest: Any) -> None:
+        original(own, *rest)
+        if (replay := own.replay).remaining:
+            replay.remaining += own.history.end - replay.stop
+            replay.stop = own.history.end
 
-    patch.setattr(retaining, "retain", retain)
+    patch.setattr(kind.ReplayableKind, "keep", keep)
 
 
 def replay_is_not_marked_redelivered(patch: Patch) -> None:
-    patch.setattr(retaining, "as_retained", lambda run: run)
+    patch.setattr(kind, "as_acked", lambda run: run)
 
 
 def replay_is_overtaken_by_basic_get(patch: Patch) -> None:
-    patch.setattr(feeding, "feed_get", lambda _queue, more: more)
+    patch.setattr(feeding, "feed_get", lambda _queue, _replay, more: more)
 
 
 def replay_counts_the_gaps_of_earlier_ones(patch: Patch) -> None:
@@ -40,7 +41,7 @@ def replay_ends_with_a_restart(patch: Patch) -> None:
 
     def read(queue: Any, *row: Any) -> None:
         original(queue, *row)
-        queue.replay = None
+        queue.kind.replay = NO_REPLAY
 
     patch.setattr(histories, "read", read)
 

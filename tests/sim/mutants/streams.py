@@ -10,6 +10,7 @@ from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.history import Extent, History
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.streams import merging, readers
+from node.broker.queues.streams.kind import stream_of
 from node.broker.queues.streams.stream import Stream
 from node.control import leader_tasks, merger
 from node.message import codec
@@ -92,8 +93,8 @@ def stored_offsets_are_not_saved(patch: Patch) -> None:
     original = histories.add_changes
 
     def add_changes(queue: Queue, rows: Any) -> None:
-        if queue.stream is not None:
-            queue.stream.dirty_offsets.clear()
+        if stream := stream_of(queue):
+            stream.dirty_offsets.clear()
         original(queue, rows)
 
     patch.setattr(histories, "add_changes", add_changes)
@@ -111,7 +112,7 @@ def an_empty_stream_counts_as_drained(patch: Patch) -> None:
     patch.setattr(
         Queue,
         "is_drained",
-        lambda queue: original(queue) if queue.stream is None else not queue.waiting_count,
+        lambda queue: original(queue) if stream_of(queue) is None else not queue.waiting_count,
     )
 
 

@@ -5,7 +5,7 @@ from contextlib import AbstractContextManager
 from typing import Any
 from unittest.mock import patch
 
-from node.broker.queues import engine
+from node.broker.queues.fifo import kind as fifo
 from node.broker.queues.state.queue import Queue
 from node.broker.version import Behaviour
 from tests.sim.checks.history import require
@@ -22,7 +22,7 @@ class Amqp10(Part):
 
     def patches(self) -> AbstractContextManager[object]:
         return patch.multiple(
-            engine, assign=_within_windows(engine.assign), hand_over=_within_windows(engine.hand_over)
+            fifo, assign=_within_windows(fifo.assign), hand_over=_within_windows(fifo.hand_over)
         )
 
     def cast(self) -> list[Actor]:

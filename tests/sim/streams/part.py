@@ -200,7 +200,7 @@ class Streams(Part):
         self._read_all()
         self.stream.check_confirmed()
         self.run.until(
-            lambda: not any(each.stream and each.stream.is_merge_due for each in self._replicas()),
+            lambda: not any(each.kind.is_merge_due for each in self._replicas()),
             "the merges end",
             CATCH_UP_MS,
         )
@@ -223,7 +223,7 @@ class Streams(Part):
 
         def is_stored() -> bool:
             stream = self.stream
-            stored = [each.stream.offsets.get(b"ann") for each in self._replicas() if each.stream]
+            stored = [each.kind.stream.offsets.get(b"ann") for each in self._replicas()]
             return all(each and not stream.wanted(each.offset, stream.end, ()) for each in stored)
 
         self.run.until(

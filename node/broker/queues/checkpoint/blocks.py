@@ -14,11 +14,10 @@ from node.broker.queues.checkpoint.layout import (
     READY_BLOCK,
     Rows,
 )
-from node.broker.queues.ordering import rows as key_orders
+from node.broker.queues.kind import Blocks
 from node.broker.queues.state import columns, dead_letter_outbox, packed
 from node.broker.queues.state.delayed import DUE, Remainder
 from node.broker.queues.state.queue import Queue
-from node.broker.version import Behaviour
 
 TAKEN = struct.Struct(">I")
 
@@ -45,9 +44,9 @@ def saved_keys(queue: Queue) -> list[bytes]:
     return [key for key, _ in all_rows(queue)]
 
 
-def pack(queue: Queue, version: int) -> dict[tuple[int, int], dict[int, bytes]]:
+def pack(queue: Queue, version: int) -> Blocks:
     """Pack the runs of a queue. Returns the values of the rows with blocks, in the form of `Queue.saved_blocks`."""
-    values = {}
+    values = queue.kind.blocks(version)
     for lane in queue.lanes.values():
         lane.pack()
         values[READY_BLOCK, lane.priority] = dict(lane.packed)
@@ -59,10 +58,6 @@ def pack(queue: Queue, version: int) -> dict[tuple[int, int], dict[int, bytes]]:
     if queue.outbox.run_count:
         queue.outbox.pack()
         values[DEAD_LETTER_BLOCK, 0] = dict(queue.outbox.blocks)
-    if queue.order is not None:
-        values |= key_orders.values_of(queue.order)
-        if version >= Behaviour.RELEASE_1_0:
-            values |= key_orders.index_of(queue.order)
     return {section: by_number for section, by_number in values.items() if by_number}
 
 
@@ -92,12 +87,7 @@ def restore(queue: Queue) -> None:
             elif section == DEAD_LETTER_BLOCK:
                 queue.outbox.add_block(number, checked(block, dead_letter_outbox.FIELDS))
                 queue.stored_bytes += packed.size_of(block)
-            elif (section, priority) == key_orders.PARKED_RUNS:
-                _count_ready(queue, checked(block, packed.FIELDS))
-            elif (section, priority) == key_orders.SINCE:
-                checked(block, 2)
-    if queue.order is not None:
-        key_orders.restore(queue, queue.order)
+    queue.kind.restore_blocks(queue)
 
 
 def checked(block: bytes, fields: int) -> bytes:
@@ -108,10 +98,10 @@ def checked(block: bytes, fields: int) -> bytes:
 
 def put_ready(queue: Queue, priority: int, number: int, block: bytes) -> None:
     queue.lane(priority).put_packed(number, block)
-    _count_ready(queue, block)
+    count_ready(queue, block)
 
 
-def _count_ready(queue: Queue, block: bytes) -> None:
+def count_ready(queue: Queue, block: bytes) -> None:
     size_bytes = packed.size_of(block)
     queue.ready_count += packed.message_count(block)
     queue.ready_bytes += size_bytes

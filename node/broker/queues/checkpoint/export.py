@@ -5,6 +5,7 @@ import zlib
 
 from node.broker.queues.checkpoint import machine_rows
 from node.broker.queues.commands import MalformedCommand
+from node.broker.queues.kinds import kind_for
 from node.broker.queues.state.queue import Queue
 
 _NUMBER = struct.Struct(">I")
@@ -26,7 +27,9 @@ def import_queue(uid: int, exported: bytes) -> Queue:
         start = at + _NUMBER.size
         at = start + _NUMBER.unpack_from(exported, at)[0]
         parts.append(exported[start:at])
-    queue = machine_rows.restore(zip(parts[::2], parts[1::2], strict=True), in_blocks=True)[0].get(uid)
+    queue = machine_rows.restore(zip(parts[::2], parts[1::2], strict=True), kind_for, in_blocks=True)[0].get(
+        uid
+    )
     if queue is None:
         raise MalformedCommand
     queue.saved_consumers, queue.saved_pause = {}, None

@@ -2,11 +2,13 @@
 
 import struct
 from collections import deque
-from collections.abc import Iterator
-from typing import NamedTuple
+from collections.abc import Callable, Iterator
+from typing import Any, NamedTuple
 
+from node.broker.queue_arguments import Settings
 from node.broker.queues.checkpoint.layout import ROW_VERSION
 from node.broker.queues.commands import QueueConfig
+from node.broker.queues.kind import Kind
 from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.queues.state.consumer_set import RoundRobin
 from node.broker.queues.state.queue import Queue
@@ -20,6 +22,9 @@ MEMBER = struct.Struct(">HQ")
 EXTENSION = struct.Struct(">QQQ")
 """Revision, first and last entry to backfill; `with_read_ahead_credit` follows. A header has this part only if the
 queue's arguments were changed online, or if consumers have read-ahead credit."""
+
+KindFor = Callable[[Settings], Kind[Queue, Any]]
+"""`kinds.kind_for`. The kinds import these modules."""
 
 
 class ConsumerOrder(NamedTuple):
@@ -54,14 +59,15 @@ def encode(queue: Queue) -> bytes:
     return b"".join(parts)
 
 
-def decode(uid: int, value: bytes, *, in_blocks: bool) -> tuple[Queue, ConsumerOrder]:
+def decode(uid: int, value: bytes, kind_for: KindFor, *, in_blocks: bool) -> tuple[Queue, ConsumerOrder]:
     version, ever, next_number, used_ts, origin, active, config_bytes, lanes, rotations = (
         HEADER_VALUE.unpack_from(value)
     )
     if version != ROW_VERSION:
         raise ValueError(f"row of queue {uid} has version {version}, this is {ROW_VERSION}")
     at = HEADER_VALUE.size + config_bytes
-    queue = Queue(uid, QueueConfig.decode(value[HEADER_VALUE.size : at]), is_in_blocks=in_blocks)
+    config = QueueConfig.decode(value[HEADER_VALUE.size : at])
+    queue = Queue(uid, config, kind_for(config.settings), is_in_blocks=in_blocks)
     queue.consumers.attached_ever, queue.outbox.next_number, queue.used_ts = ever, next_number, used_ts
     order = ConsumerOrder((origin, active) if origin else None, {}, {})
     for _ in range(lanes + 1):

@@ -96,7 +96,9 @@ def state_bytes(queues: Mapping[int, Queue], expired: Mapping[int, None]) -> byt
     return b"".join(parts)
 
 
-def restore(rows: Iterable[tuple[bytes, bytes]], *, in_blocks: bool) -> tuple[dict[int, Queue], list[int]]:
+def restore(
+    rows: Iterable[tuple[bytes, bytes]], kind_for: header.KindFor, *, in_blocks: bool
+) -> tuple[dict[int, Queue], list[int]]:
     """Return the queues by uid, and the uids of expired queues.
 
     Args:
@@ -119,7 +121,7 @@ def restore(rows: Iterable[tuple[bytes, bytes]], *, in_blocks: bool) -> tuple[di
         elif key[:1] == b"Q":
             _, uid, section = QUEUE_KEY.unpack_from(key)
             if section == HEADER:
-                queues[uid], orders[uid] = header.decode(uid, value, in_blocks=in_blocks)
+                queues[uid], orders[uid] = header.decode(uid, value, kind_for, in_blocks=in_blocks)
             else:
                 _read_section(queues[uid], section, key, value, decoder)
         else:

@@ -7,6 +7,7 @@ import struct
 from collections.abc import Iterator
 from itertools import islice
 
+from cluster.replication.version import FIRST
 from node.broker.queues.checkpoint import layout
 from node.broker.queues.checkpoint.blocks import put_ready
 from node.broker.queues.checkpoint.layout import (
@@ -22,7 +23,6 @@ from node.broker.queues.checkpoint.layout import (
     chunk_count,
     encode_runs,
 )
-from node.broker.queues.ordering import rows as key_orders
 from node.broker.queues.state import columns
 from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeathReason
 from node.broker.queues.state.lane import Lane
@@ -42,11 +42,9 @@ def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
         yield DELAYED_KEY.pack(b"Q", uid, DELAYED, due, *run[:3]), encode_runs((run,))
     for first, dead_letter in queue.outbox:
         yield NUMBER_KEY.pack(b"Q", uid, DEAD_LETTER, first), _dead_letter_value(dead_letter)
-    if queue.order is not None:  # only for `state_bytes`: such a queue is stored in blocks
-        for section, values in key_orders.values_of(queue.order).items():
-            yield from [
-                (LANE_KEY.pack(b"Q", uid, *section, number), value) for number, value in values.items()
-            ]
+    # A kind with blocks is never stored in these rows, but `state_bytes` needs them.
+    for section, values in queue.kind.blocks(FIRST).items():
+        yield from [(LANE_KEY.pack(b"Q", uid, *section, number), value) for number, value in values.items()]
 
 
 def add_changes(queue: Queue, rows: Rows) -> None:

@@ -1,15 +1,14 @@
 """basic.get: a client takes one message. If it polls again and again, it gets read-ahead."""
 
 from node.broker.effects import GetResult, Reply, Slice
-from node.broker.queues.effect_buffer import EffectBuffer
+from node.broker.queues.engine import Engine
 from node.broker.queues.read_ahead import may_read_ahead
 from node.broker.queues.state.consumer import Consumer
-from node.broker.queues.state.consumer_registry import ConsumerRegistry
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, FAILURES, FIRST, LOG_INDEX, OFFSET, RETURNS, Run
 
 
-def take(queue: Queue, holder: Consumer, more: int, now: int) -> GetResult:
+def take(queue: Queue, holder: Consumer, more: int, now: int) -> tuple[Slice, tuple[Slice, ...]]:
     """Take the next message, and up to `more` as the holder's read-ahead. The queue must have a ready message."""
     if more or holder.read_ahead:
         holder.window = holder.unacked
@@ -21,7 +20,7 @@ def take(queue: Queue, holder: Consumer, more: int, now: int) -> GetResult:
     holder.read_ahead = sum([piece.count for piece in ahead])
     queue.consumers.update_reading_ahead(holder)
     queue.consumers.dirty[holder.key] = None
-    return GetResult(first, queue.waiting_count - holder.read_ahead, tuple(ahead))
+    return first, tuple(ahead)
 
 
 def hold(queue: Queue, holder: Consumer, run: Run) -> Slice:
@@ -31,17 +30,19 @@ def hold(queue: Queue, holder: Consumer, run: Run) -> Slice:
     return Slice(run[LOG_INDEX], run[OFFSET], run[FIRST], run[COUNT], first_id, run[RETURNS] > 0, attempts)
 
 
-def answer(
-    queue: Queue,
-    holder: Consumer,
-    result: GetResult | None,
-    effects: EffectBuffer,
-    registry: ConsumerRegistry,
-) -> None:
+def wait(queue: Queue, holder: Consumer, request_id: int, engine: Engine) -> None:
+    """Leave the answer to a follow-up."""
+    holder.request_id = request_id
+    queue.consumers.pending_gets[holder.key] = holder
+    queue.consumers.dirty[holder.key] = None
+    engine.follow_up(queue)
+
+
+def answer(queue: Queue, holder: Consumer, result: GetResult | None, engine: Engine) -> None:
     """Reply to one of the `pending_gets`."""
-    effects.add(holder.key[0], Reply(holder.request_id, result))
+    engine.effects.add(holder.key[0], Reply(holder.request_id, result))
     holder.request_id = 0
     del queue.consumers.pending_gets[holder.key]
     queue.consumers.dirty[holder.key] = None
     if not holder.unacked:
-        registry.remove(holder, queue)
+        engine.consumers.remove(holder, queue)

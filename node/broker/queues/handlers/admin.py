@@ -2,7 +2,6 @@
 
 from cluster.replication.state_machine import Meta
 from node.broker.effects import QueueState, Rejection
-from node.broker.queues import retention
 from node.broker.queues.commands.admin import (
     decode_backfill,
     decode_change_queue,
@@ -14,7 +13,7 @@ from node.broker.queues.commands.admin import (
 from node.broker.queues.commands.framing import decode_pair
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import message_ops, reconfigure
-from node.broker.queues.ordering import rekeying
+from node.broker.queues.kinds import kind_for
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.queue import Queue
 from node.broker.version import Behaviour
@@ -25,7 +24,9 @@ def create_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
     # An expired queue is not created again: it is on its way out of the metadata. Nor is one that has moved.
     if uid not in engine.queues and uid not in engine.expired and uid not in engine.departed:
         config = config.with_arguments(config.arguments, engine.version)
-        created = Queue(uid, config, is_in_blocks=engine.version >= Behaviour.RELEASE_0_4)
+        created = Queue(
+            uid, config, kind_for(config.settings), is_in_blocks=engine.version >= Behaviour.RELEASE_0_4
+        )
         if uid in engine.ended:  # its deletion has not reached the metadata
             engine.replace(engine.ended[uid], created)
         else:
@@ -59,12 +60,9 @@ def upgrade_queues(engine: Engine, meta: Meta) -> None:
 def _change(engine: Engine, queue: Queue, revision: int, arguments: bytes, meta: Meta) -> None:
     before = queue.settings
     reconfigure.change(queue, revision, queue.config.with_arguments(arguments, engine.version), meta)
-    if queue.history is not None and engine.version >= Behaviour.RELEASE_1_0:
-        retention.follow_settings(queue, queue.history, before)
-    if queue.settings.order_by not in (
-        "",
-        before.order_by,
-    ):  # what was not sent yet must follow the new order
+    if engine.version >= Behaviour.RELEASE_1_0:
+        queue.kind.follow_settings(queue, before)
+    if queue.settings.order_by not in ("", before.order_by):  # what was not sent must follow the new order
         engine.effects.recall(queue.consumers.by_key, needs_reply=False, is_all=True)
     _reconfigured(engine, queue)
 
@@ -74,10 +72,7 @@ def backfill(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> No
     queue = engine.queues.get(uid)
     if queue is not None and revision == queue.revision:
         reconfigure.backfill(queue, last, entry_traits)
-        if queue.order is not None and queue.order.is_rekeying and not queue.backfill_pending[1]:
-            rekeying.finish(queue, queue.order, meta.ts)
-        if queue.history is not None:
-            retention.enforce_retained_bytes(queue, queue.history)
+        queue.kind.on_backfilled(queue, meta.ts)
         engine.unsaved_runs += len(entry_traits)
         _reconfigured(engine, queue)
 
@@ -119,14 +114,7 @@ def purge(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
         engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
         return
     purged = queue.waiting_count
-    if queue.stream is not None:
-        retention.truncate(queue, queue.stream.history, queue.stream.history.end)
-    else:
-        queue.end_replay()
-        queue.drop_ready()
-        for key, consumer in sorted(queue.consumers.reading_ahead.items()):
-            consumer.purged = consumer.next_id - 1
-            queue.consumers.dirty[key] = None
+    queue.kind.purge(queue)
     engine.effects.recall(queue.consumers.reading_ahead, needs_reply=True)
     engine.dirty.touch(uid)
     engine.follow_up(queue)

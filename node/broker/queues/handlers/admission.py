@@ -1,6 +1,6 @@
 """Admits new messages under the rules of a queue: deduplication, expiry, delay, length limits.
 
-Plain messages for a queue without such rules bypass this module.
+Plain messages for a queue without such rules bypass this module. A stream uses only some of its steps.
 """
 
 from collections.abc import Callable, Sequence
@@ -9,7 +9,6 @@ from operator import add, ne, sub
 
 from node.broker.queues.commands import MessageOptions, Range
 from node.broker.queues.commands.links import LINKED
-from node.broker.queues.commands.publishing import records_bytes
 from node.broker.queues.engine import Engine
 from node.broker.queues.ordering.keys import by_key, read_hashes
 from node.broker.queues.state.dead_letter_outbox import DeathReason
@@ -18,7 +17,6 @@ from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import (
     COUNT,
     FIRST,
-    KEY_SHIFT,
     OFFSET,
     SIZE,
     TRAITS,
@@ -28,8 +26,6 @@ from node.broker.queues.state.runs import (
     last_part,
     size_of,
 )
-from node.broker.queues.streams import appending
-from node.broker.queues.streams.stream import Stream
 from node.broker.version import Behaviour
 
 _NO_OPTIONS = MessageOptions()
@@ -40,39 +36,15 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
     run: Run,
     options: MessageOptions | None,
     sizes: list[int],
-    now: int,
     engine: Engine,
     data: bytes,
     *,
     is_warned: bool = True,
 ) -> list[Range]:
-    """Put a new run into a queue, as far as the rules allow.
-
-    Args:
-        queue: messages that it does not keep are then in `queue.gone` or among its dead letters.
-        run: has plain traits, and is not in the queue yet.
-        options: None for plain messages.
-        sizes: bytes of the body of each message of the command. Empty if no queue counts them.
-        data: of the entry.
-        is_warned: False: nothing is rejected for a limit; see `UNWARNED`.
-
-    Returns:
-        The rejected messages: ranges of their numbers within the command.
-    """
-    options = options or _NO_OPTIONS
-    if queue.stream is not None:
-        heads = (
-            records_bytes(data, run[OFFSET]) - sum(sizes) if engine.version >= Behaviour.RELEASE_1_0 else 0
-        )
-        head_bytes = -(-heads // len(sizes)) if heads > 0 else 0
-        if queue.stream.incarnation != engine.incarnation:
-            engine.begin_incarnation(queue, queue.stream)
-        _append(queue, queue.stream, run, options, sizes, now, head_bytes)
-        engine.follow_up(queue)
-        return []
-    settings = queue.settings
+    """`Kind.admit` of FIFO and keyed queues."""
+    options, settings, now = options or _NO_OPTIONS, queue.settings, engine.now
     dedup_ids = options.dedup_ids
-    runs = _without_duplicates(queue, run, dedup_ids) if dedup_ids else [run]
+    runs = without_duplicates(queue, run, dedup_ids) if dedup_ids else [run]
     if queue.counts_bytes:
         runs = [part for one in runs for part in by_size(one, sizes)]
         queue.stored_bytes += size_of(runs)
@@ -94,7 +66,7 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
         dues, ttls_ms = options.times(run[FIRST] + run[COUNT], now)
         runs = by_times(runs, priority, dues, expiries_of(dues, ttls_ms, settings.ttl_ms), 0)
         last_due = max(dues)
-    if queue.order is not None:
+    if settings.order_by:
         runs = by_key(
             runs, read_hashes(settings.order_by, data, run[OFFSET], run[FIRST], run[COUNT]), run[FIRST]
         )
@@ -102,10 +74,10 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
     can_refuse = settings.can_refuse and is_warned
     if last_due > now or can_refuse:
         rejected = _place_each(queue, runs, dues, last_due, options, engine, can_refuse=can_refuse)
-    elif runs and not (len(runs) == 1 and queue.order is None and engine.try_hand_over(queue, runs[0])):
+    elif runs[1:] or (runs and not queue.kind.try_hand_over(queue, engine, runs[0])):
         queue.put_all(runs)
     if dedup_ids:
-        rejected += _remember_ids(queue, run, dedup_ids, rejected)
+        rejected += remember_ids(queue, run, dedup_ids, rejected)
     engine.follow_up(queue)
     if queue.ready_count > BLOCK_RUNS:
         queue.pack_backlog()
@@ -123,7 +95,7 @@ def _place_each(  # noqa: PLR0917 - as `admit`
     can_refuse: bool,
 ) -> list[Range]:
     """Delay, enqueue or reject each run. Without `dues`, all are due at `last_due`."""
-    now = engine.effects.now
+    now = engine.now
     rejected: list[Range] = []
     for part in runs:
         due = dues[part[FIRST]] if dues else last_due
@@ -136,35 +108,6 @@ def _place_each(  # noqa: PLR0917 - as `admit`
         else:
             queue.put(part)
     return rejected
-
-
-def _append(  # noqa: PLR0917 - as `admit`
-    queue: Queue,
-    stream: Stream,
-    run: Run,
-    options: MessageOptions,
-    sizes: list[int],
-    now: int,
-    head_bytes: int,
-) -> None:
-    """A stream rejects nothing. Of the options, it follows only the deduplication ids and the delays."""
-    runs = [run]
-    if options.dedup_ids:
-        runs = _without_duplicates(queue, run, options.dedup_ids)
-        _remember_ids(queue, run, options.dedup_ids, [])
-    dues = options.times(run[FIRST] + run[COUNT], now)[0] if options is not _NO_OPTIONS else [now]
-    if max(dues) <= now:
-        for part in runs:
-            appending.append(queue, stream, part, sizes, now, head_bytes=head_bytes)
-        return
-    runs = [part for one in runs for part in by_size(one, sizes)]
-    runs = by_times(runs, head_bytes << KEY_SHIFT, dues, [0] * len(dues), 0)
-    queue.stored_bytes += size_of(runs)
-    for part in runs:
-        if dues[part[FIRST]] > now:
-            queue.delay(part, dues[part[FIRST]])
-        else:
-            queue.put(part)
 
 
 def is_linked(options: MessageOptions, engine: Engine) -> bool:
@@ -193,7 +136,7 @@ def _reject(queue: Queue, run: Run, now: int, *, is_kept_by_sender: bool) -> Ran
     return run[FIRST], run[FIRST] + run[COUNT] - 1
 
 
-def _without_duplicates(queue: Queue, run: Run, dedup_ids: tuple[bytes, ...]) -> list[Run]:
+def without_duplicates(queue: Queue, run: Run, dedup_ids: tuple[bytes, ...]) -> list[Run]:
     """The parts of a run whose x-dedup-ids are new to the queue. The other parts go to `queue.gone`."""
     parts: list[Run] = []
     is_new: list[bool] = []
@@ -211,7 +154,7 @@ def _without_duplicates(queue: Queue, run: Run, dedup_ids: tuple[bytes, ...]) ->
     return parts
 
 
-def _remember_ids(queue: Queue, run: Run, dedup_ids: tuple[bytes, ...], rejected: list[Range]) -> list[Range]:
+def remember_ids(queue: Queue, run: Run, dedup_ids: tuple[bytes, ...], rejected: list[Range]) -> list[Range]:
     """Remember the ids of the messages that were taken. Rejected messages may come again.
 
     Returns:

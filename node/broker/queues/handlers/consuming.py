@@ -1,6 +1,5 @@
 """Applies the commands that start, resize and end consumers and their sessions."""
 
-from cluster.replication import incarnations
 from cluster.replication.state_machine import Meta
 from node.broker.effects import Challenged, Rejection, Vouched
 from node.broker.queues import commands, read_ahead
@@ -13,17 +12,11 @@ from node.broker.queues.reservations import NO_NODE
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import Run
-from node.broker.queues.streams import readers
-from node.broker.queues.streams.commands import Seek
 from node.broker.version import Behaviour
 
-_NEXT = Seek()
 
-
-def attach(
-    engine: Engine, meta: Meta, data: bytes, body: int, end: int, *, start: Seek = _NEXT, name: bytes = b""
-) -> None:
-    """`start` and `name` are for the reader of a stream."""
+def attach(engine: Engine, meta: Meta, data: bytes, body: int, end: int, *, start: bytes = b"") -> None:
+    """`start` is for the reader of a stream."""
     request_id, session, number, uid, prefetch, flags, priority, timeout_ms = decode_attach(data, body, end)
     no_ack, exclusive = bool(flags & 1), bool(flags & 2)
     key = (meta.origin, number)
@@ -37,8 +30,6 @@ def attach(
         engine.effects.add(predecessor[0], Challenged(predecessor[1], meta.origin, number))
     elif queue.consumers.has_exclusive() or (exclusive and queue.consumers.attached_count):
         engine.effects.reply(meta, request_id, Rejection.EXCLUSIVE_USE)
-    elif queue.stream is not None and not readers.has_room_for(queue.stream, name):
-        engine.effects.reply(meta, request_id, Rejection.TOO_MANY_NAMES)
     else:
         window = prefetch or UNLIMITED_WINDOW
         if no_ack:
@@ -54,16 +45,15 @@ def attach(
             priority=priority,
             timeout_ms=0 if no_ack else timeout_ms or queue.settings.consumer_timeout_ms,
         )
-        reply = None
-        if queue.stream is not None:
-            readers.place(queue.stream, consumer, start, name, meta.ts)
-            if flags & 8 and engine.version >= Behaviour.RELEASE_1_0:
-                consumer.is_pinned, reply = True, incarnations.pack(queue.stream.own_incarnations(uid))
+        is_pinned = bool(flags & 8) and engine.version >= Behaviour.RELEASE_1_0
+        reply = queue.kind.attach(queue, consumer, start, meta.ts, is_pinned=is_pinned)
+        engine.effects.reply(meta, request_id, reply)
+        if isinstance(reply, Rejection):
+            return
         if consumer.timeout_ms:
             queue.is_timed = queue.has_timeouts = True
         engine.dirty.touch(uid)
         engine.consumers.add(consumer, queue)
-        engine.effects.reply(meta, request_id, reply)
         queue.consumers.attach(consumer)
         engine.follow_up(queue)
 
@@ -75,7 +65,9 @@ def _predecessor(engine: Engine, queue: Queue, origin: int) -> ConsumerKey | Non
     queue would end during the wait.
     """
     consumers = queue.consumers.by_key
-    is_exempt = queue.settings.single_active or queue.config.auto_delete or queue.stream is not None
+    is_exempt = (
+        queue.settings.single_active or queue.config.auto_delete or not queue.kind.HAS_COMPETING_CONSUMERS
+    )
     if not consumers or is_exempt or engine.version < Behaviour.RELEASE_0_5:
         return None
     session = next(iter(consumers.values())).session
@@ -154,7 +146,7 @@ def end_sessions(engine: Engine, sessions: list[ConsumerKey], now: int, *, faile
             if not try_reserve(engine, consumer, queue, now):
                 runs += queue.release(consumer, 1, consumer.next_id)
                 engine.consumers.remove(consumer, queue)
-        queue.requeue(runs, failed=failed, now=now)
+        queue.kind.take_back(queue, runs, failed=failed, now=now)
         engine.dirty.touch(uid)
         if not (had_consumers and engine.auto_delete(queue)):
             queue.consumers.activate_next()

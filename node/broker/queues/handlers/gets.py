@@ -4,8 +4,6 @@ from cluster.replication.state_machine import Meta
 from node.broker.effects import Rejection
 from node.broker.queues.commands.consuming import decode_get, decode_get_some
 from node.broker.queues.engine import Engine
-from node.broker.queues.fifo import basic_get
-from node.broker.queues.replay import feeding
 from node.broker.queues.state.consumer import Consumer
 
 
@@ -29,30 +27,13 @@ def _serve_get(engine: Engine, meta: Meta, request: tuple[int, int, int, int, in
         engine.effects.reply(meta, request_id, Rejection.DUPLICATE)
         return
     queue.used_ts = meta.ts
-    engine.dirty.touch(uid)
+    engine.dirty.touched[uid] = None
     engine.follow_up(queue)
-    if queue.replay and queue.order is None:
-        more = feeding.feed_get(queue, more)
-    is_empty = not (
-        queue.ready_count or queue.replay or any(other != key for other in queue.consumers.reading_ahead)
-    )
-    if is_empty or queue.consumers.pause is not None or queue.stream is not None:
+    if queue.consumers.pause is not None or not queue.kind.can_get(queue, key):
         engine.effects.reply(meta, request_id)
         return
     if holder is None:
         holder = Consumer(key, (meta.origin, session), window=0, attached=False)
         queue.consumers.by_key[key] = holder
         engine.consumers.add(holder, queue)
-    if queue.ready_count and queue.order is None:
-        result = basic_get.take(queue, holder, more, meta.ts)
-        # Expired messages behind this one are next now. They go, and are not counted.
-        engine.follow_up(queue)
-        remaining = queue.waiting_count - holder.read_ahead
-        engine.effects.reply(meta, request_id, result._replace(remaining=remaining))
-    else:
-        # Other consumers have read-ahead. The queue is empty only if all of it was sent, so recall it.
-        # Or the queue is ordered, and the search for a free key may take several entries.
-        holder.request_id = request_id
-        queue.consumers.pending_gets[key] = holder
-        queue.consumers.dirty[key] = None
-        engine.follow_up(queue)
+    queue.kind.get(queue, engine, holder, meta, request_id=request_id, more=more)

@@ -38,7 +38,7 @@ def attach_link(engine: Engine, meta: Meta, data: bytes, body: int, end: int) ->
     if engine.version < Behaviour.RELEASE_0_5 or not link or first_id > FIRST_ID_MAX:
         raise MalformedCommand
     queue = engine.queues.get(uid)
-    if queue is None or queue.stream is not None:  # a link is a plain reader of a stream
+    if queue is None or not queue.kind.HAS_COMPETING_CONSUMERS:  # a link is a plain reader of a stream
         engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
     elif (meta.origin, number) in engine.consumers.by_key:
         engine.effects.reply(meta, request_id, Rejection.DUPLICATE)

@@ -77,11 +77,9 @@ def _later(run: Run, ms: int) -> Run:
 
 def _take_ready(queue: Queue, selected: Selected) -> list[Run]:
     taken = [run for lane in queue.in_order for run in _take_from(lane, selected)]
-    if queue.order is not None:
+    for parked in queue.kind.parked:
         returned = [run for run in taken if run[RETURNS]]
-        taken = (
-            returned + _take_parked(queue.order.parked, selected) + [run for run in taken if not run[RETURNS]]
-        )
+        taken = returned + _take_parked(parked, selected) + [run for run in taken if not run[RETURNS]]
     queue.ready_count -= sum([run[COUNT] for run in taken])
     queue.ready_bytes -= size_of(taken)
     return taken

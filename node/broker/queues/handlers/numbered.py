@@ -6,7 +6,7 @@ from cluster.replication.state_machine import Meta
 from node.broker.queues.commands import MessageOptions, Range
 from node.broker.queues.commands.links import LINKED
 from node.broker.queues.engine import Engine
-from node.broker.queues.handlers.admission import admit, is_linked
+from node.broker.queues.handlers.admission import is_linked
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, Run, first_part, last_part
 from node.broker.queues.state.sequence_window import SequenceWindow
@@ -30,7 +30,7 @@ def admit_numbered(  # noqa: PLR0917 - as `admit`
         if not is_ordered or window.take_turn(first, last):
             part = first_part(last_part(run, first - base), last - first + 1)
             live[meta.index] = live.get(meta.index, 0) + part[COUNT]
-            overflow = admit(queue, part, options, sizes, meta.ts, engine, data)
+            overflow = queue.kind.admit(queue, part, options, sizes, engine, data)
         for start, end in overflow:
             window.refuse(start + base, end + base, is_ordered=is_ordered)
         rejected += overflow

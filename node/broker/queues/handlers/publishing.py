@@ -12,7 +12,6 @@ from node.broker.queues.commands.publishing import (
     enqueue_layout,
 )
 from node.broker.queues.engine import Engine
-from node.broker.queues.handlers.admission import admit
 from node.broker.queues.handlers.numbered import admit_numbered
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import PLAIN
@@ -25,7 +24,7 @@ def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
     is_warned = request_id < UNWARNED or engine.version < Behaviour.RELEASE_1_0
     if request_id == UNWARNED and not is_warned:
         request_id = 0
-    if len(uids) > 1:
+    if uids[1:]:
         uids = tuple(dict.fromkeys(uids))
     index, command_offset, live = meta.index, body - HEAD.size, engine.refcounts.recent
     queues, missing, sizes = _find_queues(engine, uids, data, command_offset)
@@ -36,8 +35,8 @@ def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
         engine.enqueued += count
         engine.dirty.touched[queue.uid] = None
         if not queue.skips_admission:
-            rejected += admit(queue, run, None, sizes, meta.ts, engine, data, is_warned=is_warned)
-        elif not engine.try_hand_over(queue, run):
+            rejected += queue.kind.admit(queue, run, None, sizes, engine, data, is_warned=is_warned)
+        elif not queue.kind.try_hand_over(queue, engine, run):
             queue.put(run)
             if queue.consumers.with_credit or queue.consumers.with_read_ahead_credit or queue.is_timed:
                 engine.follow_up(queue)
@@ -60,7 +59,7 @@ def enqueue_with(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
         raise MalformedCommand
     if options.columns is not None and engine.version < Behaviour.RELEASE_0_5:
         raise MalformedCommand
-    if len(uids) > 1:
+    if uids[1:]:
         uids = tuple(dict.fromkeys(uids))
     index, command_offset, live = meta.index, body - HEAD.size, engine.refcounts.recent
     queues, missing, sizes = _find_queues(engine, uids, data, command_offset)
@@ -76,7 +75,7 @@ def enqueue_with(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
             rejected += admit_numbered(queue, run, options, sizes, meta, engine, data)
         else:
             live[index] = live.get(index, 0) + count
-            rejected += admit(queue, run, options, sizes, meta.ts, engine, data, is_warned=is_warned)
+            rejected += queue.kind.admit(queue, run, options, sizes, engine, data, is_warned=is_warned)
     if missing:
         missing -= _pass_to_inbox(engine, uids, data, body, options)
     if missing and not engine.departed.isdisjoint(uids):

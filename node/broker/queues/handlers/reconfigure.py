@@ -14,9 +14,8 @@ from typing import NamedTuple
 from cluster.replication.state_machine import Meta
 from node.broker.queues.commands import EntryTraits, QueueConfig, read_traits
 from node.broker.queues.handlers.admission import by_size, by_times, expiries_of
-from node.broker.queues.ordering import rekeying
 from node.broker.queues.ordering.keys import by_key, read_all_hashes
-from node.broker.queues.replay.retaining import as_retained
+from node.broker.queues.ordering.kind import rekey
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.lane import Lane
@@ -32,7 +31,6 @@ from node.broker.queues.state.runs import (
     SIZE,
     TRAITS,
     Run,
-    joined,
     size_of,
     with_traits,
 )
@@ -80,18 +78,13 @@ def change(queue: Queue, revision: int, config: QueueConfig, meta: Meta) -> None
         queue.used_ts = meta.ts  # x-expires counts from here
     queue.revision = revision
     queue.use(config)
-    if queue.stream is not None:  # it knows the sizes, and its messages have no time to live
-        return
     settings = queue.settings
     has_messages = (
-        queue.ready_count
-        or queue.unacked_count
-        or queue.delayed.count
-        or (queue.history and queue.history.count)
+        queue.ready_count or queue.unacked_count or queue.delayed.count or queue.kind.keeps_messages
     )
     counts_bytes_now = settings.counts_bytes and not before.counts_bytes
     if settings.order_by != before.order_by:
-        rekeying.begin(queue, has_messages=bool(has_messages))
+        rekey(queue, has_messages=bool(has_messages))
     has_new_keys = settings.order_by not in ("", before.order_by)
     if has_messages and (settings.ttl_ms != before.ttl_ms or counts_bytes_now or has_new_keys):
         queue.backfill_pending = (1, meta.index)
@@ -146,7 +139,7 @@ def to_backfill(queue: Queue, entries_max: int) -> Backfill:
     if len(entries) > entries_max:
         last = entries[entries_max - 1]
         commands = [command for command in commands if command[0] <= last]
-    order_by = queue.settings.order_by if queue.order is not None and queue.order.is_rekeying else ""
+    order_by = queue.settings.order_by if queue.kind.is_rekeying else ""
     return Backfill(queue.revision, queue.counts_bytes, commands, last, max(len(named), len(work)), order_by)
 
 
@@ -166,7 +159,7 @@ def _floors(queue: Queue, first: int) -> Mapping[bytes, int]:
 
 def backfill(queue: Queue, last: int, entry_traits: Sequence[EntryTraits]) -> None:
     """Recompute the traits of messages, as if they had arrived under the current settings."""
-    is_rekeying = queue.order is not None and queue.order.is_rekeying
+    is_rekeying = queue.kind.is_rekeying
     if any(bool(one.keys) != is_rekeying for one in entry_traits):
         return  # it was read before an upgrade gave the queue its order, or another leader has done the work
     if is_rekeying and last < queue.backfill_pending[0]:
@@ -206,8 +199,7 @@ def _rewrite(queue: Queue, entry_traits: Sequence[EntryTraits], *, is_rekeying: 
         for part in recompute(run):
             queue.delay(part, due)
     _backfill_held(queue, recompute, first, last)
-    if queue.history is not None:
-        queue.history.rewrite(step._replace(change=lambda run: joined([*map(as_retained, recompute(run))])))
+    queue.kind.rewrite(step)
 
 
 def with_current_traits(queue: Queue, run: Run, entry: EntryTraits) -> list[Run]:

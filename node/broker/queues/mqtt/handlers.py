@@ -162,7 +162,7 @@ def hand_over(state: MqttState, meta: Meta, data: bytes, body: int, end: int) ->
     if indexed is None or not target:
         return
     consumer, queue = indexed
-    queue.send(acks.release(state.engine, consumer, queue, ranges), DeathReason.HANDED_OVER, target, meta.ts)
+    queue.send(state.engine.release(consumer, queue, ranges), DeathReason.HANDED_OVER, target, meta.ts)
     serve_or_remove(state.engine, consumer, queue)
     state.engine.follow_up(queue)
 

@@ -11,11 +11,12 @@ from typing import Final
 
 from node.broker.effects import GetResult
 from node.broker.queues.effect_buffer import EffectBuffer
+from node.broker.queues.engine import Engine
 from node.broker.queues.fifo import basic_get
 from node.broker.queues.ordering.key_order import KeyOrder
 from node.broker.queues.replay import feeding
+from node.broker.queues.replay.replay import Replay
 from node.broker.queues.state.consumer import Consumer
-from node.broker.queues.state.consumer_registry import ConsumerRegistry
 from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import Queue
@@ -53,32 +54,30 @@ _Place = tuple[_Source, Lane, int]
 """With the index among the lane's returned runs, or the position among the parked ones or in the history."""
 
 
-def is_unfinished(queue: Queue, order: KeyOrder) -> bool:
+def is_unfinished(queue: Queue, order: KeyOrder, replay: Replay) -> bool:
     """Whether `serve` has something to do."""
     consumers = queue.consumers
-    return bool(consumers.pending_gets or (consumers.with_credit and _next_place(queue, order)))
+    return bool(consumers.pending_gets or (consumers.with_credit and _next_place(queue, order, replay)))
 
 
-def serve(
-    queue: Queue, order: KeyOrder, budget: int, effects: EffectBuffer, registry: ConsumerRegistry
-) -> int:
-    """Answer the basic.gets that wait, and use the credit of consumers. Returns what is left of the budget."""
-    consumers, now = queue.consumers, effects.now
+def serve(queue: Queue, order: KeyOrder, replay: Replay, engine: Engine) -> None:
+    """Answer the basic.gets that wait, and use the credit of consumers."""
+    consumers, now, budget = queue.consumers, engine.now, engine.slices_left
     while budget > 0 and (consumers.pending_gets or consumers.with_credit):
-        place = _next_place(queue, order)
+        place = _next_place(queue, order, replay)
         if place is None:
             while consumers.pending_gets:
-                _answer_get(queue, None, effects, registry)
+                _answer_get(queue, None, engine)
             break
         source, lane, at = place
         if source is _Source.NEW and (count := _park(order, lane, budget)):
             budget -= count
             continue
         budget -= MESSAGE_COST + min(len(lane.returned), LOOK_AHEAD_RUNS) // _SCANNED_PER_COST
-        if queue.replay:
+        if replay.remaining:
             budget -= LOOK_AHEAD_RUNS // _SCANNED_PER_COST
         if source is _Source.REPLAYED:
-            (run,) = feeding.take(queue, {at: 1})
+            (run,) = feeding.take(replay, {at: 1})
             order.since[key_of(run)] = now
         else:
             if source is _Source.PARKED:
@@ -92,22 +91,22 @@ def serve(
             continue
         order.delivered(run, now)
         if consumers.pending_gets:
-            _answer_get(queue, run, effects, registry)
+            _answer_get(queue, run, engine)
         else:
-            _assign(queue, run, effects)
+            _assign(queue, run, engine.effects)
             budget -= consumers.attached_count // _SCANNED_PER_COST
-    return budget
+    engine.slices_left = budget
 
 
-def _next_place(queue: Queue, order: KeyOrder) -> _Place | None:
-    if not (queue.ready_count or queue.replay) or order.is_rekeying or queue.consumers.pause is not None:
+def _next_place(queue: Queue, order: KeyOrder, replay: Replay) -> _Place | None:
+    if not (queue.ready_count or replay.remaining) or order.is_rekeying or queue.consumers.pause is not None:
         return None
     busy = order.busy
-    if queue.replay:
-        extents = feeding.pending(queue, LOOK_AHEAD_RUNS)
+    if replay.remaining:
+        extents = feeding.pending(replay, LOOK_AHEAD_RUNS)
         for extent in extents:
             if extent.run[TRAITS][PRIORITY] >> KEY_SHIFT not in busy:
-                return _place_in_replay(queue, order, extent.run, extent.start)
+                return _place_in_replay(queue, order, replay, extent.run, extent.start)
         if len(extents) == LOOK_AHEAD_RUNS:  # any key may have a message further on
             return None
     for lane in queue.in_order:
@@ -124,14 +123,13 @@ def _next_place(queue: Queue, order: KeyOrder) -> _Place | None:
     return None
 
 
-def _place_in_replay(queue: Queue, order: KeyOrder, run: Run, position: int) -> _Place | None:
+def _place_in_replay(queue: Queue, order: KeyOrder, replay: Replay, run: Run, position: int) -> _Place | None:
     """A replayed run is next, unless one of its key was returned that is older, or was replayed before it.
 
     Returned runs of other keys wait, for the replay may have older ones of theirs, but only while they are few.
     """
-    assert queue.replay is not None
     # Acks need not be in the order of publishing.
-    if order.since.get(key_of(run), 0) >= queue.replay.started_ts:
+    if order.since.get(key_of(run), 0) >= replay.started_ts:
         for lane in queue.in_order:
             for skipped, key in enumerate(map(key_of, reversed(lane.returned))):
                 if key == key_of(run):
@@ -171,9 +169,9 @@ def _assign(queue: Queue, run: Run, effects: EffectBuffer) -> None:
     consumers.end_turn(consumer)
 
 
-def _answer_get(queue: Queue, run: Run | None, effects: EffectBuffer, registry: ConsumerRegistry) -> None:
+def _answer_get(queue: Queue, run: Run | None, engine: Engine) -> None:
     holder = queue.consumers.pending_gets[min(queue.consumers.pending_gets)]
     # Any read-ahead is from before the order was set, and its node asks only when that is used up.
     queue.consumers.drop_read_ahead(holder)
     result = GetResult(basic_get.hold(queue, holder, run), queue.waiting_count) if run is not None else None
-    basic_get.answer(queue, holder, result, effects, registry)
+    basic_get.answer(queue, holder, result, engine)

@@ -39,9 +39,11 @@ class KeyOrder:
                 self._list(key)
 
     def delivered(self, run: Run, now: int) -> None:
-        self.lock(run)
-        if not run[RETURNS] or key_of(run) not in self.since:
-            self.since[key_of(run)] = now
+        """Nothing is delivered while it `is_rekeying`."""
+        key = key_of(run)
+        self.busy[key] = self.busy.get(key, 0) + run[COUNT]
+        if not run[RETURNS] or key not in self.since:
+            self.since[key] = now
 
     def begin_replay(self, now: int) -> None:
         """Make `since` tell the deliveries of a replay from earlier ones, even of the same millisecond."""

@@ -2,9 +2,11 @@
 
 import struct
 
+from node.broker.queues.checkpoint.blocks import checked, count_ready
 from node.broker.queues.checkpoint.layout import ORDER
+from node.broker.queues.kind import Blocks
 from node.broker.queues.ordering.key_order import KeyOrder
-from node.broker.queues.state import columns
+from node.broker.queues.state import columns, packed
 from node.broker.queues.state.parked import Block
 from node.broker.queues.state.queue import Queue
 
@@ -12,8 +14,7 @@ HEAD, SINCE, PARKED_RUNS, PARKED_SLOTS, KEY_SPANS, KEY_SEGMENTS = [(ORDER, part)
 HEAD_VALUE = struct.Struct(">Q?")  # the next parked position, `is_rekeying`
 
 
-def values_of(order: KeyOrder) -> dict[tuple[int, int], dict[int, bytes]]:
-    """In the form of `Queue.saved_blocks`."""
+def values_of(order: KeyOrder) -> Blocks:
     blocks, keys = order.parked.all_blocks(), sorted(order.since)
     return {
         HEAD: {0: HEAD_VALUE.pack(order.parked.end, order.is_rekeying)}
@@ -25,7 +26,7 @@ def values_of(order: KeyOrder) -> dict[tuple[int, int], dict[int, bytes]]:
     }
 
 
-def index_of(order: KeyOrder) -> dict[tuple[int, int], dict[int, bytes]]:
+def index_of(order: KeyOrder) -> Blocks:
     """Like `values_of`, for the index of parked messages. It follows from the other rows, and replicas may differ."""
     if not order.parked.count:
         return {}
@@ -39,8 +40,10 @@ def restore(queue: Queue, order: KeyOrder) -> None:
     for value in saved.get(HEAD, {}).values():
         order.parked.end, order.is_rekeying = HEAD_VALUE.unpack(value)
     for value in saved.get(SINCE, {}).values():
-        order.since = dict(zip(columns.column(value, 0), columns.column(value, 1), strict=True))
+        order.since = dict(zip(columns.column(checked(value, 2), 0), columns.column(value, 1), strict=True))
     runs, slots = saved.get(PARKED_RUNS, {}), saved.get(PARKED_SLOTS, {})
+    for block in runs.values():
+        count_ready(queue, checked(block, packed.FIELDS))
     if any(columns.length(runs[number]) != len(slots.get(number, b"")) for number in runs):
         raise ValueError(f"queue {queue.uid} has parked runs without their positions")
     index = (saved[KEY_SPANS][0], saved[KEY_SEGMENTS]) if KEY_SPANS in saved else None

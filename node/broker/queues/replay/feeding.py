@@ -11,9 +11,10 @@ from itertools import chain
 from typing import Final
 
 from node.broker.queues import read_ahead
-from node.broker.queues.fifo.assignment import Assigned, assign
+from node.broker.queues.engine import Engine
+from node.broker.queues.fifo.assignment import assign
 from node.broker.queues.replay.replay import Replay
-from node.broker.queues.state.history import Extent, History
+from node.broker.queues.state.history import Extent
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, PRIORITY, PRIORITY_MASK, TRAITS, Run, ranked
@@ -24,27 +25,28 @@ CACHED_RUNS: Final = 1024
 """A ranked replay looks for so many more runs than it needs, because the search passes all blocks of its period."""
 
 
-def serve(queue: Queue, slices_max: int, now: int, assigned: Assigned, *, allow_read_ahead: bool) -> int:
-    """Take the place of `assign` until the replay ends. Returns the work done, in runs."""
-    work = 0
-    while queue.replay is not None and work < slices_max:
-        reads_ahead = allow_read_ahead and read_ahead.is_worthwhile(queue)
+def serve(queue: Queue, replay: Replay, engine: Engine, *, allow_read_ahead: bool) -> None:
+    """Take the place of `assign` until the replay ends."""
+    now, assigned = engine.now, engine.effects.deliver
+    while replay.remaining and engine.slices_left > 0:
+        reads_ahead = allow_read_ahead and read_ahead.is_worthwhile(
+            queue, queue.ready_count + replay.remaining
+        )
         if not (credit := _credit(queue, reads_ahead=reads_ahead)):
             break
         others, lane = queue.ready_count, queue.top() if queue.ready_count else queue.base
         behind = len(lane.returned)
-        work += feed(queue, credit)
+        engine.slices_left -= feed(queue, replay, credit)
         while True:
             top = queue.top()
             # With more slices, other messages could overtake the replay.
             ahead = max(len(top.returned) - (behind if top is lane else 0), 1)
             given = assign(queue, ahead, now, assigned, allow_read_ahead=reads_ahead, by_stretch=True)
             if not given:
-                return work
-            work += given
+                return
+            engine.slices_left -= given
             if queue.ready_count <= others:
                 break
-    return work
 
 
 def _credit(queue: Queue, *, reads_ahead: bool) -> int:
@@ -55,24 +57,24 @@ def _credit(queue: Queue, *, reads_ahead: bool) -> int:
     return sum([each.window + each.read_ahead - each.unacked for each in chain(*rotations)])
 
 
-def feed_get(queue: Queue, more: int) -> int:
+def feed_get(queue: Queue, replay: Replay, more: int) -> int:
     """Prepare for a basic.get that asks for `more` as read-ahead. Returns how many of these it may take."""
     others = queue.ready_count
     if queue.consumers.pause is None:
-        feed(queue, 1 + more if queue.settings.is_plain_fifo else 1)
+        feed(queue, replay, 1 + more if queue.settings.is_plain_fifo else 1)
     return max(queue.ready_count - others - 1, 0)
 
 
-def feed(queue: Queue, count_max: int) -> int:
+def feed(queue: Queue, replay: Replay, count_max: int) -> int:
     """Make up to `count_max` messages ready, as far as they go before all ready ones. Returns the number of runs."""
-    top, extents = queue.top() if queue.ready_count else None, pending(queue, FED_RUNS_MAX)
+    top, extents = queue.top() if queue.ready_count else None, pending(replay, FED_RUNS_MAX)
     counts: dict[int, int] = {}
     for extent in extents:
         if not count_max or (top is not None and not _precedes(extent.run, top)):
             break
         counts[extent.start] = min(extent.run[COUNT], count_max)
         count_max -= counts[extent.start]
-    runs = take(queue, counts) if counts else []
+    runs = take(replay, counts) if counts else []
     queue.make_ready_again(sorted(runs))
     return len(runs)
 
@@ -84,12 +86,12 @@ def _precedes(run: Run, lane: Lane) -> bool:
     return not lane.returned or run < lane.returned[-1]
 
 
-def pending(queue: Queue, count_max: int) -> list[Extent]:
+def pending(replay: Replay, count_max: int) -> list[Extent]:
     """The next extents of the replay, at least one.
 
     Unless the replay is ranked, a later ack may have extended the last beyond its end.
     """
-    history, replay = _running(queue)
+    history = replay.history
     if not replay.is_ranked:
         return history.window(replay.start, replay.stop, count_max)
     is_short = len(replay.upcoming) < count_max and replay.upcoming_count < replay.remaining
@@ -100,9 +102,9 @@ def pending(queue: Queue, count_max: int) -> list[Extent]:
     return replay.upcoming[:count_max]
 
 
-def take(queue: Queue, counts: dict[int, int]) -> list[Run]:
+def take(replay: Replay, counts: dict[int, int]) -> list[Run]:
     """Remove messages of `pending` extents from the history: by the `start` of each, how many of its first ones."""
-    history, replay = _running(queue)
+    history = replay.history
     if replay.is_ranked:
         runs = [ranked(extent.run, extent.start) for extent in history.take_fronts(counts)]
         _forget_upcoming(replay, counts)
@@ -111,7 +113,7 @@ def take(queue: Queue, counts: dict[int, int]) -> list[Run]:
         runs = [extent.run for extent in history.replace(min(counts), stop, [])]
     replay.remaining -= sum([run[COUNT] for run in runs])
     if not replay.remaining:
-        queue.end_replay()
+        replay.end()
     return runs
 
 
@@ -123,9 +125,3 @@ def _forget_upcoming(replay: Replay, counts: dict[int, int]) -> None:
         rest = upcoming[at].split(start + count)[1]
         upcoming[at : at + 1] = [rest] if rest.run[COUNT] else []
         replay.upcoming_count -= count
-
-
-def _running(queue: Queue) -> tuple[History, Replay]:
-    assert queue.history is not None
-    assert queue.replay is not None
-    return queue.history, queue.replay

@@ -2,6 +2,8 @@
 
 from typing import Literal, NamedTuple
 
+from node.broker.queues.replay.kind import ReplayableKind
+from node.broker.queues.replay.replay import NO_REPLAY
 from node.broker.queues.state.queue import Queue
 
 
@@ -25,15 +27,15 @@ class Retained(NamedTuple):
 
 def summarize_retained(queue: Queue) -> Retained | None:
     """None: the queue has never retained a message, or has ceased to."""
-    history, replay = queue.history, queue.last_replay
-    if history is None or queue.stream is not None or not (history.count or queue.retains_acked):
+    kind, history = queue.kind, queue.kind.history
+    if history is None or not isinstance(kind, ReplayableKind) or not (history.count or queue.keeps_acked):
         return None
-    if replay is None:
+    if (replay := kind.replay) is NO_REPLAY:
         return Retained(history.count, history.first_ts or None)
     progress = ReplayProgress(
-        "running" if replay.is_running else "cancelled" if replay.remaining else "done",
+        "running" if replay.remaining else "cancelled" if replay.cancelled else "done",
         replay.total,
-        replay.remaining,
+        replay.undelivered,
         replay.by.decode(errors="replace"),
         replay.started_ts,
     )

@@ -101,7 +101,7 @@ def _head_bytes_of(block: bytes) -> int:
 
 BODIES: Final = Measure(_size_of, attrgetter("size_bytes", "is_even"))
 HEADS: Final = Measure(_head_bytes_of, lambda extent: (extent.head_bytes, True))
-RETAINED: Final = Measure(packed.size_of, lambda extent: (extent.run[COUNT] * extent.run[TRAITS][SIZE], True))
+ACKED: Final = Measure(packed.size_of, lambda extent: (extent.run[COUNT] * extent.run[TRAITS][SIZE], True))
 
 
 _Block = bytes | list[Extent]
@@ -117,21 +117,19 @@ class History:
         end: the position of the next message.
         count: messages.
         size_bytes, head_bytes: of a stream's messages; the measures `BODIES` and `HEADS`.
-        retained_bytes: of the bodies of a queue's messages, as far as their runs know them; the measure `RETAINED`.
-        kept_ms: how long a queue's messages stay since it has ceased to retain new ones. 0: they go at once.
+        acked_bytes: of the bodies of a queue's messages, as far as their runs know them; the measure `ACKED`.
         rewrites: how often `rewrite` was called on this replica.
         saved: the blocks in the last checkpoint, by their first position.
     """
 
     __slots__ = (
-        "_blocks", "_counts", "_starts", "count", "end", "head_bytes", "kept_ms", "retained_bytes", "rewrites", "saved",
-        "size_bytes",
+        "_blocks", "_counts", "_starts", "acked_bytes", "count", "end", "head_bytes", "rewrites", "saved", "size_bytes",
     )  # fmt: skip
 
     def __init__(self, end: int = 0) -> None:
         self.end = end
-        self.count = self.size_bytes = self.head_bytes = self.retained_bytes = 0
-        self.kept_ms = self.rewrites = 0
+        self.count = self.size_bytes = self.head_bytes = self.acked_bytes = 0
+        self.rewrites = 0
         self.saved: dict[int, bytes] = {}
         self._blocks: list[_Block] = []
         self._starts: list[int] = []
@@ -256,7 +254,7 @@ class History:
         self.count += run[COUNT]
         self.size_bytes += size_bytes
         self.head_bytes += head_bytes
-        self.retained_bytes += run[COUNT] * run[TRAITS][SIZE]
+        self.acked_bytes += run[COUNT] * run[TRAITS][SIZE]
 
     def append_joined(self, run: Run, now: int) -> None:
         """Append a run without counting its bytes. It joins the last one if it continues that in the same second."""
@@ -269,7 +267,7 @@ class History:
                 self._counts[-1] += run[COUNT]
                 self.end += run[COUNT]
                 self.count += run[COUNT]
-                self.retained_bytes += run[COUNT] * run[TRAITS][SIZE]
+                self.acked_bytes += run[COUNT] * run[TRAITS][SIZE]
                 return
         self.append(run, now, 0, is_even=False)
 
@@ -282,7 +280,7 @@ class History:
             elif step.may_change(block):
                 changed = step.apply(block)
                 if isinstance(changed, bytes):
-                    self.retained_bytes += packed.size_of(changed) - packed.size_of(block)
+                    self.acked_bytes += packed.size_of(changed) - packed.size_of(block)
                     self._blocks[number] = changed
                 else:
                     self._cut_up(number, changed)
@@ -310,7 +308,7 @@ class History:
         self.count -= sum([self._counts[at] for at in range(whole) if isinstance(self._blocks[at], bytes)])
         self.size_bytes -= sum(map(_size_of, blocks)) if self.size_bytes else 0
         self.head_bytes -= sum(map(_head_bytes_of, blocks)) if self.head_bytes else 0
-        self.retained_bytes -= sum(map(packed.size_of, blocks)) if self.retained_bytes else 0
+        self.acked_bytes -= sum(map(packed.size_of, blocks)) if self.acked_bytes else 0
         del self._blocks[:whole], self._starts[:whole], self._counts[:whole]
         if self._blocks:
             front, rest = _split(self._open(0), position)
@@ -370,7 +368,7 @@ class History:
             self.count += sign * extent.run[COUNT]
             self.size_bytes += sign * extent.size_bytes
             self.head_bytes += sign * extent.head_bytes
-            self.retained_bytes += sign * extent.run[COUNT] * extent.run[TRAITS][SIZE]
+            self.acked_bytes += sign * extent.run[COUNT] * extent.run[TRAITS][SIZE]
 
     # --- checkpoints ---
 
@@ -388,7 +386,7 @@ class History:
         self.count += self._counts[-1]
         self.size_bytes += _size_of(block)
         self.head_bytes += _head_bytes_of(block)
-        self.retained_bytes += packed.size_of(block)
+        self.acked_bytes += packed.size_of(block)
 
 
 def _length(block: _Block) -> int:

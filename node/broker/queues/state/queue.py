@@ -1,22 +1,21 @@
 """The messages of one queue, and the rules that move them: requeueing, delays, expiry, limits and dead-lettering.
 
-`assignment` moves runs to consumers, and `checkpoint` makes rows of them.
+Its `Kind` moves runs to consumers, and `checkpoint` makes rows of them.
 """
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from typing import Any
 
 from node.broker.queue_arguments import Settings
 from node.broker.queues.commands import QueueConfig
-from node.broker.queues.ordering.key_order import KeyOrder
-from node.broker.queues.replay.replay import Replay
+from node.broker.queues.kind import Blocks, Kind
 from node.broker.queues.state import packed
-from node.broker.queues.state.consumer import Consumer, ConsumerKey, read_ahead_count
+from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.consumer_set import ConsumerSet, Pause
 from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeadLetterOutbox, DeathReason
 from node.broker.queues.state.dedup import DedupWindow
 from node.broker.queues.state.delayed import DelayedRuns
-from node.broker.queues.state.history import History
 from node.broker.queues.state.lane import BLOCK_RUNS, Lane, returned_runs
 from node.broker.queues.state.parked import ParkedRuns
 from node.broker.queues.state.rewrite import Floors
@@ -40,7 +39,6 @@ from node.broker.queues.state.runs import (
     size_of,
 )
 from node.broker.queues.state.sequence_window import SequenceWindow
-from node.broker.queues.streams.stream import Stream
 
 TIME_MAX = (1 << 63) - 1
 """A time that never comes. It is the highest one that fits into a row."""
@@ -51,9 +49,7 @@ DelayedKey = tuple[int, int, int, int]
 
 @dataclass(slots=True, eq=False)
 class Queue:
-    """Invariant: each message is in one place: a lane, `delayed`, `outbox`, `history`, or a chunk of one `Consumer`.
-
-    An ordered queue has one more place for ready messages: `order.parked`.
+    """Invariant: each message is in one place: a lane, `delayed`, `outbox`, a chunk of one `Consumer`, or its kind.
 
     Only the readers of a stream hold messages that are in the history too, each with a reference of its own.
 
@@ -62,17 +58,17 @@ class Queue:
 
     uid: int
     config: QueueConfig
+    kind: "Kind[Queue, Any]" = field(default_factory=Kind)
     is_in_blocks: bool = False
     """Its checkpoints have blocks (version 18). Only otherwise are `dirty_dead_letters` and `dirty_delayed` kept."""
     settings: Settings = field(init=False)
     skips_admission: bool = field(init=False)  # no rule of the queue concerns new plain messages
     is_limited: bool = field(init=False)  # the number of messages or of bytes has a limit
     counts_bytes: bool = field(init=False)  # see `Settings.counts_bytes`
-    retains_acked: bool = field(init=False)  # an exclusive queue never does: its messages are in memory
+    keeps_acked: bool = field(init=False)  # an exclusive queue never does: its messages are in memory
     base: Lane = field(init=False)  # the lane of priority 0; most queues have no other
     lanes: dict[int, Lane] = field(default_factory=dict)
     in_order: list[Lane] = field(default_factory=list)  # all lanes, highest priority first
-    order: KeyOrder | None = None  # None: the queue has no x-order-by
     fronts: Sequence[Lane | ParkedRuns] = ()  # all places of ready messages: `in_order`, and the parked ones
     ready_count: int = 0  # messages in all of them
     ready_bytes: int = 0  # bytes of their bodies; 0 if the queue does not count bytes
@@ -81,10 +77,6 @@ class Queue:
     consumers: ConsumerSet = field(default_factory=ConsumerSet)
     delayed: DelayedRuns = field(default_factory=DelayedRuns)
     outbox: DeadLetterOutbox = field(default_factory=DeadLetterOutbox)
-    history: History | None = None
-    stream: Stream | None = None  # None: it is an ordinary queue
-    last_replay: Replay | None = None
-    replay: Replay | None = None  # `last_replay`, while it runs
     sources: dict[int, SequenceWindow] = field(default_factory=dict)  # by the uid of the sending queue
     dedup_window: DedupWindow = field(default_factory=DedupWindow)
     has_ended: bool = False  # only its outbox is left; see `Engine.ended`
@@ -102,18 +94,13 @@ class Queue:
     dirty_delayed: dict[DelayedKey, Run | None] = field(default_factory=dict)
     saved_consumers: dict[ConsumerKey, dict[int, None]] = field(default_factory=dict)
     """The consumers in the last checkpoint, each with the numbers of its chunks."""
-    saved_blocks: dict[tuple[int, int], dict[int, bytes]] = field(default_factory=dict)
-    """The blocks in the last checkpoint: by section and priority, then by number."""
+    saved_blocks: Blocks = field(default_factory=dict)
+    """The blocks in the last checkpoint."""
     saved_pause: Pause | None = None
 
     def __post_init__(self) -> None:
         self.base = self.lane(0)
-        if self.config.settings.is_stream:
-            self.history = History()
-            self.stream = Stream(self.history)
         self.use(self.config)
-        if self.settings.order_by:
-            self.reset_order()
 
     def use(self, config: QueueConfig) -> None:
         """Put a configuration into effect."""
@@ -127,34 +114,19 @@ class Queue:
             self.is_timed or settings.ttl_ms >= 0 or settings.expires_ms > 0 or settings.retention_ms > 0
         )
         self.counts_bytes = settings.counts_bytes
-        self.retains_acked = bool(settings.retain_acked) and not config.exclusive
+        self.keeps_acked = bool(settings.retain_acked) and not config.exclusive
         self.consumers.is_single_active = settings.single_active
 
-    def reset_order(self) -> None:
-        """Begin with the order of the settings, and no busy key."""
-        self.order = KeyOrder() if self.settings.order_by else None
-        self.fronts = self.in_order if self.order is None else [self.order.parked, *self.in_order]
+    def list_fronts(self) -> None:
+        """Call this when the lanes or the kind have changed."""
+        self.fronts = [*self.kind.parked, *self.in_order] if self.kind.parked else self.in_order
 
     # --- ready messages ---
 
     @property
     def waiting_count(self) -> int:
-        """Number of messages that no client has: the ready ones, read-ahead, and those to replay. In a stream: all."""
-        if self.stream is not None:
-            return self.stream.history.count
-        holders = self.consumers.reading_ahead
-        count = self.ready_count if self.replay is None else self.ready_count + self.replay.remaining
-        return count + read_ahead_count(holders.values()) if holders else count
-
-    @property
-    def replay_count(self) -> int:
-        """Number of messages in the history that a replay has yet to deliver."""
-        return self.replay.remaining if self.replay is not None else 0
-
-    def end_replay(self) -> None:
-        if self.replay is not None:
-            self.replay.end()
-            self.replay = None
+        """Number of messages that clients see as ready."""
+        return self.kind.counts(self)[0]
 
     def lane(self, priority: int) -> Lane:
         """Return the lane of a priority, which is created if need be."""
@@ -162,7 +134,7 @@ class Queue:
         if lane is None:
             lane = self.lanes[priority] = Lane(priority)
             self.in_order = [self.lanes[number] for number in sorted(self.lanes, reverse=True)]
-            self.fronts = self.in_order if self.order is None else [self.order.parked, *self.in_order]
+            self.list_fronts()
         return lane
 
     def put(self, run: Run) -> None:
@@ -191,7 +163,7 @@ class Queue:
     def top(self) -> Lane:
         """Return the lane with the next message. The queue must not be empty."""
         lanes = self.in_order
-        if len(lanes) == 1:
+        if lanes[0] is self.base:
             return self.base
         for lane in lanes:
             if not lane.is_empty:
@@ -231,11 +203,11 @@ class Queue:
         runs = [run for lane in self.fronts for run in lane.loose_runs()]
         runs += [run for _, run in self.delayed.fresh]
         for consumer in self.consumers.by_key.values():
-            runs += [run for chunk in consumer.chunks.values() for _, run in chunk]
-        if self.stream is not None:
-            runs = [run for run in runs if run[LOG_INDEX] != NO_ENTRY]
-        if self.history is not None:
-            runs += self.history.loose_runs()
+            runs += [
+                run for chunk in consumer.chunks.values() for _, run in chunk if run[LOG_INDEX] != NO_ENTRY
+            ]
+        if self.kind.history is not None:
+            runs += self.kind.history.loose_runs()
         return runs + self.outbox.loose_runs() if with_dead_letters else runs
 
     def blocks(self, *, with_dead_letters: bool = True) -> Iterator[bytes]:
@@ -244,8 +216,8 @@ class Queue:
             yield from lane.blocks()
         for remainder in self.delayed.blocks.values():
             yield remainder.as_block()
-        if self.history is not None:
-            yield from self.history.blocks()
+        if self.kind.history is not None:
+            yield from self.kind.history.blocks()
         for _, block in self.outbox.blocks if with_dead_letters else ():
             yield block
 
@@ -259,16 +231,14 @@ class Queue:
         """Take the deliveries `first..last` from a consumer. The caller gives them their next place."""
         runs = consumer.release(first, last)
         self.unacked_count -= sum(map(count_of, runs))
-        if self.order is not None:
-            self.order.unlock(runs)
+        self.kind.on_released(runs)
         return runs
 
     # --- returned messages ---
 
     def requeue(self, runs: list[Run], *, failed: bool, now: int) -> None:
         """Make returned runs ready again, in their old order. Each has one more return, and a failure if `failed`."""
-        if not runs or self.stream is not None:  # a stream still has them
-            self.gone += runs
+        if not runs:
             return
         settings = self.settings
         runs = returned_runs(runs, failed=failed)
@@ -302,8 +272,7 @@ class Queue:
         return runs
 
     def make_ready_again(self, runs: list[Run]) -> None:
-        if self.order is not None:
-            self.order.returned(runs)
+        self.kind.on_ready_again(runs)
         count = size_bytes = 0
         by_priority: dict[int, list[Run]] = {}
         for run in runs:
@@ -325,16 +294,16 @@ class Queue:
         """Keep a run back until the time `due`."""
         due = min(due, TIME_MAX)
         self.delayed.add(due, run)
-        if self.order is not None and run[RETURNS]:
-            self.order.lock(run)
+        if run[RETURNS]:
+            self.kind.on_retry(run)
         if not self.is_in_blocks:
             self.dirty_delayed[due, run[LOG_INDEX], run[OFFSET], run[FIRST]] = run
         self.is_timed = True
 
     def mark_undelayed(self, run: Run, due: int) -> None:
         """Record that a run has left `delayed`."""
-        if self.order is not None and run[RETURNS]:
-            self.order.unlock([run])
+        if run[RETURNS]:
+            self.kind.on_released([run])
         if not self.is_in_blocks:
             self.dirty_delayed[due, run[LOG_INDEX], run[OFFSET], run[FIRST]] = None
 
@@ -396,7 +365,7 @@ class Queue:
             excess_bytes = self.ready_bytes - settings.bytes_max if settings.bytes_max >= 0 else 0
             if (excess <= 0 and excess_bytes <= 0) or not self.ready_count:
                 break
-            if self.order is not None:
+            if self.kind.parked:
                 lane = self._oldest_front()
             while lane.is_empty:
                 lane = next(lanes)
@@ -417,7 +386,7 @@ class Queue:
             self.dead_letter(dropped, DeathReason.MAXLEN, now)
 
     def _oldest_front(self) -> Lane | ParkedRuns:
-        """In an ordered queue, the parked messages stand between the returned ones and the rest."""
+        """The parked messages stand between the returned ones and the rest."""
         returned = [lane for lane in self.in_order if lane.returned]
         return returned[0] if returned else next(front for front in self.fronts if not front.is_empty)
 
@@ -497,14 +466,7 @@ class Queue:
         """Whether nothing in the queue refers to its shard's log, and no request waits in it. A stream never is."""
         has_messages = self.ready_count or self.unacked_count or self.delayed.count or self.outbox.run_count
         is_busy = self.backfill_pending[1] or len(self.consumers.by_key) > self.consumers.attached_count
-        has_history = self.stream is not None or (self.history is not None and self.history.count)
-        return not (has_messages or is_busy or has_history)
-
-    def ageing_end(self, history: History) -> int:
-        """The position from which on messages stay in the history whatever their age."""
-        if self.replay is not None:
-            return self.replay.start
-        return history.end if self.settings.retention_ms or self.stream is None else 0
+        return not (has_messages or is_busy or self.kind.keeps_messages)
 
     def next_due(self) -> int:
         """Return when time will change something here, 0: never. The answer is in the past if work was deferred."""
@@ -514,13 +476,8 @@ class Queue:
             expires_at = run[TRAITS][EXPIRES_AT] if run is not None else 0
             if expires_at and not 0 < due < expires_at and expires_at not in RANKED:
                 due = expires_at
-        if self.history is not None and self.history.start < self.ageing_end(self.history):
-            # On whole seconds, or an idle queue would need an entry for each message that ages.
-            age_ms = self.settings.retention_ms or self.history.kept_ms
-            aged = -(-(self.history.first_ts + age_ms) // 1000) * 1000
-            due = min(due or aged, aged)
-        if self.stream is not None and self.stream.overtaken_ts:
-            due = min(due or self.stream.overtaken_ts, self.stream.overtaken_ts)
+        if (own := self.kind.next_due(self)) and not 0 < due < own:
+            due = own
         if self.settings.expires_ms and not self.consumers.attached_count:
             unused = self.used_ts + self.settings.expires_ms
             due = min(due or unused, unused)

@@ -158,7 +158,7 @@ class EntryRefCounts(Mapping[int, int]):
         recent = self.recent
         for run in runs:
             index = run[LOG_INDEX]
-            if index == NO_ENTRY and queue.stream is not None:
+            if index == NO_ENTRY:
                 continue
             left = recent[index] - run[COUNT]
             if left:

@@ -2,11 +2,17 @@
 
 from collections.abc import Sequence
 
+from node.broker.queues.commands import MessageOptions
+from node.broker.queues.commands.publishing import records_bytes
+from node.broker.queues.engine import Engine
+from node.broker.queues.handlers.admission import by_size, by_times, remember_ids, without_duplicates
 from node.broker.queues.retention import uneven_bytes_max
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import (
     COUNT,
     FIRST,
+    KEY_SHIFT,
+    OFFSET,
     PLAIN,
     SIZE,
     TRAITS,
@@ -14,13 +20,48 @@ from node.broker.queues.state.runs import (
     first_part,
     key_of,
     last_part,
+    size_of,
     with_traits,
 )
 from node.broker.queues.streams import merging, readers
 from node.broker.queues.streams.stream import Stream
+from node.broker.version import Behaviour
 
 
-def append(
+def admit(  # noqa: PLR0917 - as `Kind.admit`
+    queue: Queue,
+    stream: Stream,
+    run: Run,
+    options: MessageOptions | None,
+    sizes: list[int],
+    engine: Engine,
+    data: bytes,
+) -> None:
+    """A stream rejects nothing. Of the options, it follows only the deduplication ids and the delays."""
+    now, runs = engine.now, [run]
+    heads = records_bytes(data, run[OFFSET]) - sum(sizes) if engine.version >= Behaviour.RELEASE_1_0 else 0
+    head_bytes = -(-heads // len(sizes)) if heads > 0 else 0
+    if stream.incarnation != engine.incarnation:
+        _begin_incarnation(queue, stream, engine)
+    if options is not None and options.dedup_ids:
+        runs = without_duplicates(queue, run, options.dedup_ids)
+        remember_ids(queue, run, options.dedup_ids, [])
+    dues = options.times(run[FIRST] + run[COUNT], now)[0] if options is not None else ()
+    if not dues or max(dues) <= now:
+        for part in runs:
+            _append(queue, stream, part, sizes, now, head_bytes=head_bytes)
+        return
+    runs = [part for one in runs for part in by_size(one, sizes)]
+    runs = by_times(runs, head_bytes << KEY_SHIFT, dues, [0] * len(dues), 0)
+    queue.stored_bytes += size_of(runs)
+    for part in runs:
+        if dues[part[FIRST]] > now:
+            queue.delay(part, dues[part[FIRST]])
+        else:
+            queue.put(part)
+
+
+def _append(
     queue: Queue, stream: Stream, run: Run, sizes: Sequence[int], now: int, *, head_bytes: int
 ) -> None:
     """Append a plain run. `sizes` has the bytes of each body of its command, `head_bytes` the rest of each message."""
@@ -42,17 +83,27 @@ def append(
     readers.wake(queue, stream)
 
 
-def append_ready(queue: Queue, stream: Stream, now: int) -> None:
+def append_ready(queue: Queue, stream: Stream, engine: Engine) -> None:
     """Append the messages whose delay has ended. They pass through the queue's lane.
 
     Their traits have the size of each body, and the bytes of each head in the place of a key.
     """
+    if stream.incarnation != engine.incarnation:
+        _begin_incarnation(queue, stream, engine)
     while queue.ready_count:
         run = queue.take(queue.ready_count)
         size_bytes = run[COUNT] * run[TRAITS][SIZE]
         queue.stored_bytes -= size_bytes
-        _add(stream, with_traits(run, PLAIN), now, size_bytes, is_even=True, head_bytes=key_of(run))
+        _add(stream, with_traits(run, PLAIN), engine.now, size_bytes, is_even=True, head_bytes=key_of(run))
     readers.wake(queue, stream)
+
+
+def _begin_incarnation(queue: Queue, stream: Stream, engine: Engine) -> None:
+    """Call this before a stream takes its first message in the group's present incarnation."""
+    stream.begin_incarnation(engine.incarnation)
+    pinned = [each for each in queue.consumers.by_key.values() if each.is_pinned]
+    for reader in sorted(pinned, key=lambda each: each.number):
+        engine.time_out(reader, queue)
 
 
 def _add(stream: Stream, run: Run, now: int, size_bytes: int, *, is_even: bool, head_bytes: int) -> None:

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from enum import IntEnum
 from typing import Final, NamedTuple
 
-from node.broker.queues.commands.framing import HEAD, CommandKind, MalformedCommand, Parts, frame
+from node.broker.queues.commands.framing import HEAD, CommandKind, MalformedCommand, Parts, decode_head, frame
 from node.broker.queues.commands.publishing import enqueue
 
 SEEK: Final = struct.Struct(">BQ")
@@ -46,6 +46,14 @@ def attach_reader(attach: Parts, start: Seek, name: bytes = b"") -> Parts:
     A reader with a `name` begins at its stored offset, and at `start` only if there is none.
     """
     return frame(CommandKind.ATTACH_READER, b"".join(attach)[HEAD.size :] + SEEK.pack(*start) + name)
+
+
+def decode_start(start: bytes) -> tuple[Seek, bytes]:
+    """Decode what `attach_reader` has added."""
+    whence, value, name = decode_head(SEEK, start, 0, len(start))
+    if len(name) > NAME_BYTES_MAX:
+        raise MalformedCommand
+    return decode_seek(whence, value), name
 
 
 def truncate(request_id: int, uid: int, before: Seek) -> Parts:

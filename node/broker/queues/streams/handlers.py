@@ -10,17 +10,22 @@ from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import consuming
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.streams import merging, readers
-from node.broker.queues.streams.commands import AT_SEEK, MERGE, NAME_BYTES_MAX, REQUEST, SEEK, decode_seek
+from node.broker.queues.streams.commands import (
+    AT_SEEK,
+    MERGE,
+    NAME_BYTES_MAX,
+    REQUEST,
+    decode_seek,
+    decode_start,
+)
+from node.broker.queues.streams.kind import stream_of
 from node.broker.queues.streams.stream import Stream
 
 
 def attach_reader(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
-    whence, value, name = decode_head(SEEK, data, body + ATTACH.size, end)
-    if len(name) > NAME_BYTES_MAX:
-        raise MalformedCommand
-    consuming.attach(
-        engine, meta, data, body, body + ATTACH.size, start=decode_seek(whence, value), name=name
-    )
+    start = data[body + ATTACH.size : end]
+    decode_start(start)  # a malformed command must get no reply
+    consuming.attach(engine, meta, data, body, body + ATTACH.size, start=start)
 
 
 def truncate(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
@@ -73,12 +78,11 @@ def merge(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
 
 def _find(engine: Engine, meta: Meta, request_id: int, uid: int) -> tuple[Queue, Stream] | None:
     """The stream that a command will change. None: the command is rejected."""
-    queue = engine.queues.get(uid)
-    if queue is None or queue.stream is None:
+    if (stream := stream_of(engine.queues.get(uid))) is None:
         engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
         return None
     engine.dirty.touch(uid)
-    return queue, queue.stream
+    return engine.queues[uid], stream
 
 
 def _free_name(engine: Engine, meta: Meta, request_id: int, uid: int, name: bytes) -> Stream | None:

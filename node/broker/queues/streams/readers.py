@@ -15,11 +15,12 @@ is that of the first message which its reader has neither acked nor rejected for
 from operator import attrgetter
 from typing import Final
 
-from node.broker.queues.fifo.assignment import Assigned
+from node.broker.queues.commands.consuming import ALL_IDS, pairs
+from node.broker.queues.engine import Engine
+from node.broker.queues.kind import Ranges
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.history import History
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.refcounts import EntryRefCounts
 from node.broker.queues.state.runs import COUNT, LOG_INDEX, first_part, last_part
 from node.broker.queues.streams.commands import Seek, Whence
 from node.broker.queues.streams.stream import Stream
@@ -99,6 +100,21 @@ def store_progress(stream: Stream, reader: Consumer, now: int) -> None:
             stream.store(reader.name, offset, now)
 
 
+def give_back(queue: Queue, engine: Engine, reader: Consumer, ranges: Ranges, *, is_unsent: bool) -> None:
+    """A rewind sets the cursor back. Other messages do not come again, but the stored offset does not pass them."""
+    for first, last in pairs(ranges):
+        held, is_rewind = reader.first_held(first), is_unsent and last == ALL_IDS
+        if 0 < held <= last:
+            queue.gone += engine.release(reader, queue, (first, last))
+            if is_rewind:
+                reader.set_back(held)
+            elif reader.name:
+                reader.returned_id = min(reader.returned_id or held, held)
+        if is_rewind:
+            queue.consumers.drop_read_ahead(reader)
+            engine.effects.rewound(reader.key)
+
+
 def wake(queue: Queue, stream: Stream) -> None:
     """Call this when the stream has grown."""
     waiting = queue.consumers.by_key if stream.to_wake is None else stream.to_wake
@@ -107,48 +123,38 @@ def wake(queue: Queue, stream: Stream) -> None:
         queue.consumers.serve(reader)
 
 
-def assign(
-    queue: Queue,
-    history: History,
-    slices_max: int,
-    now: int,
-    *,
-    refcounts: EntryRefCounts,
-    assigned: Assigned,
-) -> int:
-    """Serve the readers in the rotations. Returns the number of slices; if readers are left, it is `slices_max`."""
-    consumers, live, slice_count = queue.consumers, refcounts.recent, 0
-    while slice_count < slices_max and (reader := consumers.take_next()) is not None:
-        _note_for_wake(queue, reader)
+def assign(queue: Queue, stream: Stream, engine: Engine) -> None:
+    """Serve the readers in the rotations, within the budget of the entry."""
+    consumers, history, live = queue.consumers, stream.history, engine.refcounts.recent
+    while engine.slices_left > 0 and (reader := consumers.take_next()) is not None:
+        _note_for_wake(queue, stream, reader)
         credit = min(reader.window, WINDOW_MAX) + reader.read_ahead - reader.unacked
         if credit <= 0 or reader.next_id > history.end or not history.count:
             continue
         reader.next_id = max(reader.next_id, history.start + 1)  # retention may have overtaken it
         if reader.timeout_ms:
-            reader.mark(reader.next_id, now)
-        turn_end = min(slice_count + TURN_SLICES, slices_max)
+            reader.mark(reader.next_id, engine.now)
+        turn_end = max(engine.slices_left - TURN_SLICES, 0)
         for extent in history.extents(reader.next_id - 1):
             run = last_part(extent.run, reader.next_id - 1 - extent.start)
             if run[COUNT] > credit:
                 run = first_part(run, credit)
             live[run[LOG_INDEX]] += run[COUNT]
             queue.unacked_count += run[COUNT]
-            assigned(reader, run, reader.hold(run), 0)
+            engine.effects.deliver(reader, run, reader.hold(run), 0)
             credit -= run[COUNT]
-            slice_count += 1
+            engine.slices_left -= 1
             if not credit:
                 break
-            if slice_count == turn_end:
+            if engine.slices_left == turn_end:
                 consumers.serve(reader)
                 break
         consumers.dirty[reader.key] = None
         consumers.update_reading_ahead(reader)
-    return slice_count
 
 
-def _note_for_wake(queue: Queue, reader: Consumer) -> None:
-    stream = queue.stream
-    if stream is not None and stream.to_wake is not None:
+def _note_for_wake(queue: Queue, stream: Stream, reader: Consumer) -> None:
+    if stream.to_wake is not None:
         stream.to_wake[reader.number] = reader
         if len(stream.to_wake) > len(queue.consumers.by_key):  # readers come and go in an idle stream
             stream.to_wake = None

@@ -20,7 +20,7 @@ class StoredOffset(NamedTuple):
 
 @dataclass(slots=True, eq=False)
 class Stream:
-    """The rules are in `node.broker.queues.streams`.
+    """`StreamKind` has the rules.
 
     Attributes:
         merged_end: the extents before this offset are merged, or need no merging.

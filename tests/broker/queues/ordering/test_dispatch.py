@@ -135,7 +135,7 @@ def test_drained_queue_keeps_nothing_of_its_keys_and_moves_with_its_order():
     scene.kill(1)
     scene.do(commands.purge(0, UID))
     moved = import_queue(UID, export_queue(scene.queue))
-    assert (moved.order.busy, moved.order.since, moved.saved_blocks) == ({}, {}, {})
+    assert (moved.kind.order.busy, moved.kind.order.since, moved.saved_blocks) == ({}, {}, {})
 
 
 @pytest.mark.parametrize("seed", range(6))

@@ -51,14 +51,14 @@ def test_index_finds_what_a_search_of_all_messages_finds(seed: int) -> None:
 
 def test_rows_of_the_last_release_have_no_index_and_give_the_same_one() -> None:
     shard = PARKED.build(640)
-    with_index = shard.machine._queues[Q].order.parked.by_key
+    with_index = shard.machine._queues[Q].kind.order.parked.by_key
     shard.machine.version = Behaviour.RELEASE_0_5
     older = shard.machine.checkpoint(full=True)
     added = [LANE_KEY.unpack(key)[2:4] for key, _ in set(shard.rows) - set(older)]
     assert sorted(added) == [key_orders.KEY_SPANS, key_orders.KEY_SEGMENTS]
     shard.rows = older
     shard.start()
-    built = shard.machine._queues[Q].order.parked.by_key
+    built = shard.machine._queues[Q].kind.order.parked.by_key
     assert len(list(built)) == 128
     assert {key: (built.first_of(key), built.count_of(key)) for key in built} == {
         key: (with_index.first_of(key), with_index.count_of(key)) for key in with_index

@@ -1,0 +1,168 @@
+"""The kind of most queues: the oldest message of the highest priority goes to the next consumer with credit."""
+
+from itertools import chain
+
+from cluster.replication.state_machine import Meta
+from node.broker.effects import GetResult, QueueFlow
+from node.broker.queues import read_ahead
+from node.broker.queues.commands.consuming import ALL_IDS, UNSENT, pairs
+from node.broker.queues.engine import Engine
+from node.broker.queues.fifo import basic_get
+from node.broker.queues.fifo.assignment import assign, hand_over
+from node.broker.queues.handlers import admission
+from node.broker.queues.kind import Ranges
+from node.broker.queues.replay import feeding
+from node.broker.queues.replay.kind import ReplayableKind
+from node.broker.queues.state.consumer import Consumer, ConsumerKey, read_ahead_count
+from node.broker.queues.state.dead_letter_outbox import DeathReason
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import Run
+from node.broker.version import Behaviour
+
+
+class FifoKind(ReplayableKind):
+    admit = staticmethod(admission.admit)
+
+    def try_hand_over(self, queue: Queue, engine: Engine, run: Run) -> bool:
+        consumers = queue.consumers
+        if queue.ready_count or self.replay.remaining or not consumers.with_credit or engine.slices_left <= 0:
+            return False
+        if consumers.reading_ahead or consumers.pending_gets or queue.gone:  # work for a follow-up
+            return False
+        if not hand_over(queue, run, engine.now, engine.effects.deliver):
+            return False
+        engine.slices_left -= 1
+        if queue.is_timed:
+            engine.retimed[queue.uid] = None
+        return True
+
+    # --- serving ---
+
+    def serve(self, queue: Queue, engine: Engine, *, allow_read_ahead: bool) -> bool:
+        consumers, replay = queue.consumers, self.replay
+        if consumers.pending_gets:
+            self._answer_gets(queue, engine)
+        if replay.remaining:
+            engine.dirty.touched[queue.uid] = None
+            feeding.serve(queue, replay, engine, allow_read_ahead=allow_read_ahead)
+        if queue.ready_count and (consumers.with_credit or consumers.with_read_ahead_credit):
+            engine.dirty.touched[queue.uid] = None
+            if engine.slices_left > 0 and not replay.remaining:
+                engine.slices_left -= assign(
+                    queue,
+                    engine.slices_left,
+                    engine.now,
+                    engine.effects.deliver,
+                    allow_read_ahead=allow_read_ahead and read_ahead.is_worthwhile(queue, queue.ready_count),
+                    by_stretch=engine.version >= Behaviour.RELEASE_0_5,
+                )
+        if (
+            consumers.reading_ahead
+            and not queue.ready_count
+            and (consumers.with_credit or consumers.pending_gets)
+        ):
+            engine.starved[queue.uid] = None
+        return bool((queue.ready_count or replay.remaining) and consumers.with_credit)
+
+    def is_unfinished(self, queue: Queue) -> bool:
+        return bool((queue.ready_count or self.replay.remaining) and queue.consumers.with_credit)
+
+    def is_starved(self, queue: Queue) -> bool:
+        consumers = queue.consumers
+        is_wanted = consumers.pending_gets or (consumers.with_credit and not self.replay.remaining)
+        return bool(is_wanted and not queue.ready_count)
+
+    def can_get(self, queue: Queue, key: ConsumerKey) -> bool:
+        holders = queue.consumers.reading_ahead
+        return bool(queue.ready_count or self.replay.remaining) or any(other != key for other in holders)
+
+    def get(
+        self, queue: Queue, engine: Engine, holder: Consumer, meta: Meta, *, request_id: int, more: int
+    ) -> None:
+        if self.replay.remaining:
+            more = feeding.feed_get(queue, self.replay, more)
+        if (
+            not queue.ready_count
+        ):  # the queue is empty only if the read-ahead of all others was sent, so recall it
+            basic_get.wait(queue, holder, request_id, engine)
+            return
+        first, ahead = basic_get.take(queue, holder, more, meta.ts)
+        engine.follow_up(queue)  # expired messages behind this one are next now. They go, and are not counted
+        engine.effects.reply(
+            meta, request_id, GetResult(first, self.counts(queue)[0] - holder.read_ahead, ahead)
+        )
+
+    def _answer_gets(self, queue: Queue, engine: Engine) -> None:
+        """Answer the basic.gets that wait for the read-ahead of others, if a message came back or none is left."""
+        consumers = queue.consumers
+        for key, holder in sorted(consumers.pending_gets.items()):
+            if self.replay.remaining:
+                feeding.feed_get(queue, self.replay, 0)
+            if consumers.pause is not None:
+                result = None
+            elif queue.ready_count:
+                result = GetResult(basic_get.take(queue, holder, 0, engine.now)[0], self.counts(queue)[0])
+            elif any(other != key for other in consumers.reading_ahead):
+                break
+            else:
+                result = None
+            basic_get.answer(queue, holder, result, engine)
+
+    # --- acks and returns ---
+
+    def settle(self, queue: Queue, engine: Engine, consumer: Consumer, ranges: Ranges) -> None:
+        is_behind = (queue.ready_count or self.replay.remaining) and queue.settings.is_plain_fifo
+        if is_behind and read_ahead.needs_more(consumer):
+            engine.effects.late = consumer
+        held = consumer.unacked
+        runs = engine.release(consumer, queue, ranges)
+        if runs and (queue.keeps_acked or self.kept_ms):
+            self.keep(queue, runs, engine.now)
+        else:
+            engine.refcounts.release(queue, runs)
+        engine.settled[queue.uid] += held - consumer.unacked
+
+    def discard(self, queue: Queue, engine: Engine, consumer: Consumer, ranges: Ranges) -> None:
+        queue.dead_letter(engine.release(consumer, queue, ranges), DeathReason.REJECTED, engine.now)
+
+    def requeue(self, queue: Queue, engine: Engine, consumer: Consumer, ranges: Ranges, failed: int) -> None:
+        if failed != UNSENT:
+            queue.requeue(engine.release(consumer, queue, ranges), failed=bool(failed), now=engine.now)
+            return
+        if consumer.purged:
+            purged = [(first, min(last, consumer.purged)) for first, last in pairs(ranges)]
+            engine.refcounts.release(queue, engine.release(consumer, queue, tuple(chain(*purged))))
+        queue.consumers.drop_read_ahead(consumer)
+        engine.dirty.touch(queue.uid)
+        as_redelivered = engine.version < Behaviour.RELEASE_0_3
+        queue.undo(engine.release(consumer, queue, ranges), engine.now, as_redelivered=as_redelivered)
+        queue.consumers.activate_next()
+        if ranges[-1:] == (ALL_IDS,):
+            engine.effects.rewound(consumer.key)
+
+    def take_back(self, queue: Queue, runs: list[Run], *, failed: bool, now: int) -> None:
+        queue.requeue(runs, failed=failed, now=now)
+
+    def purge(self, queue: Queue) -> None:
+        self.replay.end()
+        queue.drop_ready()
+        for key, consumer in sorted(queue.consumers.reading_ahead.items()):
+            consumer.purged = consumer.next_id - 1
+            queue.consumers.dirty[key] = None
+
+    # --- counts ---
+
+    def counts(self, queue: Queue) -> tuple[int, int]:
+        """Read-ahead counts as ready, and so does what a replay has yet to deliver."""
+        holders = queue.consumers.reading_ahead
+        ahead = read_ahead_count(holders.values()) if holders else 0
+        return queue.ready_count + self.replay.remaining + ahead, queue.unacked_count - ahead
+
+    def flow(self, queue: Queue, settled: int) -> QueueFlow | None:
+        """None with priorities, keys or a length limit, where a new message need not wait for all others.
+
+        Also during a replay, which publishers have not caused.
+        """
+        if self.replay.remaining or not queue.settings.is_plain_fifo:
+            return None
+        return QueueFlow(settled, self.counts(queue)[0], bool(queue.consumers.with_credit))

@@ -1,0 +1,129 @@
+"""What FIFO and keyed queues share: a history of their acknowledged messages, and its last replay.
+
+A message in the history keeps its reference to its entry, and its share of `Queue.stored_bytes`.
+"""
+
+import struct
+from typing import Final
+
+from node.broker.queue_arguments import Settings
+from node.broker.queues import retention
+from node.broker.queues.engine import Engine
+from node.broker.queues.kind import Kind
+from node.broker.queues.replay.replay import NO_REPLAY, Replay
+from node.broker.queues.state.history import ACKED, History
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.rewrite import Rewrite
+from node.broker.queues.state.runs import EXPIRES_AT, PLAIN, RANKED, TRAITS, Run, joined
+
+_REPLAY: Final = struct.Struct(">6Q")
+"""In the head of the history, if there was a replay. Its user follows."""
+
+
+class ReplayableKind(Kind[Queue, Engine]):
+    """The history begins with the first message that it keeps.
+
+    Attributes:
+        kept_ms: how long the history keeps its messages since x-retain-acked was removed. 0: they go at once.
+    """
+
+    def __init__(self, before: "ReplayableKind | None" = None) -> None:
+        """`before`: the kind that the queue has had so far."""
+        self.history = before.history if before else None
+        self.replay: Replay = before.replay if before else NO_REPLAY
+        self.kept_ms: int = before.kept_ms if before else 0
+
+    def keep(self, queue: Queue, runs: list[Run], now: int) -> None:
+        """Take acknowledged runs. Without x-retain-acked, it takes back only those that it has replayed."""
+        if self.history is None:
+            self.history = History()
+        for run in runs:
+            if queue.keeps_acked or run[TRAITS][EXPIRES_AT] in RANKED:
+                self.history.append_joined(as_acked(run), now)
+            else:
+                queue.gone.append(run)
+        if queue.counts_bytes:
+            self._enforce_bytes(queue)
+
+    def begin_replay(self, replay: Replay) -> None:
+        self.replay = replay
+
+    def truncate(self, queue: Queue, history: History, position: int) -> int:
+        """Drop the messages before a position, and return their number."""
+        self.replay.lose_before(position)
+        count = retention.truncate(queue, history, position)
+        if not history.count:
+            self.kept_ms = 0
+        return count
+
+    def _enforce_bytes(self, queue: Queue) -> None:
+        """The limit does not wait for a replay, which loses messages. Or a tenant could hold it off."""
+        history, bytes_max = self.history, queue.settings.history_bytes_max
+        if history is not None and 0 <= bytes_max < history.acked_bytes:
+            self.truncate(queue, history, history.position_behind(history.acked_bytes - bytes_max, ACKED))
+
+    # --- time: the messages of a running replay stay whatever their age ---
+
+    def next_due(self, queue: Queue) -> int:
+        if self.history is None:
+            return 0
+        end = self.replay.start if self.replay.remaining else self.history.end
+        return retention.next_due(self.history, queue.settings.retention_ms or self.kept_ms, end)
+
+    def on_timer(self, queue: Queue, now: int) -> None:
+        if (history := self.history) is not None:
+            end = self.replay.start if self.replay.remaining else history.end
+            if position := retention.aged_end(history, queue.settings.retention_ms or self.kept_ms, end, now):
+                self.truncate(queue, history, position)
+
+    # --- changed settings ---
+
+    def follow_settings(self, queue: Queue, before: Settings) -> None:
+        """The history outlives its setting: another policy may have displaced that by accident."""
+        if queue.settings.retain_acked:
+            self.kept_ms = 0
+        elif before.retain_acked and self.keeps_messages:
+            self.kept_ms = before.retention_ms
+        self._enforce_bytes(queue)
+
+    def rewrite(self, step: Rewrite) -> None:
+        if self.history is not None:
+            self.history.rewrite(step._replace(change=lambda run: joined([*map(as_acked, step.change(run))])))
+
+    def on_backfilled(self, queue: Queue, now: int) -> None:
+        self._enforce_bytes(queue)
+
+    # --- checksums and rows ---
+
+    def checksum_numbers(self) -> tuple[int, ...]:
+        replay = self.replay
+        return (replay.start, replay.stop, replay.remaining) if replay.remaining else ()
+
+    def history_head(self) -> tuple[tuple[int, int], bytes]:
+        replay = self.replay
+        numbers = (
+            replay.token,
+            replay.start,
+            replay.stop,
+            replay.total,
+            replay.undelivered,
+            replay.started_ts,
+        )
+        rest = _REPLAY.pack(*numbers) + replay.by if replay is not NO_REPLAY else b""
+        return (self.kept_ms, replay.is_ranked), rest
+
+    def read_history_head(self, queue: Queue, extension: tuple[int, int], rest: bytes) -> None:
+        queue.is_timed = True  # without x-retain-acked too: its timer drops what is left
+        self.kept_ms, is_ranked = extension
+        if rest:
+            fields = (self.history, *_REPLAY.unpack_from(rest), rest[_REPLAY.size :], bool(is_ranked))
+            self.replay = Replay(*fields)
+            if self.replay.start >= self.replay.stop:
+                self.replay.end()
+
+
+def as_acked(run: Run) -> Run:
+    """A run as a replay delivers it: redelivered, without failures, and without its time of expiry."""
+    index, offset, first, count, _, _, (priority, mark, size) = run
+    mark = mark if mark in RANKED else 0
+    return (index, offset, first, count, 1, 0, (priority, mark, size) if priority or mark or size else PLAIN)

@@ -1,0 +1,178 @@
+"""The kind of a stream: all its messages are in its history, and its consumers are readers."""
+
+import struct
+from typing import Final
+
+from cluster.replication import incarnations
+from node.broker.effects import Rejection
+from node.broker.queues import retention
+from node.broker.queues.checkpoint.layout import QUEUE_KEY, STORED_OFFSET
+from node.broker.queues.commands import MessageOptions, Range
+from node.broker.queues.commands.consuming import UNSENT
+from node.broker.queues.engine import Engine
+from node.broker.queues.kind import Kind, Ranges
+from node.broker.queues.read_ahead import needs_more
+from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.history import History
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import Run
+from node.broker.queues.streams import appending, merging, overtaking, readers
+from node.broker.queues.streams.commands import Seek, decode_start
+from node.broker.queues.streams.stream import StoredOffset, Stream
+from node.broker.version import Behaviour
+
+_MERGING: Final = struct.Struct(">Qq?")
+"""In the head of the history: `merged_end`, `unweighed`, `is_merge_due`. The incarnations follow."""
+_OFFSET_VALUE: Final = struct.Struct(">QQ")
+
+
+class StreamKind(Kind[Queue, Engine]):
+    HAS_COMPETING_CONSUMERS = False
+    history: History
+
+    def __init__(self) -> None:
+        self.history = History()
+        self.stream = Stream(self.history)
+
+    def admit(  # noqa: PLR0917 - as the method that it overrides
+        self,
+        queue: Queue,
+        run: Run,
+        options: MessageOptions | None,
+        sizes: list[int],
+        engine: Engine,
+        data: bytes,
+        *,
+        is_warned: bool = True,
+    ) -> list[Range]:
+        appending.admit(queue, self.stream, run, options, sizes, engine, data)
+        engine.follow_up(queue)
+        return []
+
+    # --- serving ---
+
+    def attach(
+        self, queue: Queue, consumer: Consumer, start: bytes, now: int, *, is_pinned: bool
+    ) -> Rejection | bytes | None:
+        seek, name = decode_start(start) if start else (Seek(), b"")
+        if not readers.has_room_for(self.stream, name):
+            return Rejection.TOO_MANY_NAMES
+        readers.place(self.stream, consumer, seek, name, now)
+        consumer.is_pinned = is_pinned
+        return incarnations.pack(self.stream.own_incarnations(queue.uid)) if is_pinned else None
+
+    def serve(self, queue: Queue, engine: Engine, *, allow_read_ahead: bool) -> bool:
+        now, uid, stream, history = engine.now, queue.uid, self.stream, self.history
+        engine.dirty.touched[uid] = None
+        if queue.ready_count:
+            appending.append_ready(queue, stream, engine)
+        if (age_ms := queue.settings.retention_ms) and (
+            end := retention.aged_end(history, age_ms, history.end, now)
+        ):
+            retention.truncate(queue, history, end)
+        if queue.consumers.changed_names:
+            readers.promote(queue, stream)
+        readers.assign(queue, stream, engine)
+        retention.enforce_size(queue, history)  # last, so that a reader at the end gets a message of any size
+        if engine.version >= Behaviour.RELEASE_1_0 and (
+            stream.overtaken_ts <= now
+            if stream.overtaken_ts
+            else queue.unacked_count and history.end - history.count > stream.overtaken_end
+        ):
+            overtaking.advance(queue, stream, engine.effects)
+            engine.retimed[uid] = None
+        if history.start > stream.merged_end if stream.is_merge_due else stream.unweighed < 0:
+            merging.plan(stream)
+        if stream.is_merge_due:
+            engine.to_merge[uid] = None
+        elif uid in engine.to_merge:
+            del engine.to_merge[uid]
+        return self.is_unfinished(queue)
+
+    def is_unfinished(self, queue: Queue) -> bool:
+        return bool(queue.consumers.with_credit or queue.consumers.with_read_ahead_credit)
+
+    def has_more_for(self, queue: Queue, consumer: Consumer) -> bool:
+        return self.history.count > 0 and consumer.next_id <= self.history.end
+
+    # --- acks and returns: each only releases the reader's own references ---
+
+    def settle(self, queue: Queue, engine: Engine, consumer: Consumer, ranges: Ranges) -> None:
+        if consumer.next_id <= self.history.end and needs_more(consumer):
+            engine.effects.late = consumer
+        engine.refcounts.release(queue, engine.release(consumer, queue, ranges))
+        readers.store_progress(self.stream, consumer, engine.now)
+
+    def discard(self, queue: Queue, engine: Engine, consumer: Consumer, ranges: Ranges) -> None:
+        queue.gone += engine.release(consumer, queue, ranges)
+        readers.store_progress(self.stream, consumer, engine.now)
+
+    def requeue(self, queue: Queue, engine: Engine, consumer: Consumer, ranges: Ranges, failed: int) -> None:
+        readers.give_back(queue, engine, consumer, ranges, is_unsent=failed == UNSENT)
+
+    def take_back(self, queue: Queue, runs: list[Run], *, failed: bool, now: int) -> None:
+        queue.gone += runs
+
+    def purge(self, queue: Queue) -> None:
+        retention.truncate(queue, self.history, self.history.end)
+
+    # --- counts and time ---
+
+    def counts(self, queue: Queue) -> tuple[int, int]:
+        """All its messages count as ready, also those that readers hold."""
+        return self.history.count, 0
+
+    @property
+    def keeps_messages(self) -> bool:
+        """An empty one still has its offsets, which belong to the incarnations of this log."""
+        return True
+
+    @property
+    def is_merge_due(self) -> bool:
+        return self.stream.is_merge_due
+
+    def next_due(self, queue: Queue) -> int:
+        age_ms, overtaken_ts = queue.settings.retention_ms, self.stream.overtaken_ts
+        aged = retention.next_due(self.history, age_ms, self.history.end) if age_ms else 0
+        return aged if 0 < aged < overtaken_ts else overtaken_ts or aged
+
+    # --- checksums and rows ---
+
+    def checksum_numbers(self) -> tuple[int, ...]:
+        return self.stream.merged_end, sum([each.offset for each in self.stream.offsets.values()])
+
+    def history_head(self) -> tuple[tuple[int, int], bytes]:
+        stream = self.stream
+        rest = _MERGING.pack(stream.merged_end, stream.unweighed, stream.is_merge_due)
+        return (stream.overtaken_end, stream.overtaken_ts), rest + incarnations.pack(stream.incarnations)
+
+    def read_history_head(self, queue: Queue, extension: tuple[int, int], rest: bytes) -> None:
+        stream = self.stream
+        stream.merged_end, stream.unweighed, stream.is_merge_due = _MERGING.unpack_from(rest)
+        stream.restore_incarnations(incarnations.unpack(rest[_MERGING.size :]))
+        stream.overtaken_end, stream.overtaken_ts = extension
+        queue.is_timed = queue.is_timed or stream.overtaken_ts > 0
+
+    def all_rows(self, uid: int) -> dict[bytes, bytes]:
+        return {
+            _offset_key(uid, name): _OFFSET_VALUE.pack(*each) for name, each in self.stream.offsets.items()
+        }
+
+    def take_changed_rows(self, uid: int) -> dict[bytes, bytes | None]:
+        offsets, names, self.stream.dirty_offsets = self.stream.offsets, self.stream.dirty_offsets, {}
+        return {
+            _offset_key(uid, name): _OFFSET_VALUE.pack(*offsets[name]) if name in offsets else None
+            for name in names
+        }
+
+    def read_row(self, key: bytes, value: bytes) -> None:
+        self.stream.offsets[key[QUEUE_KEY.size :]] = StoredOffset(*_OFFSET_VALUE.unpack(value))
+
+
+def _offset_key(uid: int, name: bytes) -> bytes:
+    return QUEUE_KEY.pack(b"Q", uid, STORED_OFFSET) + name
+
+
+def stream_of(queue: Queue | None) -> Stream | None:
+    """None: it is no stream."""
+    return queue.kind.stream if queue is not None and isinstance(queue.kind, StreamKind) else None
