@@ -190,7 +190,7 @@ class BackupClient:
                 self._manager.end(backup)
             world.wake(self._sim)
         if is_over:
-            world.after(self.rng.randint(0, 50), self._begin)
+            world.after(self.rng.randint(0, self.part.pause_ms_max), self._begin)
         else:
             delay_ms = 20 if backup.search else self.rng.randint(1, pace_ms)
             world.after(delay_ms, lambda: self._read(backup, taken, begun_step, pace_ms))
@@ -210,9 +210,9 @@ class BackupClient:
 class Backups(Part):
     """Each of `clients` takes backups. In the end `restores` of them are restored, and all parts check those."""
 
-    def __init__(self, run: Run, clients: tuple[str, ...] = ("first",), restores: int = RESTORES_MAX) -> None:
+    def __init__(self, run: Run, clients: tuple[str, ...] = ("first",), restores: int = RESTORES_MAX, pause_ms_max: int = 50) -> None:
         super().__init__(run)
-        self._names, self._restores = clients, restores
+        self._names, self._restores, self.pause_ms_max = clients, restores, pause_ms_max
         self._restorable: list[Taken] = []
         self.taken: list[Taken] = []
         self._committed: dict[tuple[int, int], tuple[int, Entry]] = {}  # with the step at which it was known

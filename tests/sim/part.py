@@ -66,7 +66,7 @@ class Part:
         """All nodes are well, and the clients are still there."""
 
     def finish(self) -> None:
-        """The clients are gone, the members rest, and the queues are about to be drained."""
+        """The clients of `cast` are gone and the members rest, so time is cheap. Next the queues are drained."""
 
     def check(self) -> None:
         """The queues are empty."""

@@ -149,7 +149,6 @@ class Run:
         self.clocks = Clocks(self)
         self.installs = 0
         self._numbers = 0
-        self._converged: Roster | None = None
 
     def _draw_membership(self) -> None:
         rng = random.Random(f"cluster of {self.seed}")
@@ -379,7 +378,7 @@ class Run:
                 self.calm_checks.stop()
             for actor in self.actors:
                 actor.stop()
-        self.converge()
+        self._converge()
         at_rest = self.model.roster
         for part in reversed(self.parts):
             part.finish()
@@ -409,7 +408,7 @@ class Run:
         planned = replace(before, placements=planner.plan(before, before.members, voting))
         if planner.refine(planned, voting, Usage()) != before or self.model.roster.members != before.members:
             raise Violation("no rest", f"no report explains what follows revision {before.revision}")
-        self.converge()
+        self._converge()
         at_rest = self.model.roster
         self.wait(LONG_REST_MS)
         if self.model.roster != at_rest:
@@ -428,10 +427,10 @@ class Run:
                     self.world.crash(sim.id)
                     self.world.start(sim.id)
 
-    def converge(self) -> None:
+    def _converge(self) -> None:
         """All changes come to their end, with every vote and lead where it belongs, and then the roster rests."""
         members, world = self.faults.members, self.world
-        if members is None or (self._converged == self.model.roster and not self.member_checks.unsettled()):
+        if members is None:
             return
         self.finish_upgrade()
         deadline_ms = world.now_ms + CONVERGE_MS
@@ -443,7 +442,6 @@ class Run:
             world.run(until_ms=world.now_ms + 100)
             if unsettled or roster != self.model.roster:
                 roster, since_ms = self.model.roster, world.now_ms
-        self._converged = roster
         self.changes["runs without a founder at the end"] = int(
             not roster.members.keys() & self.cluster.first_roster.members
         )

@@ -80,12 +80,12 @@ FEATURES: dict[str, Row] = {
     "AMQP 1.0": Row(0.2, "amqp10 deliveries"),
     "STOMP": Row(0.2, "stomp deliveries"),
     "MQTT": Row(0.17, "MQTT arrivals"),
-    **{name: Row(0.15, evidence) for name, (_, evidence) in QUEUE_FEATURES.items()},
+    **{name: Row(0.13, evidence) for name, (_, evidence) in QUEUE_FEATURES.items()},
     "purges": Row(0.15, "purged"),
     "exclusive queues": Row(0.15, "deliveries of exclusive queues"),
     "declarations": Row(0.15, "declarations seen elsewhere"),
     "streams": Row(0.2, "stream reads"),
-    **{name: Row(0.1, f"through {kind.title}") for name, kind in CHAINS.items()},
+    **{name: Row(0.35, f"through {kind.title}") for name, kind in CHAINS.items()},
     "links from streams": Row(0, "through shovel from a stream"),
     "links to streams": Row(
         0, *[f"through {each.title} to a stream" for each in (Shovel, FederatedExchange, Bridge)]
@@ -106,7 +106,8 @@ FEATURES: dict[str, Row] = {
     "full disks": Row(0.15, "full disk"),
     "cold disks": Row(0.25, "cold reads"),
     "lasting faults": Row(0.12, "lasting faults"),
-    # These traits of `Run` exclude most faults, or are no feature of the product. They count for no pair.
+    # The rest counts for no pair. Most are traits of `Run`.
+    "links": Row(0.27),  # without it no chain is drawn, since a second cluster is costly
     "calm": Row(0.15),
     "processes": Row(0.25),
     "damage on all nodes": Row(0.1),
@@ -118,9 +119,8 @@ PAIRS = list(combinations([name for name, each in FEATURES.items() if each.evide
 
 
 def drawn(seed: int) -> set[str]:
-    return {
-        name for name, each in FEATURES.items() if random.Random(f"{name} in {seed}").random() < each.chance
-    }
+    names = {name for name, each in FEATURES.items() if random.Random(f"{name} in {seed}").random() < each.chance}
+    return names if "links" in names else names - CHAINS.keys()
 
 
 def staged(seed: int, names: Set[str]) -> Run:
@@ -169,7 +169,7 @@ def _of_operators(run: Run, rng: random.Random, names: Set[str]) -> Iterator[Par
         yield Hollowing(run, rng)
     if "backups" in names:
         yield Relay(run, rng, "relay")
-        yield Backups(run, restores=1)
+        yield Backups(run, restores=1, pause_ms_max=500)
     if "queue moves" in names:
         yield Moves(run)
     if run.is_upgraded:

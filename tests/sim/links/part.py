@@ -72,6 +72,7 @@ class Links(Part):
         self._rng, self._plans, self._nodes, self._stream_ratio = rng, plans, nodes, stream_ratio
         run.limits.constants += [(module, name, rng.choice(values)) for module, name, values in CONSTANTS]
         self._history = ChainHistory()
+        self._is_over = False
         self._injectors: list[Faults | LinkFaults] = []
 
     def watch(self) -> None:
@@ -100,8 +101,9 @@ class Links(Part):
         self._links = [each for chain in self._chains for each in chain.links]
 
     def _run_second_world(self) -> None:
-        self._sites[1].world.run(until_ms=self.run.world.now_ms)
-        self.run.world.after(SKEW_MS, self._run_second_world)
+        if not self._is_over:
+            self._sites[1].world.run(until_ms=self.run.world.now_ms)
+            self.run.world.after(SKEW_MS, self._run_second_world)
 
     def _until(self, holds: Callable[[], bool], what: str, again: Callable[[], None] = lambda: None) -> None:
         """`again` repeats the commands that may have been lost."""
@@ -154,8 +156,7 @@ class Links(Part):
 
     # -- the end ---------------------------------------------------------------------------------------
 
-    def settle(self) -> None:
-        self.run.converge()
+    def finish(self) -> None:
         hops = [hop for chain in self._chains for hop in chain.hops]
         self._until(
             lambda: all(each.is_running for each in self._links) and all(hop.is_through() for hop in hops),
@@ -176,6 +177,7 @@ class Links(Part):
             "the deleted links end",
             lambda: [each.delete() for each in self._links],
         )
+        self._is_over = True
         for core in self._sites[1].cores():
             for machine in core.queues.values():
                 audit(f"n{core.node_id} of b", machine)

@@ -81,7 +81,6 @@ class Mqtt(Part):
         del self.run.groups[AMQP_QUEUE]  # its messages are not those of `Run.history`
         self._amqp = AmqpConsumer(self, AMQP_QUEUE)
         self._witness = Subscriber(self, "witness", ("#",), expiry_s=KEPT_S)
-        self.run.actors.append(self._amqp)
         self.run.until(lambda: self._amqp.is_bound and self._witness.is_idle, "the witnesses are there")
 
     def cast(self) -> list[Actor]:
@@ -210,8 +209,8 @@ class Mqtt(Part):
                 raise Violation(name, str(found[:5]))
             self.run.world.run(until_ms=self.run.world.now_ms + 50)
 
-    def settle(self) -> None:
-        self.run.converge()
+    def finish(self) -> None:
+        """Its clients are still there, since `cast` returns none."""
         self._await("no progress", self._busy)
         self._await(
             "two owners", lambda: [each.name for each in self.clients if set(each.sockets) - {each.socket}]
@@ -231,6 +230,8 @@ class Mqtt(Part):
             "left over", lambda: [each for core in self.run.cluster.cores.values() for each in _left(core)]
         )
         self._check_cancelled_wills()
+        with self.run.step_of_its_own():
+            self._amqp.stop()
 
     def _check_retained(self) -> None:
         readers = [
