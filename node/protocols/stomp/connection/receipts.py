@@ -1,60 +1,50 @@
-"""Puts the answers to a client's frames into the order of these frames: shards finish in any order."""
+"""The answers to a client's frames, in the order of these frames: a RECEIPT, an ERROR, or nothing."""
 
 from typing import Final
 
+from node.connection.answer_order import AnswerOrder
 from node.errors import AmqpError
 from node.protocols.stomp.wire.frames import error_frame, receipt_frames
 
 ENTRY_BYTES: Final = 64
 
 
-class Receipts:
-    """Numbers frames from 1. A number that is never `done` holds back all later answers.
+class Receipts(AnswerOrder[bytes | None, bytes]):
+    """An id is None if its frame wants no receipt. An outcome is an ERROR frame, or empty.
 
     Attributes:
-        oldest_seq: the first number that is not answered.
-        size_bytes: the memory of all that are not.
+        size_bytes: the memory of all that are not answered.
     """
 
-    __slots__ = ("_base_seq", "_done", "_errors", "_ids", "oldest_seq", "size_bytes")
+    __slots__ = ("_due", "size_bytes")
 
     def __init__(self) -> None:
-        self._ids: list[bytes | None] = []  # from `_base_seq` on
-        self._done: dict[int, int] = {}  # the last number of a range, by its first
-        self._errors: dict[int, bytes] = {}
-        self._base_seq = self.oldest_seq = 1
+        due: list[tuple[list[bytes | None], bytes]] = []
+        super().__init__(lambda _kind, ids, error: due.append((ids, error)))  # a method would make a cycle
+        self._due = due
         self.size_bytes = 0
 
     def add(self, ids: list[bytes | None]) -> int:
-        """Returns the number of the first. None: that frame wants no receipt."""
-        self._ids += ids
+        """Returns the number of the first."""
         self.size_bytes += _size_of(ids)
-        return self._base_seq + len(self._ids) - len(ids)
-
-    def id_of(self, seq: int) -> bytes | None:
-        at = seq - self._base_seq
-        return self._ids[at] if seq >= self.oldest_seq and at < len(self._ids) else None
+        return self.expect(0, ids)
 
     def refuse(self, seq: int, error: AmqpError, version: str) -> list[bytes]:
         """Like `done`, but the answer is an ERROR."""
-        self._errors[seq] = error_frame(error, self.id_of(seq), version)
-        self.size_bytes += len(self._errors[seq])
-        return self.done([(seq, seq)], version)
+        frame = error_frame(error, self.id_of(seq), version)
+        self.size_bytes += len(frame)
+        self.finish(seq, seq, frame)
+        return self.done([], version)
 
     def done(self, ranges: list[tuple[int, int]], version: str) -> list[bytes]:
         """Returns the frames that are due now."""
-        self._done.update(ranges)
+        for first, last in ranges:
+            self.finish(first, last, b"")
         frames = []
-        while (last := self._done.pop(self.oldest_seq, None)) is not None:
-            ids = self._ids[self.oldest_seq - self._base_seq : last + 1 - self._base_seq]
-            error = self._errors.pop(last, b"")
+        for ids, error in self._due:
             frames += [error] if error else receipt_frames(ids, version)
             self.size_bytes -= _size_of(ids) + len(error)
-            self.oldest_seq = last + 1
-        answered = self.oldest_seq - self._base_seq
-        if 2 * answered >= len(self._ids):
-            del self._ids[:answered]
-            self._base_seq = self.oldest_seq
+        self._due.clear()
         return frames
 
 

@@ -19,6 +19,7 @@ from node.broker.effects import Overflowed, Rejection
 from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.version import Behaviour
+from node.connection.answer_order import AnswerOrder
 from node.limits import MQTT_RECEIVE_MAX, RUN_BYTES_MAX_DEFAULT
 from node.protocols.mqtt.connection.events import Publish
 from node.protocols.mqtt.message import Header
@@ -26,7 +27,6 @@ from node.protocols.mqtt.records import amqp_properties_of, pack_records
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.delivery.options import size_of
 from node.protocols.mqtt.session.permissions import publish_error, refusal_of
-from node.protocols.mqtt.session.publishing.ack_order import AckOrder
 from node.protocols.mqtt.session.publishing.batch import EXACTLY_ONCE, ROUTED, UNNUMBERED, Batch, Run
 from node.protocols.mqtt.session.publishing.low_watermark import LowWatermark
 from node.protocols.mqtt.session.publishing.tapping import show_to
@@ -74,7 +74,7 @@ class Publishing:
         self.free_rate: TokenBucket | None = None
         # Only an inbox deduplicates numbers, so a kept session reaches this node's subscribers through it too.
         self._plans = TopicPlans(session.context.router, session.vhost, is_local=session.is_kept)
-        self._acks: AckOrder | None = None
+        self._acks: AnswerOrder[int, Reason] | None = None
         self._bundler: Bundler | None = None
         self._groups: Collection[int] = ()  # of all that is in flight, and perhaps more
         self.is_superseded = self._is_storing = False
@@ -376,8 +376,7 @@ class Publishing:
             self._groups = {*self._groups, *plan.groups}
         bundler = self._bundler = self._bundler or Bundler(self, 0)
         if header.qos:
-            bundler.next_seq = acks.next_seq
-            acks.expect(header.qos, run.packet_ids)
+            bundler.next_seq = acks.expect(header.qos, run.packet_ids)
         elif not self.session.service.options.queues_qos0:
             plan = self._without_absent_sessions(plan)
         if run.number != UNNUMBERED:
@@ -411,9 +410,9 @@ class Publishing:
     # Acknowledgements
 
     @property
-    def _ack_order(self) -> AckOrder:
+    def _ack_order(self) -> AnswerOrder[int, Reason]:
         if self._acks is None:
-            self._acks = AckOrder(self._send_acks)
+            self._acks = AnswerOrder(self._send_acks)
         return self._acks
 
     def _answer(self, run: Run, reason: Reason) -> None:
