@@ -3,7 +3,7 @@
 import tracemalloc
 
 from node.connection.receive_buffer import ReceiveBuffer
-from node.protocols.amqp091.connection.frames import needed_bytes
+from node.protocols.amqp091.connection.connection import needed_bytes
 from node.protocols.amqp091.wire.methods import frame
 
 

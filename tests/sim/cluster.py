@@ -27,8 +27,6 @@ from node.session.access.token_scopes import Identity
 from node.session.context import SessionOptions
 from node.session.frontend import Frontend
 from node.session.interfaces import (
-    LINK,
-    NETWORK,
     CheckLogin,
     Close,
     Fault,
@@ -442,8 +440,7 @@ class SimCluster:
         assert sim.process is not None
         self.clients[(client.node, self._conns)] = client
         core = self.cores[client.node]
-        kind = LINK if client.peer == "sim:0" else NETWORK
-        core.frontend.connect(client.session_type(core), self._conns, client.peer, loopback=True, kind=kind)
+        core.frontend.connect(client.session_type(core), self._conns, "sim", loopback=True, kind=client.kind)
         self.world.wake(sim)
         return self._conns
 

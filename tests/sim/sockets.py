@@ -5,6 +5,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
+from node.session.interfaces import NETWORK
 
 if TYPE_CHECKING:
     from node.core import NodeCore
@@ -15,7 +16,7 @@ if TYPE_CHECKING:
 class SimSocket(ABC):
     """`on_gone` is called when the connection has ended, for whatever reason."""
 
-    peer = "sim"
+    kind = NETWORK
 
     def __init__(self, cluster: "SimCluster", node: int, on_gone: Callable[[], None] | None) -> None:
         self.cluster = cluster

@@ -219,3 +219,10 @@ def test_request_is_unanswered_if_the_node_closes_its_clients_meanwhile() -> Non
     api_client.node = replace(api_client.node, accept=listener.accept)
     answer = api_client("GET", "aliveness-test/%2F")
     assert (answer.status, answer.json["error"]) == (503, "unanswered")
+
+
+def test_request_is_unanswered_if_the_node_takes_no_further_client() -> None:
+    api_client = ApiDriver()
+    full = Listener(api_client.core.frontend, api_client.alone.turn, lambda _: None, 0)
+    api_client.node = replace(api_client.node, accept=full.accept)
+    assert api_client("PUT", "queues/%2F/q", {}).status == 503

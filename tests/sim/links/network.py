@@ -13,6 +13,7 @@ from node.protocols.amqp091.session.session import AmqpSession
 from node.protocols.amqp091.wire.methods import ConfirmSelect, method_frame
 from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.session import MqttSession
+from node.session.interfaces import LINK, NETWORK
 from tests.sim.cluster import SimCluster
 from tests.sim.sockets import SimSocket
 from tests.sim.world import SimNode, World
@@ -72,7 +73,7 @@ class Accepted(SimSocket):
     """The broker's end."""
 
     def __init__(self, cluster: SimCluster, node: int, to_link: Pipe, uri: Uri) -> None:
-        self.peer = "sim:0" if uri.is_local else "sim"
+        self.kind = LINK if uri.is_local else NETWORK
         self._to_link, self._protocol = to_link, uri.protocol
         super().__init__(cluster, node, lambda: to_link.put(END))
 

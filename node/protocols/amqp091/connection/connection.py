@@ -4,6 +4,8 @@ A `Connection` owns its channels. It answers a SoftError with channel.close, and
 does no IO and knows no queue. Whatever a client sends, `receive_data` raises nothing.
 """
 
+from typing import Final
+
 from node.connection.lifecycle import (
     CLOSED,
     CLOSING,
@@ -28,18 +30,11 @@ from node.errors import (
 )
 from node.limits import CLOSE_TIMEOUT_MS, INITIAL_FRAME_MAX_BYTES, NEVER_MS, SILENT_CLOSE_MS
 from node.message.channel_events import ChannelClosed
-from node.message.content_header import frame_fault
+from node.message.content_header import frame_fault, frame_snippet
 from node.message.field_types import Table
 from node.protocols.amqp091.connection import handshake, states
 from node.protocols.amqp091.connection.channel import Channel, ChannelsShared
 from node.protocols.amqp091.connection.events import ChannelOpened, NewSecret, Open
-from node.protocols.amqp091.connection.frames import (
-    FRAME_TYPES,
-    frame_end,
-    method_of,
-    needed_bytes,
-    unexpected,
-)
 from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.connection.states import EXPECTED, ChannelState, Step
 from node.protocols.amqp091.wire.codec import scan
@@ -55,7 +50,12 @@ from node.protocols.amqp091.wire.methods import (
     decode_method,
     method_frame,
 )
-from node.protocols.amqp091.wire.scan_items import BODY, ERROR, HEADER, HEARTBEAT, METHOD, Item
+from node.protocols.amqp091.wire.scan_items import ACK, BODY, ERROR, HEADER, HEARTBEAT, METHOD, PUBLISH, Item
+
+FRAME_TYPES: Final = {METHOD: 1, PUBLISH: 1, ACK: 1, HEADER: 2, BODY: 3, HEARTBEAT: 8}
+"""The first octet of a frame, by the kind of item that `scan` makes of the frame."""
+_FRAME_HEAD_BYTES: Final = 7
+_FRAMES_SCANNED_MAX: Final = 4
 
 
 class Connection(ProtocolConnection):
@@ -329,3 +329,40 @@ class Connection(ProtocolConnection):
 
     def _write(self, method: Method) -> None:
         self._shared.write(method_frame(0, method))
+
+
+def needed_bytes(data: bytes) -> int:
+    """How many bytes must be there until the first incomplete frame is complete."""
+    offset = 0
+    for _ in range(_FRAMES_SCANNED_MAX):
+        end = frame_end(data, offset)
+        if end > len(data):
+            return end
+        offset = end
+    return len(data) + 1
+
+
+def frame_end(data: bytes, offset: int) -> int:
+    """The offset after the frame at `offset`. If not even its first 7 bytes are there, the offset after those."""
+    body = offset + _FRAME_HEAD_BYTES
+    if body > len(data):
+        return body
+    return body + int.from_bytes(data[offset + 3 : body], "big") + 1
+
+
+def unexpected(item: Item) -> UnexpectedFrame:
+    if item[0] == METHOD:
+        payload = item[2].to_bytes(4, "big") + item[3]
+    elif item[0] in (HEADER, BODY, HEARTBEAT):
+        payload = item[2]
+    else:
+        payload = b""
+    return UnexpectedFrame(f"type {FRAME_TYPES[item[0]]}, {frame_snippet(payload)}")
+
+
+def method_of(item: Item) -> tuple[int, int]:
+    method_id = {PUBLISH: states.BASIC_PUBLISH, ACK: states.BASIC_ACK}.get(item[0])
+    if method_id is None:
+        assert item[0] == METHOD, "the other kinds are no methods"
+        method_id = item[2]
+    return method_id >> 16, method_id & 0xFFFF

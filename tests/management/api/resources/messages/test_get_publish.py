@@ -1,9 +1,11 @@
 """Publishing and getting messages over HTTP."""
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
+from node.protocols.amqp091.connection.handshake import AmqpOptions
 from tests.management.api.client import ApiDriver
 
 PUBLISH = {"properties": {}, "routing_key": "jobs", "payload": "aGk=", "payload_encoding": "base64"}
@@ -105,3 +107,13 @@ def test_amqp_permissions_apply(api: ApiDriver) -> None:
     api.add_user("ada", "administrator")
     answer = api("POST", "queues/%2F/jobs/get", GET, user="ada")
     assert (answer.status, answer.json["reason"]) == (401, "Access refused.")
+
+
+def test_message_has_the_bounds_of_amqp(api: ApiDriver) -> None:
+    api.node = replace(api.node, amqp_options=AmqpOptions(frame_max=4096, message_size_bytes_max=1))
+    assert "message size 2 is larger than configured max size 1" in publish(api)["reason"]
+    assert "a frame has 4096" in publish(api, properties={"headers": {"a": "x" * 4096}})["reason"]
+    assert (
+        "larger than a frame" in api("PUT", "queues/%2F/q", {"arguments": {"a": "x" * 4096}}).json["reason"]
+    )
+    assert get(api) == []
