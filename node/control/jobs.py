@@ -24,7 +24,10 @@ READ_BYTES_MAX: Final = 4 << 20
 
 
 class JobKind(NamedTuple):
-    """`script` does the work for one of the keys that are `due`. A group runs at most `running_max` of them."""
+    """`script` does the work for one of the keys that are `due`. A group runs at most `running_max` of them.
+
+    `due` is called in each step, so it returns a live view with a fast `in`.
+    """
 
     due: Callable[[QueueMachine], Collection[Hashable]]
     script: Callable[["Job", Any], Script]
@@ -34,7 +37,7 @@ class JobKind(NamedTuple):
 @dataclass(slots=True)
 class _Group:
     machine: QueueMachine
-    due: dict[Hashable, None] = field(default_factory=dict)
+    due: Collection[Hashable] = ()
     running: "dict[Hashable, Job]" = field(default_factory=dict)
     waiting: deque[Hashable] = field(default_factory=deque)  # the rest of a round through `due`
 
@@ -60,30 +63,31 @@ class Jobs:
 
     def step(self, machines: Mapping[int, QueueMachine]) -> None:
         """Close, resume and start jobs. `machines`: of the groups that this node leads, at least those with work."""
-        self._follow(machines)
+        for gid in machines:
+            if gid not in self.groups and self._kind.due(machines[gid]):
+                self.groups[gid] = _Group(machines[gid])
         if not self.groups:
             return
-        self.budget = 1 - sum([job.held for group in self.groups.values() for job in group.running.values()])
-        for _ in range(len(self.stepped.waits)):
-            if self.budget > 0:
-                self.stepped.fire_first()
-        for gid, group in list(self.groups.items()):
-            if self.budget > 0:
-                self.groups[gid] = self.groups.pop(gid)  # if it takes the rest, the others go first next time
-                self._start(gid, group)
-        self.last_read = None
-
-    def _follow(self, machines: Mapping[int, QueueMachine]) -> None:
-        for gid, machine in machines.items():
-            if gid not in self.groups and self._kind.due(machine):
-                self.groups[gid] = _Group(machine)
-        for gid, group in list(self.groups.items()):
-            is_led = machines.get(gid) is group.machine
-            group.due = dict.fromkeys(self._kind.due(group.machine) if is_led else ())
-            for job in [job for key, job in group.running.items() if key not in group.due]:
-                job.script.close()
+        self.budget = 1.0
+        for gid in list(self.groups):
+            group = self.groups[gid]
+            is_led = gid in machines and machines[gid] is group.machine
+            group.due = self._kind.due(group.machine) if is_led else ()
+            for key in list(group.running):
+                if key in group.due:
+                    self.budget -= group.running[key].held
+                else:
+                    group.running[key].script.close()
             if not group.due:
                 del self.groups[gid]
+        for wait in list(self.stepped.waits):
+            if self.budget > 0:
+                wait.fire()
+        for gid in list(self.groups):
+            if self.budget > 0 and len(self.groups[gid].running) < len(self.groups[gid].due):
+                self.groups[gid] = self.groups.pop(gid)  # if it takes the rest, the others go first next time
+                self._start(gid, self.groups[gid])
+        self.last_read = None
 
     def _start(self, gid: int, group: _Group) -> None:
         def run(job: Job, key: Hashable) -> Script:

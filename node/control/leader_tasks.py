@@ -21,7 +21,7 @@ def dead_letter_jobs(context: SessionContext) -> JobKind:
         forwarder = DeadLetterForwarder(context, job.group, uid)
         return forwarder.run(job, partial(job.machine.dead_letters, uid), job.pause)
 
-    return JobKind(lambda machine: machine.leader_tasks().with_dead_letters, forward)
+    return JobKind(lambda machine: machine.with_dead_letters, forward)
 
 
 class LeaderTaskRunner:

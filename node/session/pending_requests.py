@@ -155,7 +155,8 @@ class AnyRunner(ABC):
         try:
             yield
         finally:
-            requests.timers.drop(wait)
+            if wait.timer_due_ms != NEVER_MS:
+                requests.timers.drop(wait)
             signal.waits.pop(wait, None)
             del requests.waits[owner][wait]
             if not requests.waits[owner]:

@@ -65,22 +65,18 @@ class LeaderTasks(NamedTuple):
             deletes each from the metadata, and then sends `delete_queue`.
         unfinished: `ASSIGN_SLICES_MAX` has stopped an assignment, or timers are overdue. The leader proposes
             `commands.tick()` to resume. Any other command does so too.
-        with_dead_letters: queues whose dead letters the leader must forward.
-        to_merge: streams whose small entries the leader must merge.
     """
 
     expired: list[int]
     unfinished: bool
-    with_dead_letters: list[int]
-    to_merge: list[int]
 
 
 class QueueMachine:
     """Implements `StateMachine`, and answers queries. Only the effects depend on `local_node`.
 
     Attributes:
-        has_leader_tasks: whether `leader_tasks` or a part has any. It is stored, because each turn reads it.
-        backfill_pending: see `Engine`.
+        has_leader_tasks: whether `leader_tasks`, a job or a part has any. It is stored, because each turn reads it.
+        backfill_pending, with_dead_letters, to_merge: see `Engine`. The leader has a job for each of these queues.
         has_throttled_publishers: publishers of this node are under back-pressure from queues here. Not replicated.
     """
 
@@ -103,6 +99,7 @@ class QueueMachine:
         self._queues = self._engine.queues
         self._states = {type(part.state): part.state for part in self._parts}
         self.backfill_pending = self._engine.backfill_pending
+        self.with_dead_letters, self.to_merge = self._engine.with_dead_letters, self._engine.to_merge
         self.is_save_due = False
         self._end()
 
@@ -395,9 +392,7 @@ class QueueMachine:
         is_unfinished = bool(engine.unfinished)
         for part in self._parts:
             is_unfinished |= part.is_unfinished
-        return LeaderTasks(
-            sorted(engine.expired), is_unfinished, sorted(engine.with_dead_letters), sorted(engine.to_merge)
-        )
+        return LeaderTasks(sorted(engine.expired), is_unfinished)
 
     @property
     def due_ts(self) -> int:

@@ -129,25 +129,26 @@ class DeadLetterForwarder:
 
     def run(self, runner: Runner, outbox: Callable[[], Outbox], next_turn: Callable[[], Script]) -> Script:
         """It goes on until it is closed. The replies to the batches that are in flight then no longer matter."""
+        sync = self._context.metadata_sync
         try:
             while True:
-                yield from self._context.metadata_sync.await_current(runner)
-                self.forward(outbox())
-                if self._unroutable > self._current:
-                    # A binding made on another node may not be here yet. Slowness is no reason to drop a message.
-                    yield from runner.barrier()
-                    self._current = self._unroutable
-                elif paused_ms := self._sender.paused_ms:
+                if paused_ms := self._sender.paused_ms:
                     yield from runner.sleep(paused_ms)
-                yield from next_turn()
+                elif not sync.need():
+                    yield from sync.await_current(runner)
+                else:
+                    self.forward(outbox())
+                    if self._unroutable > self._current:
+                        # A binding made on another node may not be here yet. Slowness is no reason to drop a message.
+                        yield from runner.barrier()
+                        self._current = self._unroutable
+                    yield from next_turn()
         finally:
             self._sender.restart()
 
     def forward(self, outbox: Outbox) -> None:
         """Send the dead letters that were not sent yet, within the in-flight limits."""
         sender = self._sender
-        if sender.paused_ms:
-            return
         if not sender.sent:
             self._cache.clear()  # the creation of a target may be lost with a batch, and only `_prepare` repeats it
         record = self._record()

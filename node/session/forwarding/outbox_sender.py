@@ -74,7 +74,7 @@ class OutboxSender:
     @property
     def paused_ms(self) -> int:
         """For how much longer nothing may be sent."""
-        return max(self._resume_ms - self._context.node.now_ms(), 0)
+        return self._resume_ms and max(self._resume_ms - self._context.node.now_ms(), 0)
 
     def pause(self) -> None:
         self._resume_ms = self._context.node.now_ms() + self._pause_ms

@@ -96,7 +96,7 @@ class Replicas:
         assert again == here
         assert state_bytes(restarted) == state_bytes(other) == state_bytes(machine)
         assert restarted.live() == other.live() == machine.live()
-        assert restarted.leader_tasks() == other.leader_tasks() == machine.leader_tasks()
+        assert work_of(restarted) == work_of(other) == work_of(machine)
         for key, value in machine.checkpoint(full=False):
             if value is None:
                 del self._store[key]
@@ -108,3 +108,8 @@ class Replicas:
         machine = QueueMachine(1)
         machine.restore(self._store.items())
         return machine
+
+
+def work_of(machine: QueueMachine) -> tuple[object, ...]:
+    """What it leaves to its leader."""
+    return machine.leader_tasks(), sorted(machine.with_dead_letters), sorted(machine.to_merge)

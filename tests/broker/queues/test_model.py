@@ -18,6 +18,7 @@ from node.broker.queues.commands import Parts, QueueConfig, pause_queue
 from node.broker.queues.state import consumer, lane
 from node.broker.queues.state.consumer import read_ahead_count
 from tests.broker.queues.driver import HEADER_BYTES, NODES, REQUEST_ID, Driver, enqueue
+from tests.broker.queues.replicas import work_of
 from tests.broker.queues.whole_state import state_bytes
 from tests.sweeps import examples
 
@@ -372,7 +373,7 @@ class QueueRules(RuleBasedStateMachine):
         restored = self.driver.restored()
         assert state_bytes(restored) == state_bytes(self.driver.machine)
         assert restored.live() == self.driver.machine.live()
-        assert restored.leader_tasks() == self.driver.machine.leader_tasks()
+        assert work_of(restored) == work_of(self.driver.machine)
         assert restored.checkpoint(full=True) == sorted(self.driver.store.items())
 
     @rule()
