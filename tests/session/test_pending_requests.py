@@ -121,6 +121,16 @@ def test_script_of_a_channel_that_has_ended_leaves_its_signal() -> None:
     assert (list(signal.waits), broker.frontend.open_requests) == ([], 0)
 
 
+def test_wait_with_a_deadline_expires_like_a_request() -> None:
+    broker, signal = Loopback(), Signal()
+    client = watched(broker)
+    (session,) = broker.frontend.sessions()
+    (channel,) = session.channels.values()
+    channel.run(channel.wait(signal, has_deadline=True))
+    broker.tick(broker.frontend.context.options.request_timeout_ms)
+    assert ([method.reply_code for method in client.take_methods()], list(signal.waits)) == ([404], [])
+
+
 def test_node_rests_while_a_script_sleeps_and_still_wakes_it() -> None:
     cluster, woken_ms = SimCluster(1, 1, 1, Limits()), list[int]()
     core = cluster.cores[1]
