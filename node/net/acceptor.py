@@ -12,7 +12,7 @@ from typing import Final
 from node.auth.failed_logins import RejectionLog
 from node.config.addresses import Address
 from node.net.client_socket import ClientSocket
-from node.net.tls.transport import ProtocolFactory
+from node.net.layer import ProtocolFactory
 from node.system.file_descriptors import REMEDY, budget
 
 BACKLOG: Final = 65535

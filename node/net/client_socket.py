@@ -207,10 +207,9 @@ class ClientSocket(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """A session that has bytes to handle outlasts its socket, until `close` or `abort`."""
-        if exc is not None and not self._is_ending and (remains := remains_of(self._transport, self)):
+        is_broken = exc is not None and not self._is_ending
+        if is_broken and (remains := remains_of(self._transport, self, is_paused=self.is_paused)):
             self._transport = remains
-            if self.is_paused:
-                remains.pause_reading()
             return
         for timer in (self._close_timer, self._pause_timer):
             if timer is not None:

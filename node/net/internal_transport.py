@@ -1,23 +1,23 @@
 """What a node's internal clients have in place of a socket: those of the HTTP API, and the local ends of links."""
 
 import asyncio
-from abc import ABC, abstractmethod
 
 from node.net.byte_queue import ByteQueue
+from node.net.socketless import Socketless
 from node.session.interfaces import ClientKind
 
 
-class InternalTransport(asyncio.Transport, ABC):
+class InternalTransport(Socketless):
     """The transport of `peer`, the node's side of a connection. `host`: the caller's address.
 
     A subclass is the client. It gets the node's bytes in `writelines`.
     """
 
     def __init__(self, peer: asyncio.Protocol, host: str, kind: ClientKind) -> None:
-        super().__init__({"peername": (host, 0), "client_kind": kind})
-        self._peer = peer
+        super().__init__(peer, {"peername": (host, 0), "client_kind": kind})
+
         self._unsent = ByteQueue()
-        self._is_paused = self._is_closed = False
+
         peer.connection_made(self)
 
     def _send(self, *parts: bytes | memoryview) -> None:
@@ -33,34 +33,7 @@ class InternalTransport(asyncio.Transport, ABC):
     def _feed(self, read_bytes_max: int) -> None:
         """Let the node read until it pauses."""
         while self._unsent.size_bytes and not (self._is_paused or self._is_closed):
-            self._peer.data_received(self._unsent.take(read_bytes_max))
+            self._protocol.data_received(self._unsent.take(read_bytes_max))
 
-    def pause_reading(self) -> None:
-        self._is_paused = True
-
-    def resume_reading(self) -> None:
-        self._is_paused = False
-        self._on_ready()
-
-    def get_write_buffer_size(self) -> int:
-        return 0
-
-    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        """A client that can fall behind goes by `BEHIND_BYTES`, as every socket does."""
-
-    def is_closing(self) -> bool:
-        return self._is_closed
-
-    def write_eof(self) -> None:
-        self.abort()
-
-    def abort(self) -> None:
-        if not self._is_closed:
-            self._is_closed = True
-            self._unsent = ByteQueue()
-            self._on_abort()
-            asyncio.get_running_loop().call_soon(self._peer.connection_lost, None)
-
-    @abstractmethod
     def _on_abort(self) -> None:
-        """The connection has ended."""
+        self._unsent = ByteQueue()

@@ -12,8 +12,8 @@ from node.auth.remote.server import Principal
 from node.config.addresses import Network
 from node.net.acceptor import Acceptor
 from node.net.client_socket import READ_BYTES_MAX, ClientSocket
+from node.net.layer import ProtocolFactory
 from node.net.proxy_protocol import Proxies
-from node.net.tls.transport import ProtocolFactory
 from node.session.access.remote_grant import Answers
 from node.session.clients.client import Row, SessionFactory
 from node.session.frontend import Frontend

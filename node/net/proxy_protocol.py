@@ -11,8 +11,8 @@ from typing import Any, cast
 
 from node.auth.failed_logins import RejectionLog
 from node.config.addresses import Address, Network
+from node.net.layer import ProtocolFactory
 from node.net.proxy_header import BadHeaderError, parse_header
-from node.net.tls.transport import ProtocolFactory
 from node.net.unfinished_handshakes import UnfinishedHandshakes
 
 
@@ -72,7 +72,7 @@ class _HeaderReader(asyncio.Protocol):
         transport = self.transport
         if header.ends is not None:
             source, target = header.ends
-            # The port 0 marks the node's own connections, for which no limit counts.
+            # Without a port, the connection would have no name.
             source = source._replace(port=source.port or self.peer.port)
             extra = {"peername": source, "sockname": target, "proxy_host": self.peer.host}
             transport = cast("asyncio.Transport", _Relayed(transport, extra))

@@ -7,8 +7,9 @@ kernel may still hold bytes that the node has not read, as it does under back-pr
 import asyncio
 import logging
 import os
-from collections.abc import Iterable
 from typing import Any, Final
+
+from node.net.socketless import Socketless
 
 logger = logging.getLogger(__name__)
 
@@ -18,7 +19,9 @@ REMAINS_S_MAX: Final = 10.0
 """The rest obeys back-pressure for so long. Until then the session keeps its deliveries and exclusive queues."""
 
 
-def remains_of(broken: asyncio.BaseTransport | None, protocol: asyncio.Protocol) -> "Remains | None":
+def remains_of(
+    broken: asyncio.BaseTransport | None, protocol: asyncio.Protocol, *, is_paused: bool
+) -> "Remains | None":
     """Call this in `connection_lost`, while the socket is still open. None: nothing is left to read."""
     socket = broken.get_extra_info("socket") if broken is not None else None
     if broken is None or socket is None or not (first := _read(socket.fileno())):
@@ -28,23 +31,28 @@ def remains_of(broken: asyncio.BaseTransport | None, protocol: asyncio.Protocol)
     except OSError:
         descriptor = -1
     ends = {name: broken.get_extra_info(name) for name in ("peername", "sockname")}
-    return Remains(protocol, first, descriptor, ends)
+    return Remains(protocol, first, descriptor, ends, is_paused=is_paused)
 
 
-class Remains(asyncio.Transport):
+class Remains(Socketless):
     """Stands in for the broken transport until its bytes are read, and then calls `connection_lost` again.
 
     Nothing more can arrive, so it never waits for the socket. What is written to it goes nowhere.
     """
 
     def __init__(
-        self, protocol: asyncio.Protocol, first: bytes, descriptor: int, ends: dict[str, Any]
+        self,
+        protocol: asyncio.Protocol,
+        first: bytes,
+        descriptor: int,
+        ends: dict[str, Any],
+        *,
+        is_paused: bool,
     ) -> None:
-        super().__init__(ends)
+        super().__init__(protocol, ends)
         loop = asyncio.get_running_loop()
-        self._protocol = protocol
         self._descriptor = descriptor
-        self._is_paused = self._is_closing = False
+        self._is_paused = is_paused
         self._next: asyncio.Handle | None = loop.call_soon(self._pass_on, first)
         self._deadline = loop.call_later(REMAINS_S_MAX, self._give_up)
 
@@ -53,12 +61,12 @@ class Remains(asyncio.Transport):
         self._protocol.data_received(data)
         if self._descriptor < 0 or len(data) < READ_BYTES:
             self.abort()
-        elif not self._is_closing:
+        elif not self._is_closed:
             self._protocol.resume_writing()  # otherwise the replies would hold the client back
-            self._read_soon()
+            self._on_ready()
 
-    def _read_soon(self) -> None:
-        if self._next is None and not (self._is_paused or self._is_closing):
+    def _on_ready(self) -> None:
+        if self._next is None and not (self._is_paused or self._is_closed):
             self._next = asyncio.get_running_loop().call_soon(self._read_next)
 
     def _read_next(self) -> None:
@@ -76,44 +84,12 @@ class Remains(asyncio.Transport):
         )
         self.abort()
 
-    def pause_reading(self) -> None:
-        self._is_paused = True
-
-    def resume_reading(self) -> None:
-        self._is_paused = False
-        self._read_soon()
-
-    def is_closing(self) -> bool:
-        return self._is_closing
-
-    def abort(self) -> None:
-        if self._is_closing:
-            return
-        self._is_closing = True
+    def _on_abort(self) -> None:
         self._deadline.cancel()
         if self._next is not None:
             self._next.cancel()
         if self._descriptor >= 0:
             os.close(self._descriptor)
-        asyncio.get_running_loop().call_soon(self._protocol.connection_lost, None)
-
-    def close(self) -> None:
-        self.abort()
-
-    def write_eof(self) -> None:
-        self.abort()
-
-    def write(self, data: bytes | bytearray | memoryview) -> None:
-        """Nobody reads it."""
-
-    def writelines(self, list_of_data: Iterable[bytes | bytearray | memoryview]) -> None:
-        """Nobody reads it."""
-
-    def get_write_buffer_size(self) -> int:
-        return 0
-
-    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        """There is no buffer."""
 
 
 def _read(descriptor: int) -> bytes:

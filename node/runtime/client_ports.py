@@ -4,10 +4,10 @@ import socket
 from collections.abc import Callable, Mapping
 
 from node.config.settings import Config
+from node.net.layer import ProtocolFactory
 from node.net.listener import Listener
 from node.net.sockets import listen
 from node.net.tls.contexts import TlsContexts
-from node.net.tls.transport import ProtocolFactory
 from node.net.websocket.transport import WebSockets
 from node.runtime.protocols import configured_ports
 from node.runtime.protocols.client_protocol import ClientPort

@@ -90,4 +90,5 @@ class InternalClient(InternalTransport):
         self._replies.put_nowait(self._core.reply)
 
     def _on_abort(self) -> None:
+        super()._on_abort()
         self._replies.put_nowait(ConnectionForced("the node has ended the connection"))

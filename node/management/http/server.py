@@ -25,7 +25,8 @@ from node.management.http.page import Page
 from node.management.interfaces import StatusSource, UnansweredError
 from node.management.metrics.endpoints import VISIBLE_VHOSTS, Scrapes
 from node.management.partial_results import check_shards_reachable
-from node.net.tls.transport import ProtocolFactory, TlsWrapper
+from node.net.layer import ProtocolFactory
+from node.net.tls.transport import TlsWrapper
 from node.system.cooperative import filter_cooperatively, map_cooperatively, yield_to_loop
 from node.system.file_descriptors import Budget, budget
 

@@ -76,6 +76,7 @@ class _LinkTransport(InternalTransport):
         return self._unread.size_bytes
 
     def _on_abort(self) -> None:
+        super()._on_abort()
         if self._linger is not None:
             self._linger.cancel()
         self._on_ready()
@@ -105,4 +106,4 @@ class _LinkTransport(InternalTransport):
     def _report_lag(self) -> None:
         if self._is_behind != (self._unread.size_bytes > BEHIND_BYTES):
             self._is_behind = not self._is_behind
-            (self._peer.pause_writing if self._is_behind else self._peer.resume_writing)()
+            (self._protocol.pause_writing if self._is_behind else self._protocol.resume_writing)()

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from cluster.transport.certificate import PeerCertificate
 from node.config.settings import Config
+from node.net.layer import ProtocolFactory
 from node.net.tls.certificates import (
     CertificateError,
     CertificateFiles,
@@ -19,7 +20,7 @@ from node.net.tls.certificates import (
 )
 from node.net.tls.handshakes import Handshakes
 from node.net.tls.peer_check import find_faults
-from node.net.tls.transport import ProtocolFactory, TlsTransport
+from node.net.tls.transport import TlsTransport
 from node.net.tls.user_names import NameRule, certified_user
 
 logger = logging.getLogger(__name__)

@@ -8,14 +8,13 @@ import contextlib
 import socket
 import ssl
 from collections.abc import Callable, Iterable
-from typing import Any, cast
+from typing import Any
 
+from node.net.layer import GONE, Layer, ProtocolFactory
 from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY
-from node.net.remains import remains_of
 from node.net.tls.handshakes import Handshakes, TooBusyError, describe
 from node.net.unfinished_handshakes import TIMEOUT_S, peer_of
 
-ProtocolFactory = Callable[[], asyncio.Protocol]
 TlsWrapper = Callable[[ProtocolFactory], ProtocolFactory]
 """Wraps a protocol factory in TLS."""
 RECORD_BYTES = 16 << 10
@@ -27,25 +26,15 @@ HANDSHAKE_RECORD = 0x16
 """Everything that speaks TLS begins with this byte."""
 
 
-class TlsTransport(asyncio.Protocol, asyncio.Transport):
-    """A protocol towards the socket, and a transport towards the protocol of the client.
-
-    Args:
-        factory: the protocol that is served once the handshake is done.
-        name_of: finds the user whom the client's certificate names.
-    """
+class TlsTransport(Layer):
+    """`name_of` finds the user whom the client's certificate names."""
 
     __slots__ = (
-        "_client",
         "_context",
-        "_factory",
         "_handshakes",
-        "_has_ended",
         "_incoming",
-        "_is_paused",
         "_name_of",
         "_outgoing",
-        "_socket",
         "_ticket_bytes",
         "_tls",
         "_user",
@@ -59,34 +48,29 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
         name_of: Callable[[ssl.SSLObject], str],
         handshakes: Handshakes,
     ) -> None:
-        self._factory = factory
+        super().__init__(factory, handshakes.unfinished)
         self._context = context
         self._name_of = name_of
         self._handshakes = handshakes
-        self._socket: asyncio.Transport | None = None
-        self._client: asyncio.Protocol | None = None  # None until the handshake is done
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls: ssl.SSLObject | None = None  # made as late as possible: it takes much memory
         self._user = ""
-        self._has_ended = False  # True: the end of the stream is sent, what still comes is dropped
-        self._is_paused = False  # by the client's protocol
         self._ticket_bytes = 0  # in `_outgoing`, which wait for the first write
         self._waited_s = 0.0  # for the client, in the steps of the handshake so far
 
     # asyncio.Protocol, towards the socket
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._socket = cast("asyncio.Transport", transport)  # uvloop's do not derive from asyncio's
         self._handshakes.connections += 1
-        self._handshakes.unfinished.add(self, self._waited_s)
+        super().connection_made(transport)
 
     def data_received(self, data: bytes) -> None:
         if self._has_ended:
             return
         if self._client is not None:
             self._read(self._client, data)
-        elif self._socket is not None:
-            self._waited_s += self._handshakes.unfinished.remove(self)
+        elif self._socket is not GONE:
+            self._waited_s += self._unfinished.remove(self)
             if self._tls is None and data[0] != HANDSHAKE_RECORD:
                 without = "it speaks without TLS, and this port is for TLS only"
                 self._refuse(UNTRUSTED_PROXY if data.startswith(PROXY_SIGNATURES) else without)
@@ -101,32 +85,14 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
             self._client.eof_received()
         return False
 
-    def pause_writing(self) -> None:
-        if self._client is not None:
-            self._client.pause_writing()
-
-    def resume_writing(self) -> None:
-        if self._client is not None:
-            self._client.resume_writing()
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        is_serving = self._client is not None and not self._has_ended
-        if exc is not None and is_serving and (remains := remains_of(self._socket, self)):
-            self._socket = remains
-            if self._is_paused:
-                remains.pause_reading()
-            return
-        self._socket = None
+    def _on_lost(self) -> None:
         self._handshakes.connections -= 1
-        self._handshakes.unfinished.remove(self)
-        if self._client is not None:
-            self._client.connection_lost(exc)
 
     # The handshake
 
     def _handshake_step(self) -> bool:
         """Take the next step, in a thread. Returns whether it was the last one."""
-        if self._socket is None:
+        if self._socket is GONE:
             return False  # the client has gone while it waited for the thread
         if self._tls is None:
             self._tls = self._context.wrap_bio(self._incoming, self._outgoing, server_side=True)
@@ -139,7 +105,7 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
 
     def _on_step_done(self, result: bool | Exception) -> None:
         """`result` is whether the handshake is complete, or the step's exception."""
-        if self._socket is None:
+        if self._socket is GONE:
             return
         match result:
             case ssl.SSLError():
@@ -156,11 +122,9 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
             self._flush()
         self._socket.resume_reading()
         if not result:
-            self._handshakes.unfinished.add(self, self._waited_s)
+            self._unfinished.add(self, self._waited_s)
             return
-        self._client = self._factory()
-        self._client.connection_made(self)
-        self._read(self._client, b"")  # the client may have sent more with its last step
+        self._read(self._serve(), b"")  # the client may have sent more with its last step
 
     def _defer_tickets(self) -> bool:
         """Keep the session tickets that end a handshake of TLS 1.3 for the first write. Returns whether they wait.
@@ -179,8 +143,7 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
         return True
 
     def _refuse(self, reason: str) -> None:
-        assert self._socket is not None, "it was open a moment ago"
-        self._handshakes.unfinished.log(self, reason)
+        self._unfinished.log(self, reason)
         self._socket.close()
 
     # Bytes
@@ -241,7 +204,7 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
         self.write(b"".join(list_of_data))
 
     def _flush(self) -> None:
-        if self._socket is not None and self._outgoing.pending:
+        if self._outgoing.pending:
             self._ticket_bytes = 0
             self._socket.write(self._outgoing.read())
 
@@ -252,45 +215,17 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
         own = {"ssl_object": self._tls, "sslcontext": self._context, "certified_user": self._user}
         if name in own:
             return own[name]
-        return default if self._socket is None else self._socket.get_extra_info(name, default)
-
-    def is_closing(self) -> bool:
-        return self._socket is None or self._socket.is_closing()
-
-    def pause_reading(self) -> None:
-        self._is_paused = True
-        if self._socket is not None:
-            self._socket.pause_reading()
-
-    def resume_reading(self) -> None:
-        self._is_paused = False
-        if self._socket is not None:
-            self._socket.resume_reading()
-
-    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        if self._socket is not None:
-            self._socket.set_write_buffer_limits(high, low)
-
-    def get_write_buffer_size(self) -> int:
-        return 0 if self._socket is None else self._socket.get_write_buffer_size()
-
-    def can_write_eof(self) -> bool:
-        return True
+        return self._socket.get_extra_info(name, default)
 
     def write_eof(self) -> None:
         """Send close_notify and FIN. Further input is dropped."""
-        if self._socket is not None and not self._has_ended:
+        if not self._has_ended:
             self._send_close_notify()
             self._socket.write_eof()
 
     def close(self) -> None:
-        if self._socket is not None:
-            self._send_close_notify()
-            self._socket.close()
-
-    def abort(self) -> None:
-        if self._socket is not None:
-            self._socket.abort()
+        self._send_close_notify()
+        self._socket.close()
 
     def _send_close_notify(self) -> None:
         if self._client is None or self._tls is None or self._has_ended:

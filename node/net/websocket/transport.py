@@ -11,9 +11,9 @@ from websockets.protocol import Protocol, Side, State
 
 from node.auth.failed_logins import RejectionLog
 from node.net.client_socket import LINGER_S
+from node.net.layer import Layer, ProtocolFactory
 from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY
-from node.net.remains import remains_of
-from node.net.tls.transport import HANDSHAKE_RECORD, ProtocolFactory
+from node.net.tls.transport import HANDSHAKE_RECORD
 from node.net.unfinished_handshakes import UnfinishedHandshakes
 from node.net.websocket.endpoint import Endpoint
 from node.net.websocket.fragmenter import Fragmenter
@@ -40,58 +40,42 @@ class WebSockets:
         )
 
     def wrap(self, factory: ProtocolFactory, endpoint: Endpoint) -> ProtocolFactory:
-        return lambda: WebSocketTransport(factory, endpoint, self)
+        return lambda: WebSocketTransport(factory, endpoint, self.unfinished)
 
 
-class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
-    """A protocol towards the socket, and a transport towards the protocol that `factory` makes after the handshake."""
-
+class WebSocketTransport(Layer):
     __slots__ = (
-        "_client",
         "_endpoint",
-        "_factory",
         "_fragmenter",
         "_frames",
         "_is_behind",
-        "_is_paused",
         "_is_remote",
         "_linger_timer",
         "_parse_s",
         "_pong",
         "_request",
         "_rest_timer",
-        "_shared",
-        "_socket",
     )
 
-    _socket: asyncio.Transport
-
-    def __init__(self, factory: ProtocolFactory, endpoint: Endpoint, shared: WebSockets) -> None:
-        self._factory = factory
+    def __init__(
+        self, factory: ProtocolFactory, endpoint: Endpoint, unfinished: UnfinishedHandshakes
+    ) -> None:
+        super().__init__(factory, unfinished)
         self._endpoint = endpoint
-        self._shared = shared
         self._request = b""
-        self._client: asyncio.Protocol | None = (
-            None  # None before the handshake, and once it is told of the end
-        )
         self._fragmenter = Fragmenter()
         self._frames = Protocol(Side.SERVER, max_size=None, logger=LIBRARY_LOG)
         self._is_remote = True
-        self._is_paused = False  # by the client's protocol
         self._rest_timer: asyncio.TimerHandle | None = None  # see `PARSE_S_MAX`
         self._parse_s = 0.0
         self._is_behind = False  # True: the client does not read as fast as it is written to
         self._pong = b""  # waits while the client is behind
-        self._linger_timer: asyncio.TimerHandle | None = None  # set once the node has ended its stream
+        self._linger_timer: asyncio.TimerHandle | None = None
 
     # asyncio.Protocol, towards the socket
 
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._socket = cast("asyncio.Transport", transport)  # uvloop's do not derive from asyncio's
-        self._shared.unfinished.add(self)
-
     def data_received(self, data: bytes) -> None:
-        if self._linger_timer is not None:
+        if self._has_ended:
             return
         if self._client is None:
             self._read_request(data)
@@ -100,33 +84,18 @@ class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
 
     def pause_writing(self) -> None:
         self._is_behind = True
-        if self._client is not None:
-            self._client.pause_writing()
+        super().pause_writing()
 
     def resume_writing(self) -> None:
         self._is_behind = False
-        if self._client is not None:
-            self._client.resume_writing()
+        super().resume_writing()
         self._send_pong()
 
-    def connection_lost(self, exc: Exception | None) -> None:
-        is_serving = self._client is not None and self._linger_timer is None
-        if exc is not None and is_serving and (remains := remains_of(self._socket, self)):
-            self._socket = remains
-            if self._is_paused:
-                remains.pause_reading()
-            return
-        self._shared.unfinished.remove(self)
+    def _on_lost(self) -> None:
         for timer in (self._linger_timer, self._rest_timer):
             if timer is not None:
                 timer.cancel()
         dispose(self._frames)
-        self._release_client(exc)
-
-    def _release_client(self, exc: Exception | None = None) -> None:
-        client, self._client = self._client, None
-        if client is not None:
-            client.connection_lost(exc)
 
     # The handshake
 
@@ -137,16 +106,15 @@ class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
             self._request = head
             return
         self._request = b""
-        self._shared.unfinished.remove(self)
+        self._unfinished.remove(self)
         reply = reply or answer(head + end, self._endpoint)
         self._socket.write(reply.response)
         if reply.refusal:
-            self._shared.unfinished.log(self, reply.refusal)
+            self._unfinished.log(self, reply.refusal)
             self._end_stream()
             return
         self._is_remote = reply.is_remote
-        self._client = client = self._factory()
-        client.connection_made(self)
+        client = self._serve()
         if rest and not self.is_closing():
             self._read_frames(client, rest)
 
@@ -165,11 +133,11 @@ class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
         self._charge(perf_counter() - began_s)
         if is_refused:
             frames.fail(CloseCode.UNSUPPORTED_DATA, f"{self._endpoint.protocol} needs binary frames")
-            self._shared.unfinished.log(
+            self._unfinished.log(
                 self, f"it sends a text frame, and {self._endpoint.protocol} needs binary ones"
             )
         elif frames.parser_exc is not None:
-            self._shared.unfinished.log(self, f"it breaks the WebSocket protocol: {frames.parser_exc}")
+            self._unfinished.log(self, f"it breaks the WebSocket protocol: {frames.parser_exc}")
         answers = frames.data_to_send()
         if received := b"".join(payloads):
             client.data_received(received)
@@ -203,6 +171,7 @@ class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
     def _end_stream(self, last: bytes = b"") -> None:
         """What still comes is read and dropped: closing now would reset the connection, and `last` might be lost."""
         if self._is_writable:
+            self._has_ended = True
             self._linger_timer = asyncio.get_running_loop().call_later(LINGER_S, self.abort)
             self._socket.write(last)
             self._socket.write_eof()
@@ -210,7 +179,7 @@ class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
 
     @property
     def _is_writable(self) -> bool:
-        return self._linger_timer is None and not self._socket.is_closing()
+        return not self._has_ended and not self._socket.is_closing()
 
     # asyncio.Transport, towards the client's protocol
 
@@ -240,26 +209,10 @@ class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
         """As of any transport, and `is_remote`: see `upgrade.Answer`."""
         return self._is_remote if name == "is_remote" else self._socket.get_extra_info(name, default)
 
-    def is_closing(self) -> bool:
-        return self._socket.is_closing()
-
-    def pause_reading(self) -> None:
-        self._is_paused = True
-        self._socket.pause_reading()
-
     def resume_reading(self) -> None:
         self._is_paused = False
         if self._rest_timer is None and not self._socket.is_closing():
             self._socket.resume_reading()
-
-    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        self._socket.set_write_buffer_limits(high, low)
-
-    def get_write_buffer_size(self) -> int:
-        return self._socket.get_write_buffer_size()
-
-    def can_write_eof(self) -> bool:
-        return True
 
     def write_eof(self) -> None:
         """Send a close frame and FIN. Further input is dropped."""
@@ -270,9 +223,6 @@ class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
     def close(self) -> None:
         self.write_eof()
         self._socket.close()
-
-    def abort(self) -> None:
-        self._socket.abort()
 
 
 def _is_utf8(data: bytes) -> bool:
