@@ -5,6 +5,11 @@ from typing import Final
 
 OUTSIDER: Final = "127.255.255.254"
 """A link connects from here if it dials this machine for a user who may be anywhere. So it is no local client."""
+FORWARDING_PREFIXES: Final = ("x-forwarded-", "x-original-", "x-envoy-")
+FORWARDING_HEADERS: Final = frozenset(
+    {"forwarded", "forwarded-for", "x-forwarded", "via", "x-real-ip", "x-client-ip", "client-ip"}
+    | {"true-client-ip", "cf-connecting-ip", "fastly-client-ip", "x-cluster-client-ip"}
+)
 
 
 def is_loopback(host: str | None) -> bool:
@@ -15,6 +20,11 @@ def is_loopback(host: str | None) -> bool:
         return False
     address = getattr(address, "ipv4_mapped", None) or address
     return address.is_loopback and str(address) != OUTSIDER
+
+
+def is_forwarding_header(name: str) -> bool:
+    """Whether a header of HTTP shows that a proxy is the one who connects."""
+    return name.lower() in FORWARDING_HEADERS or name.lower().startswith(FORWARDING_PREFIXES)
 
 
 def network_of(host: str) -> str:

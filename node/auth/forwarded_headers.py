@@ -3,21 +3,13 @@
 Anybody can send these headers. So they only take rights away, and the address that a header names is never trusted.
 """
 
-from typing import Final
-
 from aiohttp import HttpVersion10, web
 
-FORWARDING_PREFIXES: Final = ("x-forwarded-", "x-original-", "x-envoy-")
-FORWARDING_HEADERS: Final = frozenset(
-    {"forwarded", "forwarded-for", "x-forwarded", "via", "x-real-ip", "x-client-ip", "client-ip"}
-    | {"true-client-ip", "cf-connecting-ip", "fastly-client-ip", "x-cluster-client-ip"}
-)
+from node.auth.client_address import is_forwarding_header
 
 
 def is_forwarded(request: web.BaseRequest) -> bool:
-    names = [name.lower() for name in request.headers]
-    has_header = any(name in FORWARDING_HEADERS or name.startswith(FORWARDING_PREFIXES) for name in names)
-    return has_header or _is_from_plain_nginx(request)
+    return any(map(is_forwarding_header, request.headers)) or _is_from_plain_nginx(request)
 
 
 def forwarded_host(request: web.BaseRequest) -> str | None:

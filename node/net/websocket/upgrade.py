@@ -18,20 +18,19 @@ from websockets.http11 import Request
 from websockets.server import ServerProtocol
 from websockets.typing import Subprotocol
 
-from node.auth.client_address import is_loopback
+from node.auth.client_address import is_forwarding_header, is_loopback
 from node.config.origins import ANY_ORIGIN, parse_origin
 from node.net.websocket.endpoint import Endpoint
 from node.net.websocket.library import LIBRARY_LOG, dispose
 
 QUOTED_CHARACTERS_MAX: Final = 200
-_PROXY_HEADERS: Final = ("Forwarded", "X-Forwarded-For", "X-Real-IP")
 _USED_HEADERS: Final = (
     "Host", "Origin", "Upgrade", "Connection", r"Sec-WebSocket-[\w-]+", "Content-Length", "Transfer-Encoding",
-    *_PROXY_HEADERS,
 )  # fmt: skip
 _UNUSED_HEADER: Final = re.compile(
     rf"\r\n(?!(?:{'|'.join(_USED_HEADERS)}):)[\w-]+:[^\r\n]*".encode(), re.IGNORECASE
 )
+_HEADER_NAME: Final = re.compile(r"\r\n([\w-]+):")
 _PATH: Final = re.compile(rb"\AGET \S+")
 
 
@@ -74,7 +73,9 @@ def _answer(server: ServerProtocol, head: bytes, endpoint: Endpoint) -> Answer:
         if response.status_code == HTTPStatus.BAD_REQUEST:
             return refuse(HTTPStatus.BAD_REQUEST, reason)
         return Answer(response.serialize(), reason)  # with the headers that its status needs
-    return _check_page(request.headers, server.origin, endpoint, response.serialize())
+    reply = _check_page(request.headers, server.origin, endpoint, response.serialize())
+    is_forwarded = any(map(is_forwarding_header, _HEADER_NAME.findall(head.decode("latin-1"))))
+    return reply._replace(is_remote=reply.is_remote or is_forwarded)
 
 
 def refuse(status: HTTPStatus, reason: str) -> Answer:
@@ -93,9 +94,8 @@ def _check_page(headers: Headers, origin: str | None, endpoint: Endpoint, respon
     hosts = headers.get_all("Host")
     if len(hosts) != 1 or not (host := _host_of(f"//{hosts[0]}")):
         return refuse(HTTPStatus.BAD_REQUEST, "its request needs one valid header Host")
-    is_remote = host != "localhost" or any(name in headers for name in _PROXY_HEADERS)
     if origin is None or _host_of(origin) == host or _is_listed(origin, endpoint.origins):
-        return Answer(response, is_remote=is_remote)
+        return Answer(response, is_remote=host != "localhost")
     if ANY_ORIGIN in endpoint.origins:
         return Answer(response, is_remote=True)
     return refuse(

@@ -75,6 +75,9 @@ def test_refusal_says_why_to_the_client_and_the_log(head: bytes, status: int, ad
         ("localhost", "Origin: http://app.localhost", "", "local"),
         ("MQ.test:15675", "Origin: https://mq.test", "", "remote"),  # as after DNS rebinding
         ("localhost", "X-Forwarded-For: 192.0.2.7", "", "remote"),
+        ("localhost", "Via: 1.1 proxy", "", "remote"),
+        ("localhost", "x-envoy-external-address: 192.0.2.7", "", "remote"),
+        ("localhost", "X-Forwarded-Proto: https", "", "remote"),
         ("mq.test", "Origin: https://mq.test.evil.test", "", "refused"),
         ("mq.test", "Origin: http://localhost", "", "refused"),
         ("localhost", "Origin: http://localhost.evil.test", "", "refused"),
