@@ -1,6 +1,7 @@
 """Keeps a bug in one link from its node: all calls into the link, also those of its sockets, pass through here."""
 
 from collections.abc import Callable
+from dataclasses import replace
 from typing import TypeVarTuple
 
 from node.links.interfaces import Dialer, Receiver, Socket
@@ -10,15 +11,21 @@ Args = TypeVarTuple("Args")
 
 
 class Guard:
-    """The `Dialer` of one link. An exception closes all its sockets, and the first one stays in `fault`."""
+    """The `Dialer` of one link. An exception closes all its sockets, and the first one stays in `fault`.
 
-    def __init__(self, dialer: Dialer) -> None:
+    Args:
+        is_outsider: see `Uri`. Otherwise a policymaker could log in as guest, by a link to localhost.
+        check_lease: after a pause of the process, sockets are read before the tick that would end the metadata lease.
+    """
+
+    def __init__(self, dialer: Dialer, check_lease: Callable[[], None], *, is_outsider: bool) -> None:
         self.fault: Exception | None = None
         self.sockets: dict[Socket, None] = {}
-        self._dialer = dialer
+        self.check_lease = check_lease
+        self._dialer, self._is_outsider = dialer, is_outsider
 
     def dial(self, uri: Uri, receiver: Receiver) -> Socket:
-        socket = _GuardedSocket(self, self._dialer, uri, receiver)
+        socket = _GuardedSocket(self, self._dialer, replace(uri, is_outsider=self._is_outsider), receiver)
         self.sockets[socket] = None
         return socket
 
@@ -53,6 +60,7 @@ class _GuardedSocket:
             self._socket.close()
 
     def received(self, data: bytes) -> None:
+        self._guard.check_lease()
         self._guard.call(self._receiver.received, data)
 
     def lost(self, reason: str) -> None:

@@ -49,6 +49,7 @@ class LinkEnvironment:
     cluster_name: Callable[[], str]
     message_bytes_max: int
     budget: Budget
+    check_lease: Callable[[], None]
     link_stopped: Signal = field(default_factory=Signal)
 
 
@@ -62,7 +63,8 @@ class Instance:
         self.rights = rights.local_rights(node.core.metadata, desired.record, desired.uris)
         self.status = Status(since_ms=node.core.now_ms())
         self.stop_reason: Stop | None = None
-        self._guard = Guard(rights.dialer_for(node.core.metadata, desired.record, node.dialer))
+        is_outsider = not rights.is_by_administrator(node.core.metadata, desired.record)
+        self._guard = Guard(node.dialer, node.check_lease, is_outsider=is_outsider)
         self._link: RunningLink | None = None
         self._ended_ms: int | None = None
         self._saved = LinkProgress()  # what the metadata has of `status`

@@ -114,6 +114,14 @@ class Status:
     is_connected: bool = False
     checkpoint: str = ""
 
+    def show(self, now_ms: Callable[[], int], state: State, reason: str = "") -> None:
+        """Only a change moves `since_ms`, or is a new error."""
+        if state is not self.state:
+            self.state, self.since_ms = state, now_ms()
+        if reason and reason != self.reason:
+            self.last_error, self.last_error_ms = reason, now_ms()
+        self.reason = reason
+
 
 class RunningLink(Protocol):
     """A `Link`, or something that is built of some. It dials nothing before its first tick."""

@@ -21,6 +21,7 @@ sheds its messages: the source keeps them under their numbers, and delivers them
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Final
 
 from cluster.backoff import Backoff
@@ -122,6 +123,7 @@ class Link:
         self._content_ms = self._waited_ms = context.now_ms()
         self._empty_ms = context.now_ms()  # since when its source has been empty
         self._status = Status(since_ms=context.now_ms(), remaining=options.count_max)
+        self._show = partial(self._status.show, context.now_ms)
 
     # -- RunningLink
 
@@ -490,14 +492,6 @@ class Link:
             self._show(State.BLOCKED, f"destination: {reason}")
         else:
             self._show(State.RUNNING)
-
-    def _show(self, state: State, reason: str = "") -> None:
-        status = self._status
-        if state is not status.state:
-            status.state, status.since_ms = state, self._context.now_ms()
-        if reason and reason != status.reason:
-            status.last_error, status.last_error_ms = reason, self._context.now_ms()
-        status.reason = reason
 
 
 def _rewritten(message: Message, rewrite: Rewrite) -> bool:

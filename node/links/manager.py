@@ -41,11 +41,12 @@ WAIT_REPORT_MS: Final = 10_000
 
 @dataclass(slots=True, frozen=True)
 class ManagerOptions:
-    """`cluster_name` counts until the global parameter of that name is set. `held_bytes_max`: see `Budget`."""
+    """`cluster_name` counts until the global parameter of that name is set. For the others see `Budget` and `Guard`."""
 
     cluster_name: str
     message_bytes_max: int = 128 << 20
     held_bytes_max: int = 64 << 20
+    check_lease: Callable[[], None] = lambda: None
 
 
 class LinkManager:
@@ -61,7 +62,7 @@ class LinkManager:
         core.frontend.context.output_budget.do_links_wait = lambda: budget.is_short
         self._served_ms = core.now_ms()  # when no link last waited for it
         self._node = LinkEnvironment(
-            core, dialer, report, self._cluster_name, options.message_bytes_max, budget
+            core, dialer, report, self._cluster_name, options.message_bytes_max, budget, options.check_lease
         )
         self._catalog = Catalog(core.metadata)
         self._leftovers = Leftovers(self._node, self._catalog.links, self._owns)

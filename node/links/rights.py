@@ -5,13 +5,11 @@ An administrator could grant them all to a stored user anyway; any other names a
 """
 
 from collections.abc import Hashable, Iterable, Sequence
-from dataclasses import replace
-from typing import Final, NamedTuple
+from typing import Final
 
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.records import LinkCreator, LinkRecord, LinkRights
+from node.broker.metadata.records import LinkCreator, LinkRecord, LinkRights, UserRecord
 from node.limits import NEVER_MS
-from node.links.interfaces import Dialer, Receiver, Socket
 from node.links.uri import Uri
 from node.session.access.token_scopes import Identity, read_scopes
 
@@ -48,8 +46,7 @@ def refusal(metadata: MetadataMachine, record: LinkRecord) -> str:
     """Why the links of a record may no longer run, whatever their ends; "" if they may."""
     if record.rights != LinkRights.OF_USER:
         return ""
-    user = metadata.accounts.user(record.creator)
-    if user is None or user.uid != record.creator_uid:
+    if (user := _creator(metadata, record)) is None:
         return f"its creator {record.creator!r} is deleted: {_TAKE_OVER}"
     if "administrator" not in user.tags and metadata.accounts.permission(user.name, record.vhost) is None:
         return f"its creator {user.name!r} has no access to vhost {record.vhost!r}: grant it, or {_TAKE_OVER}"
@@ -60,8 +57,7 @@ def identity(metadata: MetadataMachine, record: LinkRecord) -> Identity | str:
     """Who a local end is, or why it is refused."""
     if record.rights != LinkRights.OF_USER:
         return Identity(record.creator, _ALL) if record.rights == LinkRights.ALL else _NOT_STORED
-    user = metadata.accounts.user(record.creator)
-    if user is None or user.uid != record.creator_uid:
+    if (user := _creator(metadata, record)) is None:
         return refusal(metadata, record)
     return Identity(user.name, tags=("impersonator",) if "administrator" in user.tags else ())
 
@@ -72,26 +68,19 @@ def local_rights(metadata: MetadataMachine, record: LinkRecord, uris: Iterable[U
     if user is None or record.rights != LinkRights.OF_USER:
         return ()
     of_vhosts = [(user.tags, metadata.accounts.rights_in(user.name, vhost)) for vhost in _local_vhosts(uris)]
-    return (_is_administrator(metadata, record), *of_vhosts)
+    return (is_by_administrator(metadata, record), *of_vhosts)
 
 
-def dialer_for(metadata: MetadataMachine, record: LinkRecord, dialer: Dialer) -> Dialer:
-    """Otherwise a policymaker could log in as guest, by a link to localhost."""
-    return dialer if _is_administrator(metadata, record) else _OutsiderDialer(dialer)
-
-
-class _OutsiderDialer(NamedTuple):
-    dialer: Dialer
-
-    def dial(self, uri: Uri, receiver: Receiver) -> Socket:
-        return self.dialer.dial(replace(uri, is_outsider=True), receiver)
-
-
-def _is_administrator(metadata: MetadataMachine, record: LinkRecord) -> bool:
+def is_by_administrator(metadata: MetadataMachine, record: LinkRecord) -> bool:
     if record.rights != LinkRights.OF_USER:
         return record.rights == LinkRights.ALL
+    return (user := _creator(metadata, record)) is not None and "administrator" in user.tags
+
+
+def _creator(metadata: MetadataMachine, record: LinkRecord) -> UserRecord | None:
+    """None if it is deleted, also if another user has its name now."""
     user = metadata.accounts.user(record.creator)
-    return user is not None and user.uid == record.creator_uid and "administrator" in user.tags
+    return user if user is not None and user.uid == record.creator_uid else None
 
 
 def _local_vhosts(uris: Iterable[Uri]) -> list[str]:

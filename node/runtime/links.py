@@ -8,16 +8,14 @@ import contextlib
 import logging
 import time
 from collections.abc import Callable
-from typing import Final, NamedTuple
+from typing import Final
 
 from cluster.cluster_time import TICK_MS as NODE_TICK_MS
 from cluster.rate_limited_log import RateLimitedLog
 from node.config.link_targets import LinkTargets
 from node.config.settings import Config
 from node.core import NodeCore
-from node.links.interfaces import Dialer, Receiver, Socket
 from node.links.manager import TICK_MS, LinkManager, ManagerOptions, Report
-from node.links.uri import Uri
 from node.management.link_alarm import stalled_text
 from node.net.listener import Listener
 from node.net.outbound.dialer import NetworkDialer
@@ -32,28 +30,6 @@ HELD_BYTES_MAX: Final = 64 << 20
 """The `Budget` of all links, unless that is more than a sixteenth of the process's memory."""
 ALARM_CHECK_MS: Final = 8 * TICK_MS
 LOG_PERIOD_S: Final = 60.0
-
-
-class _LeasedReceiver(NamedTuple):
-    receiver: Receiver
-    listener: Listener
-
-    def received(self, data: bytes) -> None:
-        self.listener.check_lease(time.perf_counter())
-        self.receiver.received(data)
-
-    def lost(self, reason: str) -> None:
-        self.receiver.lost(reason)
-
-
-class _LeasedDialer(NamedTuple):
-    """After a pause of the process, a link's sockets are read before the tick that would end the metadata lease."""
-
-    dialer: Dialer
-    listener: Listener
-
-    def dial(self, uri: Uri, receiver: Receiver) -> Socket:
-        return self.dialer.dial(uri, _LeasedReceiver(receiver, self.listener))
 
 
 class LinkRunner:
@@ -71,6 +47,7 @@ class LinkRunner:
             config.cluster_name,
             message_bytes_max=config.message_size_bytes_max,
             held_bytes_max=min(HELD_BYTES_MAX, (config.memory_bytes_max or usable_bytes()) // 16),
+            check_lease=lambda: listener.check_lease(time.perf_counter()),
         )
         self._changes = RateLimitedLog(logger, "links", LOG_PERIOD_S, level=logging.INFO)
         self._warnings = RateLimitedLog(logger, "links", LOG_PERIOD_S)
@@ -78,7 +55,7 @@ class LinkRunner:
         self._is_running = False
         self._ticked_ms = 0
         self.alarm: str | None = None
-        self.manager = LinkManager(core, _LeasedDialer(self._dialer, listener), options, self._log)
+        self.manager = LinkManager(core, self._dialer, options, self._log)
 
     def start(self) -> None:
         """Call this when the node takes logins."""

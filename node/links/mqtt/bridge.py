@@ -9,6 +9,8 @@ messages in flight. That is in the owner's memory. When the owner dies, the brok
 
 import json
 from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import partial
 
 from node.links.interfaces import LinkContext, State, Status, Stop
 from node.links.link import STOP_MS, Link, LinkOptions
@@ -36,7 +38,9 @@ class Bridge:
         self._has_heir = has_heir
         self._context = context
         self._settings = settings
-        self._notices = notices = Notices(context.now_ms)
+        self._status = Status(since_ms=context.now_ms())
+        self._show = partial(self._status.show, context.now_ms)
+        self._notices = notices = Notices(context.now_ms, self._status)
         checkpoints = (
             [Checkpoint(*each) for each in json.loads(checkpoint)]
             if checkpoint
@@ -51,8 +55,7 @@ class Bridge:
             self._link(remote, local, settings.inward),
         )
         self._stop: Stop | None = None
-        self._state, self._reason = State.STARTING, ""
-        self._since_ms = self._reached_ms = context.now_ms()
+        self._reached_ms = context.now_ms()
         self._unreached_ms = 0  # for how long a source has been out of reach
 
     def _link(self, source: Session, destination: Session, rules: Sequence[Rule]) -> Link:
@@ -62,7 +65,7 @@ class Bridge:
         return Link(self._context, source.source.open, destination.destination.open, options)
 
     def tick(self) -> None:
-        if self._state is State.STOPPED:
+        if self._status.state is State.STOPPED:
             return
         for link in self._links:
             link.tick()
@@ -79,7 +82,7 @@ class Bridge:
             self._wind_down()
 
     def stop(self, reason: Stop) -> None:
-        if self._state is State.STOPPED:
+        if self._status.state is State.STOPPED:
             return
         if self._stop is not Stop.DELETED:
             self._stop = reason
@@ -88,7 +91,7 @@ class Bridge:
             link.stop(Stop.HANDED_OVER)
 
     def abort(self) -> None:
-        if self._state is State.STOPPED:
+        if self._status.state is State.STOPPED:
             return
         errors = [each.error or "no answer in time" for each in self._sessions if not each.has_left]
         for link in self._links:
@@ -99,16 +102,13 @@ class Bridge:
 
     def status(self) -> Status:
         links, sessions = [link.status() for link in self._links], self._sessions
-        return Status(
-            state=self._state,
-            since_ms=self._since_ms,
-            reason=_printable(self._reason),
-            last_error=_printable(self._notices.text),
-            last_error_ms=self._notices.at_ms,
+        return replace(
+            self._status,
+            reason=_printable(self._status.reason),
+            last_error=_printable(self._status.last_error),
             forwarded=sum([each.forwarded for each in links])
             - sum([each.destination.skipped for each in sessions]),
             doubtful=sum([each.doubtful for each in links]),
-            dropped=self._notices.dropped,
             pending=sum([each.pending for each in links])
             + sum([len(each.source.inbox) for each in sessions]),
             stalled_ms=max(self._unreached_ms, *[each.stalled_ms for each in links]),
@@ -141,7 +141,7 @@ class Bridge:
                 session.leave(is_deleted=self._stop is Stop.DELETED)
         if (
             all(each.has_left for each in self._sessions)
-            or self._context.now_ms() >= self._since_ms + STOP_MS
+            or self._context.now_ms() >= self._status.since_ms + STOP_MS
         ):
             self.abort()
 
@@ -161,13 +161,6 @@ class Bridge:
             self._show(State.RUNNING)
         else:
             self._show(State.STARTING)
-
-    def _show(self, state: State, reason: str = "") -> None:
-        if state is not self._state:
-            self._state, self._since_ms = state, self._context.now_ms()
-        if reason and reason != self._reason:
-            self._notices.add(reason)
-        self._reason = reason
 
 
 def _printable(text: str) -> str:

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
+from node.links.interfaces import Status
 from node.links.mqtt.message import MqttMessage
 
 CURE: Final = 'remove the cause, or set on-refusal to "drop"'
@@ -14,13 +15,11 @@ class Notices:
     """The newest is the bridge's last error."""
 
     now_ms: Callable[[], int]
-    text: str = ""
-    at_ms: int = 0
-    dropped: int = 0
+    status: Status
 
     def add(self, text: str) -> None:
-        self.text, self.at_ms = text, self.now_ms()
+        self.status.last_error, self.status.last_error_ms = text, self.now_ms()
 
     def drop(self, message: MqttMessage, reason: str) -> None:
-        self.dropped += 1
+        self.status.dropped += 1
         self.add(f"dropped {message.title}: {reason}")
