@@ -5,13 +5,14 @@ none is left, nobody logs in. Neither stops the start: releases up to 0.4.0 star
 """
 
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping, MutableMapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from node.auth.remote.ldap_queries import read_query, read_tag_queries
 from node.config.auth_backends import REMOTE_BACKENDS, Step, parse_step
 from node.config.settings import ConfigError
 from node.runtime.rabbitmq_compat.conf_keys import ConfEntry
+from node.runtime.rabbitmq_compat.keys import Keys
 
 TIMEOUT_MS_MAX: Final = 60_000
 
@@ -52,38 +53,21 @@ class UnusableBackend(ConfigError):
         self.backend = backend
 
 
-class BackendKeys:
-    """Takes its keys out of `remaining`.
+class Backends:
+    """`unusable` are those to skip, each with the reason."""
 
-    Args:
-        put: gets a setting, its value and its entry.
-        notes: gets lines for the log.
-        unusable: the backends to skip, each with the reason.
-    """
-
-    def __init__(
-        self,
-        remaining: MutableMapping[str, ConfEntry],
-        put: Callable[[str, object, ConfEntry], None],
-        notes: list[str],
-        unusable: Mapping[str, str],
-    ) -> None:
-        self._unusable = unusable
-        self._remaining = remaining
-        self._put = put
-        self._notes = notes
+    def __init__(self, keys: Keys, unusable: Mapping[str, str]) -> None:
+        self._keys, self._unusable = keys, unusable
         self._timeouts_ms: list[int] = []
 
-    def translate(
-        self, entries: list[ConfEntry], plugins: Collection[str], *, takes_tokens: bool
-    ) -> set[str]:
+    def translate(self, entries: list[ConfEntry]) -> set[str]:
         """`entries` are those of `auth_backends`. Returns the backends in use. Raises UnusableBackend."""
         if entries[-1].name.startswith("rabbit."):  # a list in Erlang terms replaces the whole chain
             entries = [entry for entry in entries if entry.source == entries[-1].source]
-        places = list(self._usable(entries, plugins, takes_tokens=takes_tokens))
+        places = list(self._usable(entries))
         if not places:
-            self._put("stored_user_login", "false", entries[0])
-            self._notes.append(
+            self._keys.put("stored_user_login", "false", entries[0])
+            self._keys.notes.append(
                 f"{entries[0].source}: no backend is left in auth_backends, so nobody can log in by it: "
                 "correct the keys, or add the backend internal for the stored users"
             )
@@ -92,9 +76,9 @@ class BackendKeys:
         used = {name for step in steps for name in step}
         if used.isdisjoint(REMOTE_BACKENDS) and all(step.authn == step.authz for step in steps):
             if "internal" not in used:
-                self._put("stored_user_login", "false", places[0][1])
+                self._keys.put("stored_user_login", "false", places[0][1])
             return used
-        self._put("auth_backends", ",".join(map(str, steps)), places[0][1])
+        self._keys.put("auth_backends", ",".join(map(str, steps)), places[0][1])
         self._cache(
             [(entry, is_cached) for step, entry, is_cached in places if set(step) & {*REMOTE_BACKENDS}]
         )
@@ -104,22 +88,20 @@ class BackendKeys:
 
     # The chain
 
-    def _usable(
-        self, entries: list[ConfEntry], plugins: Collection[str], *, takes_tokens: bool
-    ) -> Iterator[tuple[Step, ConfEntry, bool]]:
+    def _usable(self, entries: list[ConfEntry]) -> Iterator[tuple[Step, ConfEntry, bool]]:
         """Each step with its entry, and whether it is cached. As RabbitMQ, it skips one whose plugin is not enabled."""
         places: dict[str, list[ConfEntry]] = {}
         for entry in entries:
             places.setdefault(entry.key.split(".")[1], []).append(entry)
         prefix = "auth_cache.cached_backend"
-        cached = [entry for key, entry in self._remaining.items() if key.startswith(prefix)]
+        cached = [entry for key, entry in self._keys.remaining.items() if key.startswith(prefix)]
         for number in sorted(places, key=lambda number: number.zfill(9)):
             place = places[number]
             try:
                 written = _pair(place, f"auth_backends.{number}")
                 behind = _pair(cached, prefix) if cached and "cache" in written else ("internal", "internal")
             except ConfigError as error:
-                self._notes.append(f"{place[0].origin} is skipped: {error}")
+                self._keys.notes.append(f"{place[0].origin} is skipped: {error}")
                 continue
             names = [
                 inner if outer == "cache" else outer for outer, inner in zip(written, behind, strict=True)
@@ -129,31 +111,31 @@ class BackendKeys:
                 step = parse_step(text)
             except ValueError:
                 step = None
-            obstacles = [self._obstacle(each, plugins, takes_tokens=takes_tokens) for each in names]
+            obstacles = [self._obstacle(each) for each in names]
             if step is None or any(obstacles):
                 reason = next(filter(None, obstacles), f"Warren cannot use {text}")
-                self._notes.append(f"{place[0].origin} is skipped: {reason}")
+                self._keys.notes.append(f"{place[0].origin} is skipped: {reason}")
             else:
                 yield step, place[0], {*written}.isdisjoint(REMOTE_BACKENDS)
             for entry in place:
-                self._remaining.pop(entry.key, None)
+                self._keys.remaining.pop(entry.key, None)
             for entry in cached if "cache" in written else ():
-                self._remaining.pop(entry.key, None)
+                self._keys.remaining.pop(entry.key, None)
 
-    def _obstacle(self, backend: str, plugins: Collection[str], *, takes_tokens: bool) -> str | None:
-        if backend in REMOTE_BACKENDS and _plugin_of(backend) not in plugins:
+    def _obstacle(self, backend: str) -> str | None:
+        if backend in REMOTE_BACKENDS and _plugin_of(backend) not in self._keys.plugins:
             return f"{_plugin_of(backend)} is not enabled"
-        if backend == "oauth2" and not takes_tokens:
+        if backend == "oauth2" and "oauth_resource_server_id" not in self._keys.settings:
             return "auth_oauth2.resource_server_id is missing"
         return self._unusable.get(backend)
 
     def _cache(self, remote: list[tuple[ConfEntry, bool]]) -> None:
         """A node has one time for all servers, so it caches only if RabbitMQ would cache each."""
         if uncached := [entry for entry, is_cached in remote if not is_cached]:
-            self._put("auth_cache_ttl_ms", 0, uncached[0])
+            self._keys.put("auth_cache_ttl_ms", 0, uncached[0])
             return
-        self._copy("auth_cache.cache_ttl", "auth_cache_ttl_ms")
-        self._copy("auth_cache.cache_refusals", "auth_cache_refusals")
+        self._keys.copy("auth_cache.cache_ttl", "auth_cache_ttl_ms")
+        self._keys.copy("auth_cache.cache_refusals", "auth_cache_refusals")
 
     # The servers
 
@@ -165,71 +147,64 @@ class BackendKeys:
                 self._ldap()
         except ConfigError as error:
             raise UnusableBackend(backend, str(error)) from None
-        for key, entry in self._remaining.items():
+        for key, entry in self._keys.remaining.items():
             if key.startswith(f"auth_{backend}.") and not _HARMLESS.fullmatch(f"{key}={entry.value}"):
                 raise UnusableBackend(backend, f"{entry.origin}: Warren cannot follow this key: remove it")
 
     def _http(self, chain: ConfEntry) -> None:
         for path in ("user", "vhost", "resource", "topic"):
-            self._copy(f"auth_http.{path}_path", f"auth_http_{path}_url")
-        self._put("auth_http_method", "get", chain)
-        self._copy("auth_http.http_method", "auth_http_method")
+            self._keys.copy(f"auth_http.{path}_path", f"auth_http_{path}_url")
+        self._keys.put("auth_http_method", "get", chain)
+        self._keys.copy("auth_http.http_method", "auth_http_method")
         self._timeout("auth_http.request_timeout")
         self._tls("auth_http", "auth_http")
 
     def _ldap(self) -> None:
-        scheme = "ldaps" if self._is_true("auth_ldap.use_ssl") else "ldap"
-        port = self._remaining.pop("auth_ldap.port", None)
-        keys = [key for key in self._remaining if key.startswith("auth_ldap.servers.")]
-        if servers := [self._remaining.pop(key) for key in sorted(keys, key=lambda key: (len(key), key))]:
+        scheme = "ldaps" if self._keys.take_flag("auth_ldap.use_ssl") else "ldap"
+        port = self._keys.remaining.pop("auth_ldap.port", None)
+        keys = [key for key in self._keys.remaining if key.startswith("auth_ldap.servers.")]
+        if servers := [
+            self._keys.remaining.pop(key) for key in sorted(keys, key=lambda key: (len(key), key))
+        ]:
             hosts = [f"[{each.value}]" if each.value.count(":") > 1 else each.value for each in servers]
             urls = [f"{scheme}://{host}:{port.value if port else 389}" for host in hosts]
-            self._put("ldap_servers", ",".join(urls), servers[0])
-        self._copy("auth_ldap.use_starttls", "ldap_starttls")
+            self._keys.put("ldap_servers", ",".join(urls), servers[0])
+        self._keys.copy("auth_ldap.use_starttls", "ldap_starttls")
         for key, setting in _LDAP.items():
-            entry = self._remaining.pop(f"auth_ldap.{key}", None)
+            entry = self._keys.remaining.pop(f"auth_ldap.{key}", None)
             if entry is not None and entry.value.startswith("encrypted:"):
                 raise ConfigError(
                     f"{entry.origin}: Warren cannot decrypt it: remove it, and set {setting}_file"
                 )
             if entry is not None and (entry.value != "none" or setting.endswith("password")):
-                self._put(setting, entry.value, entry)
+                self._keys.put(setting, entry.value, entry)
         for key, (setting, read) in _QUERIES.items():
-            if entry := self._remaining.pop(f"auth_ldap.queries.{key}", None):
+            if entry := self._keys.remaining.pop(f"auth_ldap.queries.{key}", None):
                 try:
                     read(entry.value)
                 except ValueError as error:
                     raise ConfigError(f"{entry.origin}: {error}") from None
-                self._put(setting, entry.value, entry)
+                self._keys.put(setting, entry.value, entry)
         self._timeout("auth_ldap.timeout")
         self._tls("auth_ldap", "ldap")
 
     def _tls(self, key_prefix: str, prefix: str) -> None:
         for key, setting in _TLS_FILES.items():
-            self._copy(f"{key_prefix}.ssl_options.{key}", f"{prefix}_{setting}")
-        verify = self._remaining.pop(f"{key_prefix}.ssl_options.verify", None)
+            self._keys.copy(f"{key_prefix}.ssl_options.{key}", f"{prefix}_{setting}")
+        verify = self._keys.remaining.pop(f"{key_prefix}.ssl_options.verify", None)
         if verify is not None and verify.value != "verify_peer":
-            self._notes.append(
+            self._keys.notes.append(
                 f"{verify.origin}: Warren always verifies the server: name its CA in cacertfile beside this key"
             )
 
     def _timeout(self, key: str) -> None:
         """A node has one for all servers: the longest."""
-        if (entry := self._remaining.pop(key, None)) is None:
+        if (entry := self._keys.remaining.pop(key, None)) is None:
             return
         if entry.value != "infinity" and not re.fullmatch(r"[0-9]{1,20}", entry.value):
             raise ConfigError(f"{entry.origin}: must be a number of milliseconds")
         self._timeouts_ms.append(TIMEOUT_MS_MAX if entry.value == "infinity" else int(entry.value))
-        self._put("auth_timeout_ms", min(max(*self._timeouts_ms, 100), TIMEOUT_MS_MAX), entry)
-
-    def _copy(self, key: str, setting: str) -> None:
-        if entry := self._remaining.pop(key, None):
-            self._put(setting, entry.value, entry)
-
-    def _is_true(self, key: str) -> bool:
-        if (entry := self._remaining.pop(key, None)) and entry.value not in ("true", "false"):
-            raise ConfigError(f"{entry.origin}: must be true or false")
-        return entry is not None and entry.value == "true"
+        self._keys.put("auth_timeout_ms", min(max(*self._timeouts_ms, 100), TIMEOUT_MS_MAX), entry)
 
 
 def _pair(entries: list[ConfEntry], key: str) -> tuple[str, str]:

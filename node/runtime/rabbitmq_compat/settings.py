@@ -14,8 +14,9 @@ from node.config.settings import ENV_PREFIX, Config, ConfigError, load
 from node.runtime.rabbitmq_compat import image, sources, volume
 from node.runtime.rabbitmq_compat.auth_backends import UnusableBackend
 from node.runtime.rabbitmq_compat.conf_keys import STATIC_SHOVELS, ConfEntry
+from node.runtime.rabbitmq_compat.keys import Keys, Setting
 from node.runtime.rabbitmq_compat.sources import Sources
-from node.runtime.rabbitmq_compat.translation import Setting, Translation, translate
+from node.runtime.rabbitmq_compat.translation import translate
 from node.storage.data_directory import OPEN_TO_GUEST, has_data
 
 _IMAGE_ADDRESSES = {
@@ -81,7 +82,7 @@ def _translated(
 def _merged(
     own: Config,
     rabbitmq: Sources,
-    translation: Translation,
+    translation: Keys,
     *,
     file: Path | None,
     flags: Mapping[str, str],
@@ -144,7 +145,7 @@ def _read_variables(own: Config) -> Sources:
 
 
 def _image_defaults(
-    own: Config, explicit: set[str], translation: Translation, root: Path, notes: list[str]
+    own: Config, explicit: set[str], translation: Keys, root: Path, notes: list[str]
 ) -> dict[str, str]:
     """What the image sets where nobody else does. Adds to the notes, and corrects the translation."""
     data = own.data

@@ -4,13 +4,13 @@ A value that cannot be read is left without effect. Releases up to 0.4.0 started
 """
 
 import re
-from collections.abc import Callable, MutableMapping, Sequence
 from fractions import Fraction
 from typing import Final
 
 from node.config.settings import ConfigError
 from node.runtime.processes.shares import MEMORY_BYTES_MIN
 from node.runtime.rabbitmq_compat.conf_keys import ConfEntry, size_of
+from node.runtime.rabbitmq_compat.keys import Keys
 from node.system.memory import ALARM_SHARE, usable_bytes
 
 _WATERMARK: Final = "vm_memory_high_watermark"
@@ -18,52 +18,39 @@ _DISK: Final = "disk_free_limit"
 _RATIO: Final = re.compile(r"([0-9]{0,3}\.?[0-9]{1,20})(%?)")
 
 
-class ThresholdKeys:
-    """Takes its keys out of `remaining`; see `BackendKeys`. `entries` are all, in rising order of precedence."""
+def translate_thresholds(keys: Keys, processes: int) -> None:
+    """Raises ConfigError."""
+    total_bytes = usable_bytes()
+    if entry := keys.remaining.pop("total_memory_available_override_value", None):
+        keys.put("memory_bytes_max", size_of(entry), entry)
+        total_bytes = size_of(entry) or total_bytes
+    if entry := keys.remaining.get(f"{_DISK}.absolute"):
+        size_of(entry)  # it keeps a disk from filling up, so a mistake stops the start
+    if disk := _take(keys, _DISK, total_bytes):
+        keys.put("disk_free_bytes_min", *disk)
+    if memory := _take(keys, _WATERMARK, total_bytes):
+        _watermark(keys, *memory, total_bytes=total_bytes, bytes_min=processes * MEMORY_BYTES_MIN)
 
-    def __init__(
-        self,
-        entries: Sequence[ConfEntry],
-        remaining: MutableMapping[str, ConfEntry],
-        put: Callable[[str, object, ConfEntry], None],
-        notes: list[str],
-    ) -> None:
-        self._entries = entries
-        self._remaining = remaining
-        self._put = put
-        self._notes = notes
 
-    def translate(self, processes: int) -> None:
-        """Raises ConfigError."""
-        total_bytes = usable_bytes()
-        if entry := self._remaining.pop("total_memory_available_override_value", None):
-            self._put("memory_bytes_max", size_of(entry), entry)
-            total_bytes = size_of(entry) or total_bytes
-        if entry := self._remaining.get(f"{_DISK}.absolute"):
-            size_of(entry)  # it keeps a disk from filling up, so a mistake stops the start
-        if disk := self._take(_DISK, total_bytes):
-            self._put("disk_free_bytes_min", *disk)
-        if memory := self._take(_WATERMARK, total_bytes):
-            self._watermark(*memory, total_bytes=total_bytes, bytes_min=processes * MEMORY_BYTES_MIN)
+def _watermark(keys: Keys, alarm_bytes: int, entry: ConfEntry, *, total_bytes: int, bytes_min: int) -> None:
+    """The alarm begins at a fixed share of the budget, so the budget is larger than the watermark."""
+    wanted_bytes = round(alarm_bytes / ALARM_SHARE)
+    budget_bytes = min(max(wanted_bytes, bytes_min), total_bytes)
+    keys.put("memory_bytes_max", budget_bytes, entry)
+    if budget_bytes != wanted_bytes:
+        reason = "a node needs that much" if budget_bytes > wanted_bytes else "the rest is for consumers"
+        begins_mib = int(budget_bytes * ALARM_SHARE) >> 20
+        keys.notes.append(f"{entry.origin}: the memory alarm begins at {begins_mib} MiB: {reason}")
 
-    def _watermark(self, alarm_bytes: int, entry: ConfEntry, *, total_bytes: int, bytes_min: int) -> None:
-        """The alarm begins at a fixed share of the budget, so the budget is larger than the watermark."""
-        wanted_bytes = round(alarm_bytes / ALARM_SHARE)
-        budget_bytes = min(max(wanted_bytes, bytes_min), total_bytes)
-        self._put("memory_bytes_max", budget_bytes, entry)
-        if budget_bytes != wanted_bytes:
-            reason = "a node needs that much" if budget_bytes > wanted_bytes else "the rest is for consumers"
-            begins_mib = int(budget_bytes * ALARM_SHARE) >> 20
-            self._notes.append(f"{entry.origin}: the memory alarm begins at {begins_mib} MiB: {reason}")
 
-    def _take(self, key: str, total_bytes: int) -> tuple[int, ConfEntry] | None:
-        """As in RabbitMQ, an Erlang term or a variable goes before the keys, and the absolute key before the other."""
-        entries = [each for each in self._entries if each.key in (key, f"{key}.absolute", f"{key}.relative")]
-        entries.sort(key=lambda each: 2 if each.name != each.key else each.key.endswith(".absolute"))
-        if not entries or (threshold_bytes := _bytes_of(entries[-1], total_bytes)) is None:
-            return None
-        del self._remaining[entries[-1].key]
-        return threshold_bytes, entries[-1]
+def _take(keys: Keys, key: str, total_bytes: int) -> tuple[int, ConfEntry] | None:
+    """As in RabbitMQ, an Erlang term or a variable goes before the keys, and the absolute key before the other."""
+    entries = [each for each in keys.entries if each.key in (key, f"{key}.absolute", f"{key}.relative")]
+    entries.sort(key=lambda each: 2 if each.name != each.key else each.key.endswith(".absolute"))
+    if not entries or (threshold_bytes := _bytes_of(entries[-1], total_bytes)) is None:
+        return None
+    del keys.remaining[entries[-1].key]
+    return threshold_bytes, entries[-1]
 
 
 def _bytes_of(entry: ConfEntry, total_bytes: int) -> int | None:
