@@ -35,6 +35,7 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import consumer
 from node.broker.queues.state.queue import Queue
 from node.session.channels.channel import ClientChannel
+from node.session.flow_control.held_input import HeldInput
 from node.session.publishing.receipt import Receipt
 from node.session.publishing.route_cache import RoutePlan
 from node.session.topology.metadata_sync import MetadataSync
@@ -438,6 +439,9 @@ def connections_open_at_once(patch: Patch) -> None:
         yield from ()
 
     patch.setattr(MetadataSync, "await_current", go_on)
+    patch.setattr(
+        HeldInput, "exchange", lambda _held, _session, data, **_: data
+    )  # it would wait for the lease
 
 
 MUTANTS: list[tuple[Mutant, int]] = [
