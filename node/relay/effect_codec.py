@@ -26,6 +26,8 @@ from node.broker.effects import (
 
 DONE, COUNT, REJECTED, OVERFLOWED, GOT, STATE, DELIVER, CANCELLED, RECALL, REWOUND = range(10)
 OPENED, TAKEN_OVER, BLOB, CHALLENGED, VOUCHED, ASKED_TO_LEAVE = range(10, 16)
+IS_LATE, IS_ORDERED = 1, 2
+"""The flags of a `DELIVER`."""
 REJECTIONS: Final = tuple(Rejection)
 
 Next = Callable[[], int]
@@ -46,7 +48,7 @@ def encode(items: Iterable[tuple[int, list[Any]]]) -> tuple[list[int], list[Slic
                 numbers += (
                     DELIVER,
                     effect.consumer,
-                    effect.is_late | effect.is_ordered << 1,
+                    effect.is_late * IS_LATE | effect.is_ordered * IS_ORDERED,
                     len(effect.slices),
                 )
                 numbers += chain.from_iterable(effect.slices)
@@ -104,7 +106,7 @@ def _slices(take: Next) -> list[Slice]:
 
 def _deliver(take: Next) -> Deliver:
     consumer, flags = take(), take()
-    return Deliver(consumer, _slices(take), bool(flags & 1), bool(flags & 2))
+    return Deliver(consumer, _slices(take), bool(flags & IS_LATE), bool(flags & IS_ORDERED))
 
 
 def _got(take: Next) -> Reply:

@@ -5,7 +5,7 @@ import random
 from node.broker.argument_tables import encode_table
 from node.broker.queues import commands
 from node.broker.queues.commands import MessageOptions, Parts, QueueConfig
-from node.broker.queues.commands.publishing import UNWARNED
+from node.broker.queues.commands.special_ids import UNWARNED
 from node.broker.queues.replay.commands import Period, cancel_replay, drop_retained, start_replay
 from node.message.field_types import Table
 from node.message.properties import BasicProperties

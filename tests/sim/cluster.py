@@ -14,7 +14,7 @@ from cluster.replication.version import FIRST
 from cluster.roster import Profile, Roster
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Reply
-from node.broker.queues.commands.publishing import UNWARNED
+from node.broker.queues.commands.special_ids import UNWARNED
 from node.broker.version import NEWEST
 from node.control.usage_reports import DiskGauges
 from node.core import NodeCore

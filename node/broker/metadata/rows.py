@@ -128,7 +128,9 @@ class RowChange(NamedTuple):
 
 
 FORMAT_VERSION = 1
-_UID_MASK = (1 << 64) - 1
+_KIND_SHIFT = 64
+"""In memory a key is one number, with the kind above the uid."""
+_UID_MASK = (1 << _KIND_SHIFT) - 1
 
 FIELDS: dict[int, str] = {
     RowKind.HEADER: "QQ",
@@ -238,7 +240,7 @@ class MetadataRows:
         self.change_counts = dict.fromkeys(RowKind, 0)
 
     def put(self, kind: RowKind, uid: int, entity: Any) -> None:
-        key = kind << 64 | uid
+        key = kind << _KIND_SHIFT | uid
         if self.change_log is not None:
             self.change_log.append(RowChange(kind, self._entities.get(key), entity))
         if key not in self._dirty:
@@ -248,7 +250,7 @@ class MetadataRows:
         self.change_count += kind not in BOOKKEEPING
 
     def drop(self, kind: RowKind, uid: int) -> None:
-        key = kind << 64 | uid
+        key = kind << _KIND_SHIFT | uid
         entity = self._entities.pop(key)
         self.change_counts[kind] += 1
         self.change_count += kind not in BOOKKEEPING
@@ -286,7 +288,9 @@ class MetadataRows:
         """Checksums of `size` rows, from row number `start` on; see `StateMachine.checksums`."""
         end = start + size
         part = islice(self._entities.items(), start, end)
-        checksums = {key & _UID_MASK: zlib.crc32(_encode(key, entity), key >> 64) for key, entity in part}
+        checksums = {
+            key & _UID_MASK: zlib.crc32(_encode(key, entity), key >> _KIND_SHIFT) for key, entity in part
+        }
         return checksums, end if end < len(self._entities) else 0
 
 
@@ -295,7 +299,7 @@ def _key(key: int) -> bytes:
 
 
 def _encode(key: int, entity: Any) -> bytes:
-    kind = key >> 64
+    kind = key >> _KIND_SHIFT
     return pack_fields(FIELDS[kind], _VALUES[kind](entity) if kind in _VALUES else entity)
 
 

@@ -11,7 +11,7 @@ from copy import copy
 from node.broker.exchanges.exchange_type import KeyIndex
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
-from node.broker.queues.commands.publishing import UNWARNED
+from node.broker.queues.commands.special_ids import UNWARNED
 from node.broker.version import Behaviour
 from node.session.interfaces import NodeInterface
 

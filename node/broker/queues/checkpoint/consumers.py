@@ -22,14 +22,13 @@ from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, EXPIRES_AT, PRIORITY, PRIORITY_MASK, TRAITS, size_of
 
 CONSUMER_VALUE = struct.Struct(">QQBiQQQ")  # session, window, flags, priority, next id, timeout, number
+IS_ATTACHED, NO_ACK, IS_EXCLUSIVE, HAS_READ_AHEAD, HAS_LINK, HAS_NAME, IS_PINNED = (
+    1 << bit for bit in range(7)
+)
+"""Its flags. Three say which of the next parts follow it: a part whose values are all 0 is left out."""
 READ_AHEAD = struct.Struct(">QQQ")  # read-ahead, purged, request id
-HAS_READ_AHEAD = 8
-"""Flags a consumer whose row has the `READ_AHEAD` part, because one of its three values is not 0."""
 LINK = struct.Struct(">QI")  # key, bytes of the sequences that follow
-HAS_LINK = 16
 NAMED = struct.Struct(">?QB")  # on standby, first returned id, bytes of the name that follows
-HAS_NAME = 32
-IS_PINNED = 64
 ASSIGNED_AT = struct.Struct(">QQ")  # first delivery id, time of assignment
 HELD_VALUE = struct.Struct(">QQIIIHHBQI")
 SINCE = struct.Struct(">Q")  # before the name of the user who has paused the queue
@@ -82,7 +81,10 @@ def saved_keys(queue: Queue) -> Iterator[bytes]:
 
 def _consumer_value(consumer: Consumer) -> bytes:
     flags = (
-        consumer.attached | consumer.no_ack << 1 | consumer.exclusive << 2 | consumer.is_pinned * IS_PINNED
+        consumer.attached * IS_ATTACHED
+        | consumer.no_ack * NO_ACK
+        | consumer.exclusive * IS_EXCLUSIVE
+        | consumer.is_pinned * IS_PINNED
     )
     ahead = b""
     if consumer.read_ahead or consumer.purged or consumer.request_id:
@@ -117,9 +119,9 @@ def read_consumer(queue: Queue, key: bytes, value: bytes) -> None:
         (origin, number),
         (origin, session),
         window,
-        attached=bool(flags & 1),
-        no_ack=bool(flags & 2),
-        exclusive=bool(flags & 4),
+        attached=bool(flags & IS_ATTACHED),
+        no_ack=bool(flags & NO_ACK),
+        exclusive=bool(flags & IS_EXCLUSIVE),
         is_pinned=bool(flags & IS_PINNED),
         priority=priority,
         timeout_ms=timeout_ms,

@@ -51,9 +51,6 @@ from node.broker.queues.commands.internal import (
     tick,
 )
 from node.broker.queues.commands.publishing import (
-    IF_CONSUMED,
-    INBOX,
-    NUMBERED,
     EntryTraits,
     MessageOptions,
     TimeColumns,
@@ -67,6 +64,7 @@ from node.broker.queues.commands.publishing import (
     targets,
     unpack_keys,
 )
+from node.broker.queues.commands.special_ids import IF_CONSUMED, INBOX, NUMBERED
 
 __all__ = [
     "ALL_IDS",

@@ -6,7 +6,7 @@ from enum import IntEnum
 from typing import NamedTuple
 
 from node.broker.queue_arguments import Settings, settings_of
-from node.broker.queues.commands.fields import FieldReader, pack_numbers
+from node.broker.queues.commands.fields import FieldReader, pack_flags, pack_numbers, unpack_flags
 from node.broker.queues.commands.framing import (
     U64_PAIR,
     CommandKind,
@@ -22,6 +22,8 @@ from node.broker.version import NEWEST, Behaviour
 CONFIG_VERSION = 1
 ARGUMENTS_VERSIONS: tuple[int, ...] = (Behaviour.RELEASE_0_4, Behaviour.RELEASE_0_5, Behaviour.RELEASE_1_0)
 """The versions that have brought new arguments. A configuration stores the position of its own."""
+_CONFIG_FLAGS = 3
+"""The number of flags in a configuration. That position is in the bits above them."""
 USER_BYTES_MAX = 255
 """A longer user name is truncated."""
 
@@ -71,19 +73,17 @@ class QueueConfig(NamedTuple):
         return self._replace(arguments=arguments, arguments_version=oldest)
 
     def encode(self) -> bytes:
-        flags = self.durable | self.exclusive << 1 | self.auto_delete << 2
-        flags |= ARGUMENTS_VERSIONS.index(self.arguments_version) << 3
+        flags = pack_flags(self.durable, self.exclusive, self.auto_delete)
+        flags |= ARGUMENTS_VERSIONS.index(self.arguments_version) << _CONFIG_FLAGS
         return bytes((CONFIG_VERSION, flags)) + self.arguments
 
     @classmethod
     def decode(cls, data: bytes) -> "QueueConfig":
         """Raises MalformedCommand if the bytes are too short or of another version."""
-        if len(data) < 2 or data[0] != CONFIG_VERSION or data[1] >> 3 >= len(ARGUMENTS_VERSIONS):
+        if len(data) < 2 or data[0] != CONFIG_VERSION or data[1] >> _CONFIG_FLAGS >= len(ARGUMENTS_VERSIONS):
             raise MalformedCommand("not a queue configuration")
-        flags = data[1]
-        return cls(
-            bool(flags & 1), bool(flags & 2), bool(flags & 4), data[2:], ARGUMENTS_VERSIONS[flags >> 3]
-        )
+        durable, exclusive, auto_delete = unpack_flags(data[1], _CONFIG_FLAGS)
+        return cls(durable, exclusive, auto_delete, data[2:], ARGUMENTS_VERSIONS[data[1] >> _CONFIG_FLAGS])
 
 
 class MessageAction(IntEnum):
@@ -185,12 +185,13 @@ def decode_backfill(data: bytes, body: int, end: int) -> tuple[int, int, int, li
 
 def delete_queue(request_id: int, uid: int, *, if_unused: bool, if_empty: bool) -> Parts:
     """Delete a queue. The reply is its number of ready messages or a `Rejection`."""
-    return frame(CommandKind.DELETE_QUEUE, DELETE.pack(request_id, uid, if_unused | if_empty << 1))
+    return frame(CommandKind.DELETE_QUEUE, DELETE.pack(request_id, uid, pack_flags(if_unused, if_empty)))
 
 
 def decode_delete_queue(data: bytes, body: int, end: int) -> tuple[int, int, bool, bool]:
     request_id, uid, flags = decode_exact(DELETE, data, body, end)
-    return request_id, uid, bool(flags & 1), bool(flags & 2)
+    if_unused, if_empty = unpack_flags(flags, 2)
+    return request_id, uid, if_unused, if_empty
 
 
 def purge(request_id: int, uid: int) -> Parts:

@@ -4,13 +4,13 @@ import struct
 from collections.abc import Iterable, Sequence
 from itertools import starmap
 
+from node.broker.queues.commands.fields import pack_flags
 from node.broker.queues.commands.framing import (
     U64_PAIR,
     CommandKind,
     MalformedCommand,
     Parts,
     Range,
-    decode_exact,
     frame,
 )
 
@@ -60,20 +60,15 @@ def attach(
         is_pinned: a stream replies with its incarnations, packed, and cancels the reader before it begins another
             (`Behaviour.RELEASE_1_0`).
     """
-    flags = no_ack | exclusive << 1 | in_turn << 2 | is_pinned << 3
-    limit = min(prefetch, _PREFETCH_MAX)
-    clamped = max(-(1 << 31), min(priority, (1 << 31) - 1))
-    return frame(
-        CommandKind.ATTACH, ATTACH.pack(request_id, session, consumer, uid, limit, flags, clamped, timeout_ms)
-    )
+    flags = pack_flags(no_ack, exclusive, in_turn, is_pinned)
+    prefetch, priority = min(prefetch, _PREFETCH_MAX), clamped_priority(priority)
+    body = ATTACH.pack(request_id, session, consumer, uid, prefetch, flags, priority, timeout_ms)
+    return frame(CommandKind.ATTACH, body)
 
 
-def decode_attach(data: bytes, body: int, end: int) -> tuple[int, int, int, int, int, int, int, int]:
-    """Flags: 1 no_ack, 2 exclusive, 4 in_turn, 8 is_pinned."""
-    request_id, session, consumer, uid, prefetch, flags, priority, timeout_ms = decode_exact(
-        ATTACH, data, body, end
-    )
-    return request_id, session, consumer, uid, prefetch, flags & 15, priority, timeout_ms
+def clamped_priority(priority: int) -> int:
+    """That of a consumer has 32 bits."""
+    return max(-(1 << 31), min(priority, (1 << 31) - 1))
 
 
 def vouch(origin: int, newcomer: int) -> Parts:

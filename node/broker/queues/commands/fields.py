@@ -1,4 +1,4 @@
-"""Fields of variable length, in commands, replies and rows. Each has its length or count before it, as a u32."""
+"""Flags and fields of variable length, in commands, replies and rows. Such a field begins with its length, a u32."""
 
 import struct
 from collections.abc import Collection
@@ -6,6 +6,15 @@ from collections.abc import Collection
 from node.broker.queues.commands.framing import MalformedCommand
 
 U32 = struct.Struct(">I")
+
+
+def pack_flags(*flags: bool) -> int:
+    """The first one is the lowest bit."""
+    return sum([flag << bit for bit, flag in enumerate(flags)])
+
+
+def unpack_flags(bits: int, count: int) -> list[bool]:
+    return [bool(bits >> bit & 1) for bit in range(count)]
 
 
 def pack_blob(value: bytes) -> bytes:

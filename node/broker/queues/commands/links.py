@@ -5,11 +5,10 @@ from collections.abc import Iterable
 from itertools import starmap
 from typing import Final
 
+from node.broker.queues.commands.consuming import clamped_priority
 from node.broker.queues.commands.framing import U64_PAIR, CommandKind, Parts, frame
-from node.broker.queues.commands.publishing import NUMBERED
+from node.broker.queues.commands.special_ids import LINKED, SEQUENCE_END
 
-LINKED: Final = NUMBERED | 3 << 60
-"""The bits that mark a sequence of a link, which is a `source_uid`. The lower ones are random."""
 FIRST_ID_MAX: Final = 1 << 60
 ATTACH_LINK: Final = struct.Struct(">QQQQIiQQQ")
 
@@ -18,7 +17,7 @@ Sequences = tuple[tuple[int, int], ...]
 
 
 def sequence_of(random_bits: int) -> int:
-    return LINKED | random_bits % (1 << 60)
+    return LINKED | random_bits % SEQUENCE_END
 
 
 def attach_link(
@@ -38,8 +37,8 @@ def attach_link(
     New deliveries belong to `sequence`, and have at least the id `first_id`.
     The reply is a `Rejection`, or the consumer's sequences for `unpack_sequences`. Inherited deliveries follow it.
     """
-    clamped = max(-(1 << 31), min(priority, (1 << 31) - 1))
-    body = ATTACH_LINK.pack(request_id, session, consumer, uid, prefetch, clamped, link, sequence, first_id)
+    priority = clamped_priority(priority)
+    body = ATTACH_LINK.pack(request_id, session, consumer, uid, prefetch, priority, link, sequence, first_id)
     return frame(CommandKind.ATTACH_LINK, body)
 
 

@@ -9,6 +9,7 @@ from cluster.replication.hollow import MARK
 from node.broker.errors import UnknownCommand
 from node.broker.queues.commands.fields import FieldReader, pack_numbers
 from node.broker.queues.commands.framing import HEAD, U64, CommandKind, MalformedCommand, Parts, frames
+from node.broker.queues.commands.special_ids import IF_CONSUMED, NUMBER_END, NUMBERED
 from node.message import codec
 
 ENQUEUE = struct.Struct(">BIQIH")
@@ -30,25 +31,6 @@ _new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
 RecordFinder = Callable[[bytes, int, int], list[bytes]]
 """Returns the packed records in the body of a command. An empty one stands for none."""
-
-NUMBERED = 1 << 62
-"""In a `source_uid`: the messages are deduplicated like dead letters, but their source is no queue."""
-INBOX = 1 << 62
-"""With the uid of a vhost, the target of messages that a transient group's owner passes on without a queue.
-
-Bit 63 must be clear: those uids are for direct replies, whose addresses clients can make up.
-"""
-IF_CONSUMED = 1 << 61
-"""With the uid of a queue, a target of `enqueue_with` that takes nothing while it has no consumer.
-
-It is new in `Behaviour.RELEASE_0_5`.
-"""
-UNWARNED = 1 << 62
-"""In the request id of an enqueue command: its node knew of no queue among the targets that refuses messages.
-
-So it could not tell a publisher which were refused. From `Behaviour.RELEASE_1_0` on, a full queue takes them, as if
-they had come just before the change that made it refuse. Alone, the mark then stands for the request id 0.
-"""
 
 
 class TimeColumns(NamedTuple):
@@ -203,7 +185,7 @@ def decode_enqueue_with(data: bytes, body: int, end: int) -> tuple[int, int, tup
         first = at + 1
         at = first + data[at] if at < stop else end
         dedup_ids.append(data[first:at])
-    if at > stop or not fixed[6] + count < 1 << 63:
+    if at > stop or not fixed[6] + count < NUMBER_END:
         raise MalformedCommand
     columns = None
     if data[body - HEAD.size] == KIND_ENQUEUE_COLUMNS:

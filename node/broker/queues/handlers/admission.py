@@ -8,7 +8,7 @@ from itertools import compress, repeat
 from operator import add, ne, sub
 
 from node.broker.queues.commands import MessageOptions, Range
-from node.broker.queues.commands.links import LINKED
+from node.broker.queues.commands.special_ids import LINKED
 from node.broker.queues.engine import Engine
 from node.broker.queues.ordering.keys import by_key, read_hashes
 from node.broker.queues.state.dead_letter_outbox import DeathReason

@@ -4,8 +4,9 @@ from cluster.replication.state_machine import Meta
 from node.broker.effects import Challenged, Rejection, Vouched
 from node.broker.queues import commands, read_ahead
 from node.broker.queues.commands import UNLIMITED_WINDOW
-from node.broker.queues.commands.consuming import decode_attach
-from node.broker.queues.commands.framing import decode_pair
+from node.broker.queues.commands.consuming import ATTACH
+from node.broker.queues.commands.fields import unpack_flags
+from node.broker.queues.commands.framing import decode_exact, decode_pair
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.link_consumers import try_reserve
 from node.broker.queues.reservations import NO_NODE
@@ -17,15 +18,17 @@ from node.broker.version import Behaviour
 
 def attach(engine: Engine, meta: Meta, data: bytes, body: int, end: int, *, start: bytes = b"") -> None:
     """`start` is for the reader of a stream."""
-    request_id, session, number, uid, prefetch, flags, priority, timeout_ms = decode_attach(data, body, end)
-    no_ack, exclusive = bool(flags & 1), bool(flags & 2)
+    request_id, session, number, uid, prefetch, flags, priority, timeout_ms = decode_exact(
+        ATTACH, data, body, end
+    )
+    no_ack, exclusive, in_turn, is_pinned = unpack_flags(flags, 4)
     key = (meta.origin, number)
     queue = engine.queues.get(uid)
     if queue is None:
         engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
     elif key in engine.consumers.by_key:
         engine.effects.reply(meta, request_id, Rejection.DUPLICATE)
-    elif flags & 4 and (predecessor := _predecessor(engine, queue, meta.origin)):
+    elif in_turn and (predecessor := _predecessor(engine, queue, meta.origin)):
         engine.effects.reply(meta, request_id, Rejection.PRECEDED)
         engine.effects.add(predecessor[0], Challenged(predecessor[1], meta.origin, number))
     elif queue.consumers.has_exclusive() or (exclusive and queue.consumers.attached_count):
@@ -45,7 +48,7 @@ def attach(engine: Engine, meta: Meta, data: bytes, body: int, end: int, *, star
             priority=priority,
             timeout_ms=0 if no_ack else timeout_ms or queue.settings.consumer_timeout_ms,
         )
-        is_pinned = bool(flags & 8) and engine.version >= Behaviour.RELEASE_1_0
+        is_pinned = is_pinned and engine.version >= Behaviour.RELEASE_1_0
         reply = queue.kind.attach(queue, consumer, start, meta.ts, is_pinned=is_pinned)
         engine.effects.reply(meta, request_id, reply)
         if isinstance(reply, Rejection):

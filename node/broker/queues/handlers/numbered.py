@@ -4,7 +4,7 @@ from typing import Final
 
 from cluster.replication.state_machine import Meta
 from node.broker.queues.commands import MessageOptions, Range
-from node.broker.queues.commands.links import LINKED
+from node.broker.queues.commands.special_ids import LINKED
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.admission import is_linked
 from node.broker.queues.state.queue import Queue

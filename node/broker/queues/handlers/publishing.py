@@ -5,12 +5,12 @@ from node.broker.effects import Overflowed, Rejection
 from node.broker.queues.commands import IF_CONSUMED, MalformedCommand, MessageOptions, Range
 from node.broker.queues.commands.framing import HEAD
 from node.broker.queues.commands.publishing import (
-    UNWARNED,
     body_sizes,
     decode_enqueue,
     decode_enqueue_with,
     enqueue_layout,
 )
+from node.broker.queues.commands.special_ids import UNWARNED
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.numbered import admit_numbered
 from node.broker.queues.state.queue import Queue

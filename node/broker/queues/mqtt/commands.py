@@ -22,6 +22,7 @@ from node.broker.queues.commands.framing import (
     decode_exact,
     frame,
 )
+from node.broker.queues.commands.special_ids import NUMBER_END
 
 NEVER_EXPIRES_S = 0xFFFFFFFF
 """The Session Expiry Interval of a session that does not expire."""
@@ -35,7 +36,6 @@ _PIN = struct.Struct(">QQQb")
 _LIST = struct.Struct(">QQIB")
 _STORE = struct.Struct(">QQQQQQ")
 _READ = struct.Struct(">QQI")
-_NUMBER_END = 1 << 63
 
 
 class Owner(NamedTuple):
@@ -256,7 +256,7 @@ def decode_receive_qos2(data: bytes, body: int, end: int) -> tuple[Owner, int, t
     reader = FieldReader(data, body, end)
     owner, (first_number,) = Owner._make(reader.fixed(_OWNER)), reader.fixed(U64)
     packet_ids = reader.numbers("H")
-    if reader.has_more or first_number + len(packet_ids) >= _NUMBER_END:
+    if reader.has_more or first_number + len(packet_ids) >= NUMBER_END:
         raise MalformedCommand
     return owner, first_number, packet_ids
 

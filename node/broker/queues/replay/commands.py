@@ -5,6 +5,7 @@ from typing import Final, NamedTuple
 
 from node.broker.queues.commands.admin import USER_BYTES_MAX
 from node.broker.queues.commands.framing import U64_PAIR, CommandKind, Parts, frame
+from node.limits import NEVER_MS
 
 REPLAY: Final = struct.Struct(">QQQQQ?")  # request id, uid, a `Period`, token, whether it is a dry run
 DROP: Final = struct.Struct(">QQQ")  # request id, uid, the end of a `Period`
@@ -14,7 +15,7 @@ class Period(NamedTuple):
     """When messages were acknowledged, in ms since 1970, without the end. It is widened to whole seconds."""
 
     since_ms: int = 0
-    until_ms: int = 1 << 62
+    until_ms: int = NEVER_MS
 
 
 def start_replay(

@@ -3,6 +3,7 @@
 Its `Kind` moves runs to consumers, and `checkpoint` makes rows of them.
 """
 
+import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any
@@ -393,7 +394,7 @@ class Queue:
     def capacity(self, size: int) -> int:
         """Return how many more messages of `size` bytes the limits of the queue allow."""
         settings = self.settings
-        count = settings.length_max - self.ready_count if settings.length_max >= 0 else 1 << 62
+        count = settings.length_max - self.ready_count if settings.length_max >= 0 else sys.maxsize
         if settings.bytes_max >= 0 and size:
             count = min(count, (settings.bytes_max - self.ready_bytes) // size)
         return max(count, 0)

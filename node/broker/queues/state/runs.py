@@ -29,7 +29,7 @@ KEY_SHIFT: Final = 8
 PRIORITY_MASK: Final = (1 << KEY_SHIFT) - 1
 """In an ordered queue, the bits above the priority are the hash of the key. They stay if the order is removed."""
 
-RANKED: Final = range(3 << 61, 7 << 60)
+RANKED: Final = range(0x6000_0000_0000_0000, 0x7000_0000_0000_0000)
 """A message that was replayed never expires. In place of a time it has one of these, which gives its rank: the
 position that it first had in its queue's history."""
 _RANK_ZERO: Final = RANKED.start + (1 << 32)

@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 
 from node.broker.effects import Rejection
 from node.broker.queues import commands
+from node.broker.queues.commands.special_ids import SHARD_SOURCE
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.wills import DueWill
 from node.broker.topics.subscriptions import session_queue_name
@@ -30,8 +31,6 @@ BATCH_WILLS_MAX: Final = 128
 BATCH_BYTES_MAX: Final = 128 << 10
 """The same in bytes. Each is copied several times on its way, and a node may lead all shards."""
 RETRY_MS: Final = 100
-SHARD_SOURCE: Final = commands.NUMBERED | 1 << 61
-"""With a shard's number, the source of its wills. It is above the uid of every queue."""
 
 
 class _Will(NamedTuple):
