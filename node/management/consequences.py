@@ -18,7 +18,7 @@ from node.broker.metadata.policies.lookup import PolicyLookup, VhostPolicies
 from node.broker.metadata.policies.policy import Policy, first_matching
 from node.broker.metadata.records import ExchangeRecord, QueueRecord
 from node.broker.queue_arguments import NEVER_REACHED_BYTES, Settings
-from node.broker.queues.replay.summary import Retained
+from node.broker.queues.replay.summary import HistorySummary
 from node.broker.regex.compiler import compile_pattern
 from node.broker.version import Behaviour
 from node.core import NodeCore
@@ -239,7 +239,7 @@ def _of_age(old: Settings, new: Settings, held: QueueStats | None, fate: str) ->
     is_shorter = _is_lower(old.retention_ms or -1, new.retention_ms or -1)
     if has_messages and new.is_stream and is_shorter:
         yield f"max-age {new.max_age}: older messages are dropped{_has(held)}"
-    has_any = held is None or has_messages or held.dead_letters or _retained(held)
+    has_any = held is None or has_messages or held.dead_letters or _history_count(held)
     if has_any and _is_lower(old.expires_ms or -1, new.expires_ms or -1):
         yield f"expires {new.expires_ms:,}: unused for so many ms, it is deleted with its messages{_has(held)}"
 
@@ -263,17 +263,17 @@ def _of_dead_letters(
 def _of_retention(
     old: Settings, new: Settings, held: QueueStats | None, *, outlasts: bool
 ) -> Iterator[_Finding]:
-    """`outlasts`: retained messages stay when retention ends."""
-    count = None if held is None else _retained(held)
+    """`outlasts`: the history stays when its setting ends."""
+    count = None if held is None else _history_count(held)
     retained = "its retained messages" if count is None else f"its {count:,} retained messages"
-    has_retained = old.retain_acked if count is None else count  # they may outlast a retention
+    has_history = old.retain_acked if count is None else count  # they may outlast a retention
     if old.retain_acked and not new.retain_acked:
         fate = "stay until their age ends" if outlasts else "are dropped"
         text = "retain-acked ends: acknowledged messages are no longer retained"
         yield Effect.ENDS_RETENTION, text if count == 0 else f"{text}, and {retained} {fate}"
-    elif has_retained and new.retain_acked and _is_lower(old.retention_ms or -1, new.retention_ms):
+    elif has_history and new.retain_acked and _is_lower(old.retention_ms or -1, new.retention_ms):
         yield Effect.DROPS_MESSAGES, f"retain-acked {new.retain_acked}: older ones of {retained} are dropped"
-    if has_retained and _is_lower(old.history_bytes_max, new.history_bytes_max):
+    if has_history and _is_lower(old.history_bytes_max, new.history_bytes_max):
         limit = f"retain-acked-bytes {new.history_bytes_max:,}"
         yield Effect.DROPS_MESSAGES, f"{limit}: the oldest of {retained} are dropped if they exceed that"
 
@@ -287,8 +287,8 @@ def _has_limit(settings: Settings) -> bool:
     return settings.length_max >= 0 or 0 <= settings.bytes_max < NEVER_REACHED_BYTES
 
 
-def _retained(held: QueueStats) -> int:
-    return Retained(*(held.retained or ())[:1]).messages
+def _history_count(held: QueueStats) -> int:
+    return HistorySummary(*(held.retained or ())[:1]).messages
 
 
 def _has(held: QueueStats | None) -> str:

@@ -24,9 +24,9 @@ class _Kind(NamedTuple):
     unit: str = "messages"
 
 
-def _retained(machine: QueueMachine, uid: int) -> int:
-    retained = machine.retained(uid)
-    return retained.messages if retained is not None else 0
+def _acked(machine: QueueMachine, uid: int) -> int:
+    history = machine.history_summary(uid)
+    return history.messages if history is not None else 0
 
 
 def _stream_mib(machine: QueueMachine, uid: int) -> int:
@@ -39,7 +39,7 @@ def _delayed(machine: QueueMachine, uid: int) -> int:
 
 
 _KINDS: Final = (
-    _Kind("drop the acknowledged messages that queues retain", "replay --drop", _retained),
+    _Kind("drop the acknowledged messages that queues retain", "replay --drop", _acked),
     _Kind("empty streams", "streams truncate --before-offset next", _stream_mib, "MiB"),
     _Kind("remove delayed messages", "remove --state delayed --all", _delayed),
 )

@@ -6,7 +6,7 @@ from node.broker.argument_tables import encode_table
 from node.broker.queues import commands
 from node.broker.queues.commands import MessageOptions, Parts, QueueConfig
 from node.broker.queues.commands.special_ids import UNWARNED
-from node.broker.queues.replay.commands import Period, cancel_replay, drop_retained, start_replay
+from node.broker.queues.replay.commands import Period, cancel_replay, drop_history, start_replay
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
@@ -45,7 +45,7 @@ def make_replay_commands(rng: random.Random, ts: int) -> Parts:
             1, uid, Period(ts + rng.randrange(1000)), token=rng.randrange(3), is_dry_run=rng.random() < 0.3
         ),
         rng.choice((cancel_replay, commands.purge))(1, uid),
-        drop_retained(1, uid, Period(until_ms=ts + rng.choice((-1000, 1000)))),
+        drop_history(1, uid, Period(until_ms=ts + rng.choice((-1000, 1000)))),
         ack * 3 + start_replay(1, uid, Period()),
         commands.change_queue(1, uid, 1, encode_table({})),
     ]

@@ -225,7 +225,7 @@ SHARD_ROWS = (
     Row(K.MERGE, _merge),
     Row(K.START_REPLAY, lambda _: _REPLAY),
     Row(K.CANCEL_REPLAY, lambda _: _REPLAY + replay.cancel_replay(1, Q)),
-    Row(K.DROP_RETAINED, lambda _: replay.drop_retained(1, Q, replay.Period()), {"retaining": BLOCKS}),
+    Row(K.DROP_HISTORY, lambda _: replay.drop_history(1, Q, replay.Period()), {"retaining": BLOCKS}),
     Row(K.STOP_PUBLISHING, lambda _: moves.stop_publishing(1, Q, 1)),
     Row(K.SEAL_QUEUE, lambda _: moves.stop_publishing(1, Q, 1) + moves.seal_queue(1, Q, 1, 2)),
     Row(K.KEEP_QUEUE, lambda _: moves.keep_queue(1, MOVING, 1)),

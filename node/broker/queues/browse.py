@@ -36,7 +36,7 @@ The last three numbers name the message: log index, command offset, record. Befo
 - ready messages: 255 - priority, then 0 and 0 if they came back from a consumer, else 1 and the position in the lane
 - parked messages: 255, 0, and their position + 1
 - delayed messages: when they are due, 0, 0
-- retained messages: 0, 0, the position in the history
+- messages in the history: 0, 0, the position in the history
 """
 START: Position = (0, 0, 0, 0, 0, 0)
 RUNS_AT_ONCE = 250
@@ -54,7 +54,7 @@ class MessageState(IntEnum):
     AHEAD = 1  # it is assigned to a consumer, and was not sent yet
     READY = 2
     DELAYED = 3
-    RETAINED = 4  # in the history, which is read by position, without `browse`
+    RETAINED = 4  # the word of the API for a history, which is read by position, without `browse`
 
 
 class BrowsedRun(NamedTuple):

@@ -36,7 +36,7 @@ from node.broker.queues.ordering.kind import order_of
 from node.broker.queues.ordering.summary import BusyKey, OrderSummary, busy_keys, summarize_order
 from node.broker.queues.part import Handler, ShardPart, StoredRows
 from node.broker.queues.parts import PARTS
-from node.broker.queues.replay.summary import Retained, summarize_retained
+from node.broker.queues.replay.summary import HistorySummary, summarize_history
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.dead_letter_outbox import DeadLetter
 from node.broker.queues.state.history import History
@@ -263,9 +263,9 @@ class QueueMachine:
         stream = self.stream(uid)
         return attached_readers(self._queues[uid], stream) if stream is not None else []
 
-    def retained(self, uid: int) -> Retained | None:
+    def history_summary(self, uid: int) -> HistorySummary | None:
         queue = self._queues.get(uid)
-        return summarize_retained(queue) if queue is not None else None
+        return summarize_history(queue) if queue is not None else None
 
     def order(self, uid: int) -> OrderSummary | None:
         """None: there is no such ordered queue here."""

@@ -57,7 +57,7 @@ HANDLERS: Mapping[int, Callable[[Engine, Meta, bytes, int, int], None]] = {
     CommandKind.MERGE: streams.merge,
     CommandKind.START_REPLAY: replay.start_replay,
     CommandKind.CANCEL_REPLAY: replay.cancel_replay,
-    CommandKind.DROP_RETAINED: replay.drop_retained,
+    CommandKind.DROP_HISTORY: replay.drop_history,
 }
 
 

@@ -3,14 +3,14 @@
 from collections.abc import AsyncIterator, Callable, Collection
 from typing import Final
 
-from node.broker.queues.replay.summary import Retained
+from node.broker.queues.replay.summary import HistorySummary
 from node.core import NodeCore
 from node.management.metrics.queues import labels_of
 from node.management.metrics.streams import gauge
 from node.management.stats.totals import led_queues
 from node.system.cooperative import map_cooperatively
 
-_GAUGES: Final[tuple[tuple[str, str, Callable[[Retained], float]], ...]] = (
+_GAUGES: Final[tuple[tuple[str, str, Callable[[HistorySummary], float]], ...]] = (
     ("messages_retained", "Acknowledged messages that can be replayed.", lambda each: each.messages),
     (
         "oldest_retained_timestamp_seconds",
@@ -27,7 +27,7 @@ _GAUGES: Final[tuple[tuple[str, str, Callable[[Retained], float]], ...]] = (
 
 async def lines(core: NodeCore, vhosts: Collection[str] | None) -> AsyncIterator[bytes]:
     """The exposition text for each such queue that this node leads in `vhosts` (None: all)."""
-    led = await map_cooperatively(lambda each: (each[1], each[0].retained(each[1])), led_queues(core))
+    led = await map_cooperatively(lambda each: (each[1], each[0].history_summary(each[1])), led_queues(core))
     rows = [(labels, each) for uid, each in led if each and (labels := labels_of(core, uid, vhosts))]
     for name, text, read in _GAUGES:
         async for part in gauge(f"warren_queue_{name}", text, rows, read):

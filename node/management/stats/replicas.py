@@ -27,7 +27,7 @@ class QueueStats(NamedTuple):
         growth: see `Samples.growth`.
         sole_consumer: see `QueueMachine.sole_consumer`.
         stream: see `StreamStats`.
-        retained: see `Retained`.
+        retained: see `HistorySummary`.
         order: see `OrderSummary`.
     """
 
@@ -66,7 +66,7 @@ def read_queue_stats(
         read_growth(samples, machine, uid),
         machine.sole_consumer(uid),
         read_stream(machine, uid),
-        machine.retained(uid),
+        machine.history_summary(uid),
         machine.order(uid),
     )
 

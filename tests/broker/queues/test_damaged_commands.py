@@ -118,7 +118,7 @@ VALID = [
     streams.skip_merge(2, 0, 1),
     replay.start_replay(REQUEST_ID, 1, replay.Period(), by="ann"),
     replay.cancel_replay(REQUEST_ID, 1),
-    replay.drop_retained(REQUEST_ID, 1, replay.Period()),
+    replay.drop_history(REQUEST_ID, 1, replay.Period()),
     commands.drop_outbox(4),
 ]
 INTEGERS = [0, 1, 2, 7, 8, 9, 0xFFFF, 1 << 31, (1 << 32) - 1, 1 << 63, (1 << 64) - 1]

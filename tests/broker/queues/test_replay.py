@@ -9,7 +9,7 @@ from node.broker.queues import commands, engine
 from node.broker.queues.browse import START, MessageState
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.replay import feeding
-from node.broker.queues.replay.commands import Period, cancel_replay, drop_retained, start_replay
+from node.broker.queues.replay.commands import Period, cancel_replay, drop_history, start_replay
 from node.broker.queues.state import history
 from node.broker.version import NEWEST, Behaviour
 from tests.broker.queues.driver import config, enqueue_with
@@ -35,8 +35,8 @@ class Scene(Replicas):
         return self.machine.state_of(engine.Engine).queues[UID]
 
     @property
-    def retained(self):
-        return self.machine.retained(UID)
+    def history_summary(self):
+        return self.machine.history_summary(UID)
 
     def do(self, command):
         reply = self.note(self.submit(command))
@@ -232,9 +232,9 @@ def test_setting_that_comes_back_gives_its_own_age():
 def test_drop_takes_the_retained_messages_until_a_time_and_no_others():
     scene = Scene().handle(4, apart_ms=1000)
     scene.publish()
-    assert scene.do(drop_retained(9, UID, Period(until_ms=START_MS + 2000))) == 2
+    assert scene.do(drop_history(9, UID, Period(until_ms=START_MS + 2000))) == 2
     assert scene.retained[:2] == (2, START_MS + 2000)
-    assert scene.do(drop_retained(9, UID, Period())) == 2
+    assert scene.do(drop_history(9, UID, Period())) == 2
     assert (scene.machine.counts(UID), len(scene.machine.live())) == ((1, 0, 0), 1)
 
 
@@ -244,7 +244,7 @@ def test_drop_takes_the_retained_messages_until_a_time_and_no_others():
 def test_drop_cancels_a_replay_only_if_it_takes_its_messages(until_ms, state, replayed):
     scene = Scene().handle(4, apart_ms=1000)
     scene.replay(2000)
-    scene.do(drop_retained(9, UID, Period(until_ms=START_MS + until_ms)))
+    scene.do(drop_history(9, UID, Period(until_ms=START_MS + until_ms)))
     assert scene.retained.replay.state == state
     scene.attach()
     assert scene.drain() == replayed
@@ -281,7 +281,7 @@ def test_limit_of_retained_bytes_does_not_wait_for_a_replay(bytes_max, left):
 def test_upgrade_brings_the_limit_and_the_order_to_what_was_retained_before(monkeypatch):
     monkeypatch.setattr(QueueMachine, "version", Behaviour.RELEASE_0_5)
     scene = Scene(x_retain_acked_bytes=20).handle(7, apart_ms=1000)
-    assert (scene.do(drop_retained(9, UID, Period())), scene.retained.messages) == (Rejection.NO_QUEUE, 7)
+    assert (scene.do(drop_history(9, UID, Period())), scene.retained.messages) == (Rejection.NO_QUEUE, 7)
     monkeypatch.setattr(QueueMachine, "version", NEWEST)
     scene.attach()
     scene.backfill(UID)

@@ -91,7 +91,7 @@ class CommandKind(IntEnum):
     MERGE = 62
     START_REPLAY = 63
     CANCEL_REPLAY = 64
-    DROP_RETAINED = 65
+    DROP_HISTORY = 65
     DROP_OUTBOX = 66
 
 

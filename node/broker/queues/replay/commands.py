@@ -30,13 +30,13 @@ def start_replay(
 
 
 def cancel_replay(request_id: int, uid: int) -> Parts:
-    """The messages that have not been delivered stay retained. The reply is their number or a `Rejection`."""
+    """The messages that have not been delivered stay in the history. The reply is their number or a `Rejection`."""
     return frame(CommandKind.CANCEL_REPLAY, U64_PAIR.pack(request_id, uid))
 
 
-def drop_retained(request_id: int, uid: int, period: Period) -> Parts:
-    """Drop all that is retained up to the end of a period (`Behaviour.RELEASE_1_0`), and cancel a replay of any of it.
+def drop_history(request_id: int, uid: int, period: Period) -> Parts:
+    """Drop the history up to the end of a period (`Behaviour.RELEASE_1_0`), and cancel a replay of any of it.
 
     The reply is the number of messages or a `Rejection`.
     """
-    return frame(CommandKind.DROP_RETAINED, DROP.pack(request_id, uid, period.until_ms))
+    return frame(CommandKind.DROP_HISTORY, DROP.pack(request_id, uid, period.until_ms))

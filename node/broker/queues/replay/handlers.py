@@ -45,7 +45,7 @@ def cancel_replay(engine: Engine, meta: Meta, data: bytes, body: int, end: int) 
         engine.follow_up(queue)
 
 
-def drop_retained(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+def drop_history(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     request_id, uid, until_ms = decode_exact(DROP, data, body, end)
     if engine.version < Behaviour.RELEASE_1_0:
         engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)

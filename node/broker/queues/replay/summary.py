@@ -1,4 +1,4 @@
-"""What operators see of a queue's retained messages."""
+"""What operators see of the history of a queue's acknowledged messages."""
 
 from typing import Literal, NamedTuple
 
@@ -17,7 +17,7 @@ class ReplayProgress(NamedTuple):
     started_ms: int
 
 
-class Retained(NamedTuple):
+class HistorySummary(NamedTuple):
     """`oldest_ms`: the time of the oldest acknowledgement. `replay`: the last one."""
 
     messages: int = 0
@@ -25,13 +25,13 @@ class Retained(NamedTuple):
     replay: ReplayProgress | None = None
 
 
-def summarize_retained(queue: Queue) -> Retained | None:
-    """None: the queue has never retained a message, or has ceased to."""
+def summarize_history(queue: Queue) -> HistorySummary | None:
+    """None: the queue has never had such a history, or has ceased to keep one."""
     kind, history = queue.kind, queue.kind.history
     if history is None or not isinstance(kind, ReplayableKind) or not (history.count or queue.keeps_acked):
         return None
     if (replay := kind.replay) is NO_REPLAY:
-        return Retained(history.count, history.first_ts or None)
+        return HistorySummary(history.count, history.first_ts or None)
     progress = ReplayProgress(
         "running" if replay.remaining else "cancelled" if replay.cancelled else "done",
         replay.total,
@@ -39,4 +39,4 @@ def summarize_retained(queue: Queue) -> Retained | None:
         replay.by.decode(errors="replace"),
         replay.started_ts,
     )
-    return Retained(history.count, history.first_ts or None, progress)
+    return HistorySummary(history.count, history.first_ts or None, progress)

@@ -9,7 +9,7 @@ from pydantic import Field
 
 from node.broker.effects import Rejection
 from node.broker.metadata.records import QueueRecord
-from node.broker.queues.replay.commands import Period, cancel_replay, drop_retained, start_replay
+from node.broker.queues.replay.commands import Period, cancel_replay, drop_history, start_replay
 from node.broker.version import Behaviour
 from node.management.api import errors
 from node.management.api.parsing.models import Flag, LongCount, Model, check_unicode, takes
@@ -55,7 +55,7 @@ class QueueReplay(Resource, path="queues/{vhost}/{queue}/replay"):
         """
         body = request.body(ReplayBody)
         record, period = await _open(request, is_change=not body.dry_run), _period(body)
-        if not (record.settings.retain_acked or await _retained_count(request, record)):
+        if not (record.settings.retain_acked or await _history_count(request, record)):
             raise errors.bad_request(
                 f"queue '{record.name}' keeps no acknowledged messages: it needs x-retain-acked, or a policy with"
                 " retain-acked, before they are consumed"
@@ -89,14 +89,14 @@ class QueueRetained(Resource, path="queues/{vhost}/{queue}/retained"):
         until = "now" if until_ms is None else _format(until_ms)
         text, command = (
             f"{_name(record)}: drop what was retained until {until}",
-            partial(drop_retained, uid=record.uid, period=period),
+            partial(drop_history, uid=record.uid, period=period),
         )
         reply = await request.node.changes.submit(request.caller, text, record.group, command)
         return {"deleted": _answer(reply)["messages"]}
 
 
-async def _retained_count(request: ApiRequest, record: QueueRecord) -> int:
-    """Retained messages outlive the setting."""
+async def _history_count(request: ApiRequest, record: QueueRecord) -> int:
+    """The history outlives its setting."""
     command = partial(start_replay, uid=record.uid, period=Period(), is_dry_run=True)
     return int(_answer(await request.node.changes.read(record.group, command))["messages"])
 

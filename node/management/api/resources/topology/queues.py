@@ -16,7 +16,7 @@ from node.broker.argument_tables import check_unframed
 from node.broker.metadata.declare_checks import changed_online, describe_queue, locked_error
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.ordering.summary import OrderSummary
-from node.broker.queues.replay.summary import ReplayProgress, Retained
+from node.broker.queues.replay.summary import HistorySummary, ReplayProgress
 from node.broker.version import NEWEST
 from node.errors import AmqpError, NotFound
 from node.management.api import errors
@@ -319,7 +319,7 @@ def _show_retention(record: QueueRecord, queue_stats: QueueStats | None) -> dict
 
 
 def show_retained(queue_stats: QueueStats) -> dict[str, Any]:
-    retained = Retained(*queue_stats.retained or ())
+    retained = HistorySummary(*queue_stats.retained or ())
     return retained._asdict() | {"replay": retained.replay and ReplayProgress(*retained.replay)._asdict()}
 
 
