@@ -3,16 +3,7 @@
 from collections.abc import Iterable, Iterator, Mapping
 
 from cluster.replication.state_machine import Row
-from node.broker.queues.checkpoint import (
-    blocks,
-    consumers,
-    duplicates,
-    header,
-    histories,
-    layout,
-    returned,
-    unpacked,
-)
+from node.broker.queues.checkpoint import blocks, consumers, duplicates, header, histories, layout, returned
 from node.broker.queues.checkpoint.layout import (
     EXPIRED_KEY,
     HEADER,
@@ -22,6 +13,7 @@ from node.broker.queues.checkpoint.layout import (
     Rows,
     RunDecoder,
 )
+from node.broker.queues.legacy import unpacked
 from node.broker.queues.state.lane import SavedLane
 from node.broker.queues.state.queue import Queue
 from node.broker.version import Behaviour

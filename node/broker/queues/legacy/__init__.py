@@ -1,0 +1,1 @@
+"""What the queues keep only because a release has written it. Each module names the last such release."""
