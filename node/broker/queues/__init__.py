@@ -10,4 +10,5 @@ engine.py        what follows from every change, and from time
 kinds.py         the kinds of queues (kind.py): fifo/, ordering/ and streams/. The first two share replay/
 checkpoint/      the state as rows
 state/           the data structures
+legacy/          what only old releases need
 """

@@ -26,7 +26,8 @@ Keys, all big-endian:
     Q uid 30                                 it has ended, and only its outbox is left
     Z origin u16                             the next reply to this node must report rejected messages
 
-Version 18 has sections 10 to 13 in place of 1, 5 and 6. A queue converts at its first checkpoint in that version.
+Version 18 has sections 10 to 13 in place of 1, 5 and 6 (legacy/unpacked.py). A queue converts at its first
+checkpoint in that version.
 
 If a long queue changes at both ends, only its header and the chunks at the ends are rewritten. Counters, reference
 counts, timers and sessions are not stored: they are derived from the rows.
@@ -66,7 +67,6 @@ LANE_KEY = struct.Struct(">cQBBQ")  # also the key of a block
 NUMBER_KEY = struct.Struct(">cQBQ")  # key of a dead letter, a chunk of deduplication ids, or a source
 CONSUMER_KEY = struct.Struct(">cQBHQ")
 HELD_KEY = struct.Struct(">cQBHQQ")
-DELAYED_KEY = struct.Struct(">cQBQQII")
 RUN = struct.Struct(">QIIIHHBQI")
 """Log index, command offset, first record, count, returns, failures, then the traits.
 

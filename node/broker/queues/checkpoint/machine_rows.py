@@ -126,8 +126,6 @@ def restore(
 
 
 def _read_section(queue: Queue, section: int, key: bytes, value: bytes, decoder: RunDecoder) -> None:
-    if section in (layout.READY, layout.DELAYED, layout.DEAD_LETTER):
-        queue.is_in_blocks = False
     match section:
         case (
             layout.READY_BLOCK
@@ -137,12 +135,8 @@ def _read_section(queue: Queue, section: int, key: bytes, value: bytes, decoder:
             | layout.ORDER
         ):
             blocks.read_block(queue, key, value)
-        case layout.READY:
-            unpacked.read_ready(queue, key, value)
-        case layout.DELAYED:
-            unpacked.read_delayed(queue, key, value, decoder)
-        case layout.DEAD_LETTER:
-            unpacked.read_dead_letter(queue, key, value, decoder)
+        case layout.READY | layout.DELAYED | layout.DEAD_LETTER:
+            unpacked.read(queue, section, key, value, decoder)
         case layout.RETURNED:
             returned.read_returned(queue, key, value, decoder)
         case layout.CONSUMER:
@@ -221,12 +215,8 @@ def _mark_saved(queue: Queue) -> None:
 
 def _mark_saved_parts(queue: Queue) -> None:
     for lane in queue.lanes.values():
-        saved = lane.saved
-        saved.ready_low, saved.ready_high = unpacked.ready_chunks(lane)
-        saved.tail = lane.end
-        saved.returned = lane.returned_kept = len(lane.returned)
-        lane.is_head_taken = False
-        lane.changed_end = 0
+        unpacked.mark_saved(lane)
+        lane.saved.returned = lane.returned_kept = len(lane.returned)
     queue.dedup_window.mark_saved()
     queue.saved_pause = queue.consumers.pause
     queue.consumers.dirty, queue.dirty_dead_letters, queue.dirty_delayed, queue.dirty_sources = {}, {}, {}, {}

@@ -1,4 +1,7 @@
-"""The rows of ready runs, delayed runs and dead letters before version 18, with fixed-size records.
+"""The rows of ready runs, delayed runs and dead letters as fixed-size records. The last release with them is 0.3.0.
+
+Later releases write them only while a group is at an older behaviour than `Behaviour.RELEASE_0_4`. With this module go
+`Queue.is_in_blocks`, `Queue.dirty_delayed`, `Queue.dirty_dead_letters`, and what a `Lane` notes of its ready runs.
 
 In this form equal states give equal rows, however they came about. So `state_bytes` uses it in every version.
 """
@@ -13,7 +16,6 @@ from node.broker.queues.checkpoint.blocks import put_ready
 from node.broker.queues.checkpoint.layout import (
     DEAD_LETTER,
     DELAYED,
-    DELAYED_KEY,
     LANE_KEY,
     NUMBER_KEY,
     READY,
@@ -29,6 +31,7 @@ from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import DelayedKey, Queue
 from node.broker.queues.state.runs import Run, size_of
 
+DELAYED_KEY = struct.Struct(">cQBQQII")
 DEATH = struct.Struct(">BQ")  # reason, time
 DEAD_LETTER_VALUE = struct.Struct(">BQQIIIHHBQI")
 TARGET = struct.Struct(">Q")  # follows if an operator moves the messages to a queue
@@ -61,7 +64,7 @@ def add_changes(queue: Queue, rows: Rows) -> None:
 
 def _ready_changes(uid: int, lane: Lane, rows: Rows) -> None:
     saved, head, priority = lane.saved, lane.head, lane.priority
-    low, high = ready_chunks(lane)
+    low, high = _ready_chunks(lane)
     for number in range(saved.ready_low, saved.ready_high):
         if not low <= number < high:
             rows[LANE_KEY.pack(b"Q", uid, READY, priority, number)] = None
@@ -90,7 +93,12 @@ def saved_keys(queue: Queue) -> Iterator[bytes]:
         yield NUMBER_KEY.pack(b"Q", uid, DEAD_LETTER, first)
 
 
-def ready_chunks(lane: Lane) -> tuple[int, int]:
+def mark_saved(lane: Lane) -> None:
+    lane.saved.ready_low, lane.saved.ready_high = _ready_chunks(lane)
+    lane.saved.tail, lane.is_head_taken, lane.changed_end = lane.end, False, 0
+
+
+def _ready_chunks(lane: Lane) -> tuple[int, int]:
     end = lane.end
     return (lane.head >> layout.CHUNK_SHIFT, chunk_count(end)) if end > lane.head else (0, 0)
 
@@ -107,12 +115,18 @@ def _ready_rows(uid: int, priority: int, runs: list[Run], position: int) -> list
     return rows
 
 
-def read_ready(queue: Queue, key: bytes, value: bytes) -> None:
-    _, _, _, priority, number = LANE_KEY.unpack(key)
-    put_ready(queue, priority, number, columns.encode(list(zip(*RUN.iter_unpack(value), strict=True))))
+def read(queue: Queue, section: int, key: bytes, value: bytes, decoder: RunDecoder) -> None:
+    queue.is_in_blocks = False
+    if section == READY:
+        _, _, _, priority, number = LANE_KEY.unpack(key)
+        put_ready(queue, priority, number, columns.encode(list(zip(*RUN.iter_unpack(value), strict=True))))
+    elif section == DELAYED:
+        _read_delayed(queue, key, value, decoder)
+    else:
+        _read_dead_letter(queue, key, value, decoder)
 
 
-def read_delayed(queue: Queue, key: bytes, value: bytes, decoder: RunDecoder) -> None:
+def _read_delayed(queue: Queue, key: bytes, value: bytes, decoder: RunDecoder) -> None:
     run = decoder.decode(RUN.unpack(value))
     queue.delayed.add(DELAYED_KEY.unpack(key)[3], run)
     queue.stored_bytes += size_of([run])
@@ -124,7 +138,7 @@ def _dead_letter_value(dead_letter: DeadLetter) -> bytes:
     return value + TARGET.pack(dead_letter.target) if dead_letter.target else value
 
 
-def read_dead_letter(queue: Queue, key: bytes, value: bytes, decoder: RunDecoder) -> None:
+def _read_dead_letter(queue: Queue, key: bytes, value: bytes, decoder: RunDecoder) -> None:
     reason, ts, *fields = DEAD_LETTER_VALUE.unpack_from(value)
     rest = value[DEAD_LETTER_VALUE.size :]
     run, target = decoder.decode(tuple(fields)), TARGET.unpack(rest)[0] if rest else 0
