@@ -20,8 +20,8 @@ _OVERFLOW = b"Z"
 
 HANDLERS: Mapping[int, Callable[[Engine, Meta, bytes, int, int], None]] = {
     CommandKind.ENQUEUE: publishing.enqueue,
-    CommandKind.ENQUEUE_WITH: publishing.enqueue_with,
-    CommandKind.ENQUEUE_COLUMNS: publishing.enqueue_with,
+    CommandKind.ENQUEUE_WITH: publishing.enqueue,
+    CommandKind.ENQUEUE_COLUMNS: publishing.enqueue,
     CommandKind.ATTACH: consuming.attach,
     CommandKind.ATTACH_LINK: link_consumers.attach_link,
     CommandKind.RELEASE_LINK: link_consumers.release_link,

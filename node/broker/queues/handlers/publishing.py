@@ -2,9 +2,10 @@
 
 from cluster.replication.state_machine import Meta
 from node.broker.effects import Overflowed, Rejection
-from node.broker.queues.commands import IF_CONSUMED, MalformedCommand, MessageOptions, Range
+from node.broker.queues.commands import IF_CONSUMED, MalformedCommand, Range
 from node.broker.queues.commands.framing import HEAD
 from node.broker.queues.commands.publishing import (
+    KIND_ENQUEUE,
     body_sizes,
     decode_enqueue,
     decode_enqueue_with,
@@ -19,73 +20,53 @@ from node.broker.queues.state.sequence_window import merge_ranges
 from node.broker.version import Behaviour
 
 
-def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
-    request_id, count, uids = decode_enqueue(data, body, end)
+def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:  # noqa: C901, PLR0912 - the hot path
+    index, command_offset, live = meta.index, body - HEAD.size, engine.refcounts.recent
+    options = None
+    if data[command_offset] == KIND_ENQUEUE:
+        request_id, count, uids = decode_enqueue(data, body, end)
+    else:
+        request_id, count, uids, options = decode_enqueue_with(data, body, end)
+        if (options.bcc and engine.version < Behaviour.RELEASE_0_4) or (
+            options.columns is not None and engine.version < Behaviour.RELEASE_0_5
+        ):
+            raise MalformedCommand
     is_warned = request_id < UNWARNED or engine.version < Behaviour.RELEASE_1_0
     if request_id == UNWARNED and not is_warned:
         request_id = 0
     if uids[1:]:
         uids = tuple(dict.fromkeys(uids))
-    index, command_offset, live = meta.index, body - HEAD.size, engine.refcounts.recent
     queues, missing, sizes = _find_queues(engine, uids, data, command_offset)
+    if missing and options is not None and engine.version >= Behaviour.RELEASE_0_5:
+        uids = _without_unconsumed(engine, uids)
+        queues, missing, sizes = _find_queues(engine, uids, data, command_offset)
     run = (index, command_offset, 0, count, 0, 0, PLAIN)
     rejected: list[Range] = []
     for queue in queues:
-        live[index] = live.get(index, 0) + count
         engine.enqueued += count
         engine.dirty.touched[queue.uid] = None
-        if not queue.skips_admission:
-            rejected += queue.kind.admit(queue, run, None, sizes, engine, data, is_warned=is_warned)
+        if options is not None and options.source_uid:
+            rejected += admit_numbered(queue, run, options, sizes, meta, engine, data)
+            continue
+        live[index] = live.get(index, 0) + count
+        if options is not None or not queue.skips_admission:
+            rejected += queue.kind.admit(queue, run, options, sizes, engine, data, is_warned=is_warned)
         elif not queue.kind.try_hand_over(queue, engine, run):
             queue.put(run)
             if queue.consumers.with_credit or queue.consumers.with_read_ahead_credit or queue.is_timed:
                 engine.follow_up(queue)
-    if missing:
-        missing -= _pass_to_inbox(engine, uids, data, body, None)
-        if not engine.departed.isdisjoint(uids):
-            rejected.append((0, count - 1))
-    if rejected or meta.origin in engine.effects.unreported_overflows:
-        engine.effects.reply_overflowed(meta, request_id, Overflowed(tuple(merge_ranges(rejected))))
-    elif request_id:
-        engine.effects.reply(meta, request_id, missing)
-
-
-def enqueue_with(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
-    request_id, count, uids, options = decode_enqueue_with(data, body, end)
-    is_warned = request_id < UNWARNED or engine.version < Behaviour.RELEASE_1_0
-    if request_id == UNWARNED and not is_warned:
-        request_id = 0
-    if options.bcc and engine.version < Behaviour.RELEASE_0_4:
-        raise MalformedCommand
-    if options.columns is not None and engine.version < Behaviour.RELEASE_0_5:
-        raise MalformedCommand
-    if uids[1:]:
-        uids = tuple(dict.fromkeys(uids))
-    index, command_offset, live = meta.index, body - HEAD.size, engine.refcounts.recent
-    queues, missing, sizes = _find_queues(engine, uids, data, command_offset)
-    if missing and engine.version >= Behaviour.RELEASE_0_5:
-        uids = _without_unconsumed(engine, uids)
-        queues, missing, sizes = _find_queues(engine, uids, data, command_offset)
-    rejected: list[Range] = []
-    for queue in queues:
-        engine.enqueued += count
-        engine.dirty.touched[queue.uid] = None
-        run = (index, command_offset, 0, count, 0, 0, PLAIN)
-        if options.source_uid:
-            rejected += admit_numbered(queue, run, options, sizes, meta, engine, data)
-        else:
-            live[index] = live.get(index, 0) + count
-            rejected += queue.kind.admit(queue, run, options, sizes, engine, data, is_warned=is_warned)
-    if missing:
-        missing -= _pass_to_inbox(engine, uids, data, body, options)
+    if missing and engine.inbox is not None:
+        taken, effects = engine.inbox.receive(uids, data, command_offset, options)
+        engine.effects.items += effects
+        missing -= taken
     if missing and not engine.departed.isdisjoint(uids):
-        if options.source_uid:  # a dead letter that is merely rejected may be dropped
+        if options is not None and options.source_uid:  # a dead letter that is merely rejected may be dropped
             engine.effects.reply(meta, request_id, Rejection.MOVED)
             return
         rejected.append((0, count - 1))
     if rejected or meta.origin in engine.effects.unreported_overflows:
         engine.effects.reply_overflowed(meta, request_id, Overflowed(tuple(merge_ranges(rejected))))
-    else:
+    elif request_id:
         engine.effects.reply(meta, request_id, missing)
 
 
@@ -116,14 +97,3 @@ def _without_unconsumed(engine: Engine, uids: tuple[int, ...]) -> tuple[int, ...
         elif (queue := engine.queues.get(uid - IF_CONSUMED)) is None or queue.consumers.attached_count:
             kept[uid - IF_CONSUMED] = None
     return tuple(kept)
-
-
-def _pass_to_inbox(
-    engine: Engine, uids: tuple[int, ...], data: bytes, body: int, options: MessageOptions | None
-) -> int:
-    """Return how many of the `uids` name the inbox."""
-    if engine.inbox is None:
-        return 0
-    count, effects = engine.inbox.receive(uids, data, body - HEAD.size, options)
-    engine.effects.items += effects
-    return count
