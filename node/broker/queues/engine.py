@@ -88,8 +88,7 @@ class Engine:
         self.upgraded_to = 0
         self.targets: dict[int, dict[int, None]] = {}
         for queue in queues.values():
-            for uid in queue.sources:
-                self.targets.setdefault(uid, {})[queue.uid] = None
+            self.add_target(queue, queue.sources)
         self.starved: dict[int, None] = {}
         self.unsaved_runs = 0
         self.enqueued = self.overflowed = 0
@@ -113,6 +112,11 @@ class Engine:
             self._fire_timers()
         # That may have used up the budget. The new commands get their own.
         self.slices_left = ASSIGN_SLICES_MAX
+
+    def changed(self, queue: Queue) -> None:
+        """Mark a queue for the next checkpoint, and follow up."""
+        self.dirty.touched[queue.uid] = None
+        self.follow_up(queue)
 
     def follow_up(self, queue: Queue, *, allow_read_ahead: bool = True) -> None:
         """Serve the consumers of a queue and enforce its rules. Call it after each change to the queue."""
@@ -181,6 +185,15 @@ class Engine:
         for block in blocks:
             self.refcounts.release_block(queue, block)
             self.unsaved_runs += columns.length(block)
+
+    def add_target(self, queue: Queue, sources: Iterable[int]) -> None:
+        for uid in sources:
+            self.targets.setdefault(uid, {})[queue.uid] = None
+
+    def remove_target(self, queue: Queue, source: int) -> None:
+        del self.targets[source][queue.uid]
+        if not self.targets[source]:
+            del self.targets[source]
 
     # --- timers ---
 
@@ -293,9 +306,7 @@ class Engine:
                 self.effects.cancel(consumer)
             self.consumers.remove(consumer, queue)
         for uid in queue.sources:
-            del self.targets[uid][queue.uid]
-            if not self.targets[uid]:
-                del self.targets[uid]
+            self.remove_target(queue, uid)
         del (self.ended if queue.has_ended else self.queues)[queue.uid]
         for index in (
             self.unfinished,

@@ -35,8 +35,7 @@ def create_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
     if queue is not None:
         # For x-expires, a declaration counts as use.
         queue.used_ts = meta.ts
-        engine.dirty.touch(uid)
-        engine.follow_up(queue)
+        engine.changed(queue)
     engine.effects.reply(meta, request_id)
 
 
@@ -84,8 +83,7 @@ def _reconfigured(engine: Engine, queue: Queue) -> None:
         engine.backfill_pending[queue.uid] = queue.backfill_pending
     else:
         engine.backfill_pending.pop(queue.uid, None)
-    engine.dirty.touch(queue.uid)
-    engine.follow_up(queue)
+    engine.changed(queue)
 
 
 def delete_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
@@ -116,8 +114,7 @@ def purge(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     purged = queue.waiting_count
     queue.kind.purge(queue)
     engine.effects.recall(queue.consumers.reading_ahead, needs_reply=True)
-    engine.dirty.touch(uid)
-    engine.follow_up(queue)
+    engine.changed(queue)
     engine.effects.reply(meta, request_id, purged)
 
 
@@ -130,8 +127,7 @@ def pause(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
             engine.effects.recall(queue.consumers.by_key, needs_reply=False, is_all=True)
         else:
             queue.consumers.resume()
-        engine.dirty.touch(uid)
-        engine.follow_up(queue)
+        engine.changed(queue)
     engine.effects.reply(meta, request_id, Rejection.NO_QUEUE if queue is None else None)
 
 
@@ -142,8 +138,7 @@ def message_op(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> 
         engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
         return
     count = message_ops.apply_action(queue, action, value, selection, meta.ts)
-    engine.dirty.touch(uid)
-    engine.follow_up(queue)
+    engine.changed(queue)
     engine.effects.reply(meta, request_id, count)
 
 

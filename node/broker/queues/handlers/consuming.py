@@ -93,8 +93,7 @@ def resize(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None
     if not consumer.no_ack or engine.version >= Behaviour.RELEASE_1_0:
         queue.consumers.drop_read_ahead(consumer)
         queue.consumers.resize(consumer, min(window, UNLIMITED_WINDOW))
-        engine.dirty.touch(queue.uid)
-        engine.follow_up(queue)
+        engine.changed(queue)
 
 
 def set_read_ahead(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
@@ -103,8 +102,7 @@ def set_read_ahead(engine: Engine, meta: Meta, data: bytes, body: int, end: int)
     if consumer is not None and queue is not None and consumer.attached and not consumer.no_ack:
         consumer.read_ahead = min(count, read_ahead.READ_AHEAD_MAX)
         queue.consumers.resize(consumer, consumer.window)
-        engine.dirty.touch(queue.uid)
-        engine.follow_up(queue)
+        engine.changed(queue)
 
 
 def detach(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:

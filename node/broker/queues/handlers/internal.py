@@ -18,8 +18,7 @@ def dead_letters_done(engine: Engine, _meta: Meta, data: bytes, body: int, end: 
         queue.drop_dead_letters()
     if not queue.outbox.run_count:
         engine.with_dead_letters.pop(uid, None)
-    engine.dirty.touch(uid)
-    engine.follow_up(queue)
+    engine.changed(queue)
 
 
 def drop_outbox(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:

@@ -66,8 +66,7 @@ def release_link(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) 
     queue = engine.queues.get(uid)
     if queue is not None and link and (consumer := _consumer_of(queue, link)) is not None:
         engine.time_out(consumer, queue)
-        engine.dirty.touch(uid)
-        engine.follow_up(queue)
+        engine.changed(queue)
 
 
 def try_reserve(engine: Engine, consumer: Consumer, queue: Queue, now: int) -> bool:

@@ -6,7 +6,6 @@ browsed, or if a consumer holds it.
 This scans all blocks of the queue, and unpacks those that may match. So one command should select many messages.
 """
 
-from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterable, Sequence
 
@@ -144,8 +143,7 @@ class _Extractor:
 
     def may_match(self, block: bytes) -> bool:
         """Whether a block may have a selected message."""
-        low, high = columns.bounds(block, LOG_INDEX)
-        return bisect_left(self._ascending, low) < bisect_left(self._ascending, high + 1)
+        return packed.may_have_entries(self._ascending, block)
 
     def extract(self, runs: Iterable[Run]) -> list[Run]:
         """Return what is left of the runs."""

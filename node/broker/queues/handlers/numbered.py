@@ -43,7 +43,7 @@ def _window(engine: Engine, queue: Queue, source: int) -> SequenceWindow:
     window = queue.sources.get(source)
     if window is None:
         window = queue.sources[source] = SequenceWindow()
-        engine.targets.setdefault(source, {})[queue.uid] = None
+        engine.add_target(queue, [source])
     queue.dirty_sources[source] = None
     return window
 
@@ -55,7 +55,6 @@ def _evict_sequences(engine: Engine, queue: Queue, now: int) -> None:
     for at, (used_ts, uid) in enumerate(by_age):
         if len(by_age) - at < SEQUENCES_MAX and now - used_ts < SEQUENCE_MS:
             break
-        del queue.sources[uid], engine.targets[uid][queue.uid]
-        if not engine.targets[uid]:
-            del engine.targets[uid]
+        del queue.sources[uid]
+        engine.remove_target(queue, uid)
         queue.dirty_sources[uid] = None

@@ -1,10 +1,9 @@
 """Finds which messages of some entries were live at one moment. The reference counts only say how many."""
 
-from bisect import bisect_left
 from collections.abc import Iterable, Mapping
 
 from node.broker.queues.commands.hollow import Span
-from node.broker.queues.state import columns
+from node.broker.queues.state import columns, packed
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET
 
@@ -35,9 +34,8 @@ class Census:
         """Go on for about so many runs. Returns whether all are scanned."""
         while self._blocks and runs_max > 0:
             block = self._blocks.pop()
-            low, high = columns.bounds(block, LOG_INDEX)
             runs_max -= BOUNDS_RUNS
-            if bisect_left(self._indexes, low) < bisect_left(self._indexes, high + 1):
+            if packed.may_have_entries(self._indexes, block):
                 runs_max -= columns.length(block)
                 fields = [columns.column(block, field) for field in (LOG_INDEX, OFFSET, FIRST, COUNT)]
                 for index, offset, first, count in zip(*fields, strict=True):

@@ -78,8 +78,7 @@ def import_queue(marks: MoveMarks, _origin: int, uid: int, move: int, rest: byte
     engine.queues[uid] = queue
     if queue.config.awaits_upgrade():
         engine.upgraded_to = 0
-    for source in queue.sources:
-        engine.targets.setdefault(source, {})[uid] = None
+    engine.add_target(queue, queue.sources)
     nodes = tuple(sorted({origin for origin, _ in queue.consumers.by_key}))
     for key, consumer in sorted(queue.consumers.by_key.items()):
         if key in engine.consumers.by_key:  # its node has restarted, and given the id to another
@@ -129,8 +128,7 @@ def _end_unclaimed(marks: MoveMarks, node: int, uid: int, move: int, claimed: Co
 
 def _changed(engine: Engine, queue: Queue) -> None:
     queue.consumers.activate_next()
-    engine.dirty.touch(queue.uid)
-    engine.follow_up(queue)
+    engine.changed(queue)
 
 
 STEPS: dict[int, Step] = {

@@ -31,8 +31,7 @@ def start_replay(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
             by, is_ranked = by[:USER_BYTES_MAX], engine.version >= Behaviour.RELEASE_1_0
             kind.begin_replay(Replay(history, token, start, stop, count, count, meta.ts, by, is_ranked))
             queue.used_ts = meta.ts
-            engine.dirty.touch(uid)
-            engine.follow_up(queue)
+            engine.changed(queue)
 
 
 def cancel_replay(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
@@ -41,8 +40,7 @@ def cancel_replay(engine: Engine, meta: Meta, data: bytes, body: int, end: int) 
         queue, kind, _ = found
         engine.effects.reply(meta, request_id, kind.replay.remaining)
         kind.replay.end()
-        engine.dirty.touch(uid)
-        engine.follow_up(queue)
+        engine.changed(queue)
 
 
 def drop_history(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
@@ -55,8 +53,7 @@ def drop_history(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
         if history.count_between(kind.replay.start, position):
             kind.replay.end()
         engine.effects.reply(meta, request_id, kind.truncate(queue, history, position))
-        engine.dirty.touch(uid)
-        engine.follow_up(queue)
+        engine.changed(queue)
 
 
 def _find(

@@ -150,8 +150,7 @@ class DelayedRuns:
         heapify(self.fresh)
         heads = {number: item for item, number in self._heads}
         for number, remainder in list(self.blocks.items()):
-            low, high = columns.bounds(remainder.block, LOG_INDEX)
-            if bisect_left(indexes, low) == bisect_left(indexes, high + 1):
+            if not packed.may_have_entries(indexes, remainder.block):
                 continue
             block = remainder.as_block()
             of_block = columns.column(block, LOG_INDEX) if may_match(block) else ()

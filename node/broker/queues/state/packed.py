@@ -6,6 +6,7 @@ module also reads from a block what a queue must know without unpacking it.
 The first `FIELDS` columns of a block are those of the runs. Delayed runs and dead letters have more behind them.
 """
 
+from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
@@ -83,6 +84,12 @@ def has_expired(block: bytes, now: int) -> bool:
     """Whether it is known that all runs expire before a time."""
     low, high = columns.bounds(block, TRAITS + EXPIRES_AT)
     return low > 0 and high < now
+
+
+def may_have_entries(indexes: Sequence[int], block: bytes) -> bool:
+    """Whether one of these ascending log indexes lies within the bounds of a block."""
+    low, high = columns.bounds(block, LOG_INDEX)
+    return bisect_left(indexes, low) < bisect_left(indexes, high + 1)
 
 
 def runs_of_entries(block: bytes, first: int, last: int) -> dict[int, Run]:
