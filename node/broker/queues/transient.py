@@ -5,32 +5,28 @@ which of its messages were rejected. Its probe becomes an effect, and the owner 
 group of the probing node.
 """
 
-import struct
 from itertools import chain
 
 from cluster.replication.state_machine import Meta, RemoteReply
 from node.broker.effects import Announced, Overflowed, Probed, QueueState, Rejection, Reply
 from node.broker.queues.commands import CommandKind
-from node.broker.queues.commands.framing import decode_pair
-from node.broker.queues.commands.internal import decode_announce
+from node.broker.queues.commands.framing import U64, decode_head, decode_pair
 from node.broker.queues.effect_buffer import EffectBuffer, ReplyValue
 from node.broker.queues.engine import Engine
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state.inbox import Inbox
 
-_NUMBER = struct.Struct(">Q")
-
 
 def encode_rejection(request_id: int, overflowed: Overflowed) -> RemoteReply:
     """Make the reply for a publisher on another node."""
-    return RemoteReply(b"".join(map(_NUMBER.pack, [request_id, *chain.from_iterable(overflowed.ranges)])))
+    return RemoteReply(b"".join(map(U64.pack, [request_id, *chain.from_iterable(overflowed.ranges)])))
 
 
 def decode_rejection(reply: RemoteReply) -> Reply:
     """Decode `encode_rejection`. Malformed bytes become a reply to request id 0, for which nobody waits."""
-    if len(reply.data) % (2 * _NUMBER.size) != _NUMBER.size:
+    if len(reply.data) % (2 * U64.size) != U64.size:
         return Reply(0, None)
-    request_id, *numbers = [number for (number,) in _NUMBER.iter_unpack(reply.data)]
+    request_id, *numbers = [number for (number,) in U64.iter_unpack(reply.data)]
     return Reply(request_id, Overflowed(tuple(zip(numbers[::2], numbers[1::2], strict=True))))
 
 
@@ -96,6 +92,6 @@ class TransientQueueMachine(QueueMachine):
         )
 
     def _announce(self, meta: Meta, data: bytes, body: int, end: int) -> None:
-        request_id, payload = decode_announce(data, body, end)
+        request_id, payload = decode_head(U64, data, body, end)
         self._engine.effects.items.append(Announced(meta.origin, payload))
         self._engine.effects.reply(meta, request_id)

@@ -13,6 +13,7 @@ from node.broker.queues.checkpoint.layout import (
     Rows,
     RunDecoder,
 )
+from node.broker.queues.commands.fields import pack_blob
 from node.broker.queues.legacy import unpacked
 from node.broker.queues.state.lane import SavedLane
 from node.broker.queues.state.queue import Queue
@@ -80,12 +81,7 @@ class DirtyQueues:
 
 def state_bytes(queues: Mapping[int, Queue], expired: Mapping[int, None]) -> bytes:
     """Return all rows as one string of bytes. Each key and each value has its length before it."""
-    parts: list[bytes] = []
-    for row in _all_rows(queues, expired, in_blocks=False):
-        for part in row:
-            parts.append(len(part).to_bytes(4, "big"))
-            parts.append(part)
-    return b"".join(parts)
+    return b"".join([pack_blob(part) for row in _all_rows(queues, expired, in_blocks=False) for part in row])
 
 
 def restore(

@@ -132,10 +132,6 @@ def change_queue(request_id: int, uid: int, revision: int, arguments: bytes) -> 
     return frame(CommandKind.CHANGE_QUEUE, CHANGE.pack(request_id, uid, revision) + arguments)
 
 
-def decode_change_queue(data: bytes, body: int, end: int) -> tuple[int, int, int, bytes]:
-    return decode_head(CHANGE, data, body, end)
-
-
 def backfill(uid: int, revision: int, last: int, entry_traits: Sequence[EntryTraits]) -> Parts:
     """Apply the present settings of a queue to messages that are older than the settings; see `reconfigure`.
 
@@ -157,28 +153,15 @@ def backfill(uid: int, revision: int, last: int, entry_traits: Sequence[EntryTra
 
 
 def decode_backfill(data: bytes, body: int, end: int) -> tuple[int, int, int, list[EntryTraits]]:
-    if end - body < BACKFILL.size:
-        raise MalformedCommand
-    uid, revision, last = BACKFILL.unpack_from(data, body)
-    entry_traits = []
-    at = body + BACKFILL.size
-    while at < end:
-        start = at + ENTRY_TRAITS.size
-        if start > end:
+    reader, entry_traits = FieldReader(data, body, end), []
+    uid, revision, last = reader.fixed(BACKFILL)
+    while reader.has_more:
+        *fixed, count = reader.fixed(ENTRY_TRAITS)
+        sizes = reader.array("I", count % HAS_KEYS)
+        times = (reader.numbers("Q"), reader.numbers("q")) if count & HAS_TIMES else None
+        if times and len(times[0]) != len(times[1]):
             raise MalformedCommand
-        *fixed, count = ENTRY_TRAITS.unpack_from(data, at)
-        has_times, count = divmod(count, HAS_TIMES)
-        has_keys, count = divmod(count, HAS_KEYS)
-        at, times = start + 4 * count, None
-        if at > end:
-            raise MalformedCommand
-        reader = FieldReader(data, at, end)
-        if has_times:
-            times = reader.numbers("Q"), reader.numbers("q")
-            if len(times[0]) != len(times[1]):
-                raise MalformedCommand
-        keys, at = reader.numbers("I") if has_keys else (), reader.offset
-        sizes = struct.unpack_from(f">{count}I", data, start)
+        keys = reader.numbers("I") if count & HAS_KEYS else ()
         entry_traits.append(EntryTraits._make((*fixed, sizes, times, keys)))
     return uid, revision, last, entry_traits
 
@@ -209,11 +192,10 @@ def pause_queue(request_id: int, uid: int, *, is_paused: bool, by: str) -> Parts
 
 
 def decode_pause(data: bytes, body: int, end: int) -> tuple[int, int, bool, bytes]:
-    start = body + PAUSE.size
-    if not start <= end <= start + USER_BYTES_MAX:
+    request_id, uid, is_paused, by = decode_head(PAUSE, data, body, end)
+    if len(by) > USER_BYTES_MAX:
         raise MalformedCommand
-    request_id, uid, is_paused = PAUSE.unpack_from(data, body)
-    return request_id, uid, bool(is_paused), data[start:end]
+    return request_id, uid, bool(is_paused), by
 
 
 def message_op(
@@ -234,11 +216,8 @@ def message_op(
 def decode_message_op(
     data: bytes, body: int, end: int
 ) -> tuple[int, int, MessageAction, int, list[MessageRange]]:
-    start = body + MESSAGE_OP.size
-    if start > end or (end - start) % MESSAGE_RANGE.size:
+    request_id, uid, action, value, ranges = decode_head(MESSAGE_OP, data, body, end)
+    if len(ranges) % MESSAGE_RANGE.size or not MessageAction.DELETE <= action <= MessageAction.DELAY:
         raise MalformedCommand
-    request_id, uid, action, value = MESSAGE_OP.unpack_from(data, body)
-    if not MessageAction.DELETE <= action <= MessageAction.DELAY:
-        raise MalformedCommand
-    selection = list(map(MessageRange._make, MESSAGE_RANGE.iter_unpack(data[start:end])))
+    selection = list(map(MessageRange._make, MESSAGE_RANGE.iter_unpack(ranges)))
     return request_id, uid, MessageAction(action), value, selection

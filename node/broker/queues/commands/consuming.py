@@ -173,18 +173,6 @@ def get_one(request_id: int, session: int, consumer: int, uid: int) -> Parts:
     return frame(CommandKind.GET, GET.pack(request_id, session, consumer, uid))
 
 
-def decode_get(data: bytes, body: int, end: int) -> tuple[int, int, int, int]:
-    if end - body != GET.size:
-        raise MalformedCommand
-    return GET.unpack_from(data, body)
-
-
 def get_some(request_id: int, session: int, consumer: int, uid: int, more: int) -> Parts:
     """Like `get_one`, with up to `more` messages as read-ahead for the next basic.gets (`Behaviour.RELEASE_0_3`)."""
     return frame(CommandKind.GET_SOME, GET_SOME.pack(request_id, session, consumer, uid, more))
-
-
-def decode_get_some(data: bytes, body: int, end: int) -> tuple[int, int, int, int, int]:
-    if end - body != GET_SOME.size:
-        raise MalformedCommand
-    return GET_SOME.unpack_from(data, body)

@@ -2,6 +2,7 @@
 
 import struct
 from collections.abc import Collection
+from typing import Any
 
 from node.broker.queues.commands.framing import MalformedCommand
 
@@ -55,9 +56,11 @@ class FieldReader:
         return self.blob().decode("utf-8", "surrogateescape")
 
     def numbers(self, code: str) -> tuple[int, ...]:
-        (count,) = self.fixed(U32)
-        start = self._skip(count * struct.calcsize(code))
-        return struct.unpack_from(f">{count}{code}", self._data, start)
+        return self.array(code, *U32.unpack_from(self._data, self._skip(U32.size)))
+
+    def array(self, code: str, count: int) -> tuple[int, ...]:
+        """Numbers without their count before them."""
+        return struct.unpack_from(f">{count}{code}", self._data, self._skip(count * struct.calcsize(code)))
 
     def finish(self) -> None:
         if self.has_more:
@@ -69,3 +72,11 @@ class FieldReader:
         if self.offset > self._end:
             raise MalformedCommand
         return start
+
+
+def decode_texts(layout: struct.Struct, count: int, data: bytes, body: int, end: int) -> tuple[Any, ...]:
+    """Return the fields of a body that ends with `count` texts."""
+    reader = FieldReader(data, body, end)
+    fields = (*reader.fixed(layout), *[reader.text() for _ in range(count)])
+    reader.finish()
+    return fields

@@ -159,10 +159,8 @@ def _union(spans: Iterable[Span]) -> list[Span]:
 
 def _excerpts(data: bytes, command_offset: int, spans: Iterable[Span]) -> Iterator[tuple[bytes, ...]]:
     """An enqueue command for each of the ascending spans, without what only `apply` reads: queues and dedup ids."""
-    kind, length = HEAD.unpack_from(data, command_offset)
-    body, options = command_offset + HEAD.size, None
-    if kind != publishing.KIND_ENQUEUE:
-        options = publishing.decode_enqueue_with(data, body, body + length)[3]
+    is_plain = data[command_offset] == publishing.KIND_ENQUEUE
+    options = None if is_plain else publishing.options_of(data, command_offset)
     passed, end = 0, publishing.enqueue_layout(data, command_offset)[0]
     for _, first, count in spans:
         start = codec.skip(data, end, first - passed)

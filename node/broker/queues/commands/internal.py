@@ -1,6 +1,5 @@
 """The commands that no client asks for. `framing.decode_one` and `framing.decode_pair` decode their bodies."""
 
-from node.broker.queues.commands.fields import FieldReader
 from node.broker.queues.commands.framing import U64, U64_PAIR, CommandKind, Parts, frame
 
 
@@ -52,8 +51,3 @@ def drop_all_sources() -> Parts:
 def announce(request_id: int, payload: bytes) -> Parts:
     """Give the owner of a transient group the effect `Announced`. The reply is None."""
     return frame(CommandKind.ANNOUNCE, U64.pack(request_id) + payload)
-
-
-def decode_announce(data: bytes, body: int, end: int) -> tuple[int, bytes]:
-    reader = FieldReader(data, body, end)
-    return reader.fixed(U64)[0], data[reader.offset : end]

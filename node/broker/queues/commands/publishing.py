@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from cluster.replication.hollow import MARK
 from node.broker.errors import UnknownCommand
-from node.broker.queues.commands.fields import FieldReader, pack_numbers
+from node.broker.queues.commands.fields import U32, FieldReader, pack_numbers, pack_text
 from node.broker.queues.commands.framing import HEAD, U64, CommandKind, MalformedCommand, Parts, frames
 from node.broker.queues.commands.special_ids import IF_CONSUMED, NUMBER_END, NUMBERED
 from node.message import codec
@@ -16,7 +16,6 @@ ENQUEUE = struct.Struct(">BIQIH")
 ENQUEUE_BODY = struct.Struct(">QIH")
 OPTIONS = struct.Struct(">BqqqQQQH")
 OPTIONS_LENGTH = struct.Struct(">I")
-KEY_LENGTH = struct.Struct(">I")
 UID_BYTES = 8
 RECORD = struct.Struct(">II")  # bytes of head and body of a packed record
 RECORD_BYTES_MIN = RECORD.size
@@ -212,16 +211,15 @@ def _read_column(reader: FieldReader, count: int) -> tuple[int, ...]:
 
 def pack_keys(keys: Iterable[str]) -> bytes:
     """Encode routing keys for `MessageOptions.bcc`."""
-    encoded = [key.encode("utf-8", "surrogateescape") for key in keys]
-    return b"".join([KEY_LENGTH.pack(len(key)) + key for key in encoded])
+    return b"".join(map(pack_text, keys))
 
 
 def unpack_keys(packed: bytes) -> list[str]:
     """Decode what `pack_keys` wrote. `apply` does not check these bytes, so nothing is raised for wrong ones."""
     keys, at = [], 0
-    while at + KEY_LENGTH.size <= len(packed):
-        start = at + KEY_LENGTH.size
-        at = start + KEY_LENGTH.unpack_from(packed, at)[0]
+    while at + U32.size <= len(packed):
+        start = at + U32.size
+        at = start + U32.unpack_from(packed, at)[0]
         keys.append(packed[start:at].decode("utf-8", "surrogateescape"))
     return keys
 
@@ -312,12 +310,10 @@ def command_traits(
 ) -> EntryTraits:
     """Read the traits of an enqueue command's messages from a whole entry. `ts` is the time of the entry."""
     begins_ms, ttl_ms, times = ts, -1, None
-    kind, length = HEAD.unpack_from(entry_data, command_offset)
-    if kind != KIND_ENQUEUE:
-        body = command_offset + HEAD.size
-        _, count, _, options = decode_enqueue_with(entry_data, body, body + length)
-        begins_ms, ttl_ms = max(options.deliver_at_ms, ts + options.delay_ms), options.ttl_ms
-        times = options.times(count, ts) if options.columns is not None else None
     layout = enqueue_layout(entry_data, command_offset)
+    if entry_data[command_offset] != KIND_ENQUEUE:
+        options = options_of(entry_data, command_offset)
+        begins_ms, ttl_ms = max(options.deliver_at_ms, ts + options.delay_ms), options.ttl_ms
+        times = options.times(layout[1], ts) if options.columns is not None else None
     sizes = body_sizes(entry_data, *layout) if has_sizes else ()
     return EntryTraits(index, command_offset, max(begins_ms, ts), ttl_ms, tuple(sizes), times)

@@ -3,14 +3,14 @@
 from cluster.replication.state_machine import Meta
 from node.broker.effects import QueueState, Rejection
 from node.broker.queues.commands.admin import (
+    CHANGE,
     decode_backfill,
-    decode_change_queue,
     decode_create_queue,
     decode_delete_queue,
     decode_message_op,
     decode_pause,
 )
-from node.broker.queues.commands.framing import decode_pair
+from node.broker.queues.commands.framing import decode_head, decode_pair
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import message_ops, reconfigure
 from node.broker.queues.kinds import kind_for
@@ -40,7 +40,7 @@ def create_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
 
 
 def change_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
-    request_id, uid, revision, arguments = decode_change_queue(data, body, end)
+    request_id, uid, revision, arguments = decode_head(CHANGE, data, body, end)
     queue = engine.queues.get(uid)
     if queue is not None and revision > queue.revision:
         _change(engine, queue, revision, arguments, meta)

@@ -2,20 +2,21 @@
 
 from cluster.replication.state_machine import Meta
 from node.broker.effects import Rejection
-from node.broker.queues.commands.consuming import decode_get, decode_get_some
+from node.broker.queues.commands.consuming import GET, GET_SOME
+from node.broker.queues.commands.framing import decode_exact
 from node.broker.queues.engine import Engine
 from node.broker.queues.state.consumer import Consumer
 
 
 def get_one(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
-    _serve_get(engine, meta, (*decode_get(data, body, end), 0))
+    _serve_get(engine, meta, (*decode_exact(GET, data, body, end), 0))
 
 
 def get_some(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
-    _serve_get(engine, meta, decode_get_some(data, body, end))
+    _serve_get(engine, meta, decode_exact(GET_SOME, data, body, end))
 
 
-def _serve_get(engine: Engine, meta: Meta, request: tuple[int, int, int, int, int]) -> None:
+def _serve_get(engine: Engine, meta: Meta, request: tuple[int, ...]) -> None:
     request_id, session, number, uid, more = request
     queue = engine.queues.get(uid)
     if queue is None:

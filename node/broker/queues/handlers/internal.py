@@ -1,8 +1,7 @@
 """Applies the commands that no client asks for."""
 
 from cluster.replication.state_machine import Meta
-from node.broker.queues.commands.framing import U64_PAIR, decode_one, decode_pair
-from node.broker.queues.commands.internal import decode_announce
+from node.broker.queues.commands.framing import U64, U64_PAIR, decode_head, decode_one, decode_pair
 from node.broker.queues.engine import Engine
 from node.broker.queues.pending import pending_of
 from node.broker.version import Behaviour
@@ -57,7 +56,7 @@ def sync_point(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> 
 
 def announce(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     """Only transient groups act on it."""
-    engine.effects.reply(meta, decode_announce(data, body, end)[0])
+    engine.effects.reply(meta, decode_head(U64, data, body, end)[0])
 
 
 def tick(_engine: Engine, _meta: Meta, _data: bytes, _body: int, _end: int) -> None:

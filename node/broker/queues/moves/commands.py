@@ -13,7 +13,6 @@ from node.broker.queues.commands.framing import (
     CommandKind,
     MalformedCommand,
     Parts,
-    decode_head,
     frame,
 )
 
@@ -59,11 +58,6 @@ def query_mark(request_id: int, uid: int) -> Parts:
 def trim_mark(request_id: int, uid: int, move: int) -> Parts:
     """Drop the exported state from the tombstone of this move. Move 0: the queue is deleted, so drop its mark."""
     return frame(CommandKind.TRIM_MARK, MOVE.pack(request_id, uid, move))
-
-
-def decode_move(data: bytes, body: int, end: int) -> tuple[int, int, int, bytes]:
-    """Return the request id, the uid, the move, and the rest of the body."""
-    return decode_head(MOVE, data, body, end)
 
 
 def decode_windows(rest: bytes) -> dict[int, int]:

@@ -5,8 +5,9 @@ from collections.abc import Mapping
 from functools import partial
 
 from cluster.replication.state_machine import Meta, Row
+from node.broker.queues.commands.framing import decode_head
 from node.broker.queues.engine import Engine
-from node.broker.queues.moves.commands import decode_move
+from node.broker.queues.moves.commands import MOVE
 from node.broker.queues.moves.handlers import STEPS, Step
 from node.broker.queues.moves.marks import MoveMark, MoveMarks, Stage
 from node.broker.queues.part import Handler, ShardPart, StoredRows
@@ -29,7 +30,7 @@ class MovePart(ShardPart):
         return {kind: partial(self._apply, step) for kind, step in STEPS.items()}
 
     def _apply(self, step: Step, meta: Meta, data: bytes, body: int, end: int) -> None:
-        request_id, uid, move, rest = decode_move(data, body, end)
+        request_id, uid, move, rest = decode_head(MOVE, data, body, end)
         step(self.state, meta.origin, uid, move, rest)
         self._engine.effects.reply(meta, request_id, self.state.get(uid).move)
 

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from node.broker.queues.commands.consuming import decode_settle, settle
-from node.broker.queues.commands.fields import FieldReader, pack_blob, pack_numbers, pack_text
+from node.broker.queues.commands.fields import FieldReader, decode_texts, pack_blob, pack_numbers, pack_text
 from node.broker.queues.commands.framing import (
     HEAD,
     U64,
@@ -199,10 +199,7 @@ def await_will(request_id: int, vhost: int, client_id: str) -> Parts:
 
 def decode_client(data: bytes, body: int, end: int) -> tuple[int, int, str]:
     """Decode delete_session and await_will."""
-    reader = FieldReader(data, body, end)
-    (request_id, vhost), client_id = reader.fixed(U64_PAIR), reader.text()
-    reader.finish()
-    return request_id, vhost, client_id
+    return decode_texts(U64_PAIR, 1, data, body, end)
 
 
 def wills_done(last_number: int) -> Parts:
@@ -235,9 +232,7 @@ def find_session(request_id: int, vhost: int, client_id: str) -> Parts:
 
 def decode_list_sessions(data: bytes, body: int, end: int) -> tuple[int, int, int, bool, str]:
     """Return (request_id, vhost, count, whether it is `find_session`, client id)."""
-    reader = FieldReader(data, body, end)
-    (request_id, vhost, count, is_exact), client_id = reader.fixed(_LIST), reader.text()
-    reader.finish()
+    request_id, vhost, count, is_exact, client_id = decode_texts(_LIST, 1, data, body, end)
     return request_id, vhost, count, bool(is_exact), client_id
 
 
@@ -371,9 +366,7 @@ def list_topics(request_id: int, vhost: int, prefix: str | None, after: str, cou
 
 
 def decode_list_topics(data: bytes, body: int, end: int) -> tuple[int, int, str | None, str, int]:
-    reader = FieldReader(data, body, end)
-    (request_id, vhost, count, has_prefix), prefix, after = reader.fixed(_LIST), reader.text(), reader.text()
-    reader.finish()
+    request_id, vhost, count, has_prefix, prefix, after = decode_texts(_LIST, 2, data, body, end)
     return request_id, vhost, prefix if has_prefix else None, after, count
 
 
