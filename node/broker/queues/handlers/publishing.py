@@ -20,7 +20,7 @@ from node.broker.queues.state.sequence_window import merge_ranges
 from node.broker.version import Behaviour
 
 
-def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:  # noqa: C901, PLR0912 - the hot path
+def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:  # noqa: C901 - the hot path
     index, command_offset, live = meta.index, body - HEAD.size, engine.refcounts.recent
     options = None
     if data[command_offset] == KIND_ENQUEUE:

@@ -1,4 +1,4 @@
-"""Searches a history: the messages of a stream, or the acknowledged ones of a queue. An offset or a time costs no scan."""
+"""Searches a history: the messages of a stream, or a queue's acked ones. An offset or a time costs no scan."""
 
 from bisect import bisect_left
 from collections.abc import AsyncGenerator, Iterator
