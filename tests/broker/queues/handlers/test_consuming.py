@@ -4,7 +4,7 @@ import pytest
 
 from node.broker.effects import Reply
 from node.broker.queues import commands
-from tests.broker.queues.driver import REQUEST_ID, Driver, records_of
+from tests.broker.queues.driver import REQUEST_ID, Driver, records_of, slices_of
 from tests.broker.queues.whole_state import state_bytes
 
 
@@ -57,3 +57,13 @@ def test_nobody_to_resize_changes_nothing() -> None:
     assert driver.run(commands.resize(77, 5)) == []
     assert driver.run(commands.resize(1, 5), origin=2) == []
     assert state_bytes(driver.machine) == state
+
+
+def test_consumer_whose_read_ahead_is_set_to_zero_gets_no_empty_run() -> None:
+    driver = Driver()
+    driver.queue()
+    driver.attach(1, prefetch=2)
+    driver.run(commands.set_read_ahead(1, 4), commands.set_read_ahead(1, 0))
+    assert [piece.count for piece in slices_of(driver.publish(9), 1)] == [2]
+    driver.checkpoint()
+    assert state_bytes(driver.restored()) == state_bytes(driver.machine)
