@@ -118,7 +118,7 @@ def test_replay_delivers_once_in_order_before_waiting_messages(prefetch):
     scene.attach(prefetch=prefetch)
     assert scene.drain() == list(range(22))
     assert [piece.redelivered for piece in scene.slices[:21]] == [True] * 20 + [False]
-    assert scene.retained == (22, START_MS, ("done", 20, 0, "", START_MS))
+    assert scene.history_summary == (22, START_MS, ("done", 20, 0, "", START_MS))
 
 
 @pytest.mark.parametrize(
@@ -177,10 +177,10 @@ def test_history_joins_what_is_acked_one_by_one_within_a_second():
 def test_history_drops_messages_by_the_age_of_their_ack():
     scene = Scene().handle(3, apart_ms=1000)
     scene.wait(HOUR_MS - 2001)
-    assert scene.retained[:2] == (2, START_MS + 1000)
+    assert scene.history_summary[:2] == (2, START_MS + 1000)
     assert not scene.machine.is_drained(UID)
     scene.wait(1001)
-    assert (scene.retained[:2], dict(scene.machine.live())) == ((0, None), {})
+    assert (scene.history_summary[:2], dict(scene.machine.live())) == ((0, None), {})
 
 
 def test_replay_outlasts_the_age_and_the_policy():
@@ -191,9 +191,9 @@ def test_replay_outlasts_the_age_and_the_policy():
     scene.attach()
     assert scene.drain() == [1, 2, 3]
     scene.wait(1000)
-    assert scene.retained.messages == 3
+    assert scene.history_summary.messages == 3
     scene.wait(HOUR_MS)
-    assert (scene.retained, dict(scene.machine.live())) == (None, {})
+    assert (scene.history_summary, dict(scene.machine.live())) == (None, {})
 
 
 def test_retained_messages_outlive_their_setting_until_their_age():
@@ -202,11 +202,11 @@ def test_retained_messages_outlive_their_setting_until_their_age():
     scene.change(x_max_length=8)
     scene.handle(2)
     scene.wait(HOUR_MS - 3001)
-    assert scene.retained[:2] == (3, START_MS)
+    assert scene.history_summary[:2] == (3, START_MS)
     scene.wait(1001)
-    assert scene.retained.messages == 1
+    assert scene.history_summary.messages == 1
     scene.wait(1000)
-    assert (scene.retained, dict(scene.machine.live())) == (None, {})
+    assert (scene.history_summary, dict(scene.machine.live())) == (None, {})
 
 
 def test_messages_that_outlive_their_setting_are_replayed_more_than_once():
@@ -223,17 +223,17 @@ def test_setting_that_comes_back_gives_its_own_age():
     scene.change()
     scene.change(x_retain_acked="2h")
     scene.wait(HOUR_MS + 1000)
-    assert scene.retained.messages == 2
+    assert scene.history_summary.messages == 2
     scene.change(x_retain_acked="1m")
     scene.wait(1000)
-    assert scene.retained.messages == 0
+    assert scene.history_summary.messages == 0
 
 
 def test_drop_takes_the_retained_messages_until_a_time_and_no_others():
     scene = Scene().handle(4, apart_ms=1000)
     scene.publish()
     assert scene.do(drop_history(9, UID, Period(until_ms=START_MS + 2000))) == 2
-    assert scene.retained[:2] == (2, START_MS + 2000)
+    assert scene.history_summary[:2] == (2, START_MS + 2000)
     assert scene.do(drop_history(9, UID, Period())) == 2
     assert (scene.machine.counts(UID), len(scene.machine.live())) == ((1, 0, 0), 1)
 
@@ -245,7 +245,7 @@ def test_drop_cancels_a_replay_only_if_it_takes_its_messages(until_ms, state, re
     scene = Scene().handle(4, apart_ms=1000)
     scene.replay(2000)
     scene.do(drop_history(9, UID, Period(until_ms=START_MS + until_ms)))
-    assert scene.retained.replay.state == state
+    assert scene.history_summary.replay.state == state
     scene.attach()
     assert scene.drain() == replayed
 
@@ -253,7 +253,7 @@ def test_drop_cancels_a_replay_only_if_it_takes_its_messages(until_ms, state, re
 def test_limit_of_retained_bytes_drops_the_oldest():
     scene = Scene(x_retain_acked_bytes=18).handle(9, apart_ms=1000)
     scene.publish(6)
-    assert (scene.retained.messages, scene.machine.counts(UID)[0]) == (4, 6)
+    assert (scene.history_summary.messages, scene.machine.counts(UID)[0]) == (4, 6)
     scene.attach(prefetch=0)
     scene.do(commands.settle(1, [(1, 6)]))
     scene.held.clear()
@@ -281,7 +281,10 @@ def test_limit_of_retained_bytes_does_not_wait_for_a_replay(bytes_max, left):
 def test_upgrade_brings_the_limit_and_the_order_to_what_was_retained_before(monkeypatch):
     monkeypatch.setattr(QueueMachine, "version", Behaviour.RELEASE_0_5)
     scene = Scene(x_retain_acked_bytes=20).handle(7, apart_ms=1000)
-    assert (scene.do(drop_history(9, UID, Period())), scene.retained.messages) == (Rejection.NO_QUEUE, 7)
+    assert (scene.do(drop_history(9, UID, Period())), scene.history_summary.messages) == (
+        Rejection.NO_QUEUE,
+        7,
+    )
     monkeypatch.setattr(QueueMachine, "version", NEWEST)
     scene.attach()
     scene.backfill(UID)
@@ -377,7 +380,7 @@ def test_rest_stays_retained_when_a_replay_is_ended(end):
     scene.replay()
     assert scene.do(commands.delete_queue(9, UID, if_unused=False, if_empty=True)) == Rejection.NOT_EMPTY
     assert (scene.do(end(9, UID)), scene.drain()) == (3, [0, 1])
-    assert (scene.retained.messages, scene.retained.replay[:3]) == (5, ("cancelled", 5, 3))
+    assert (scene.history_summary.messages, scene.history_summary.replay[:3]) == (5, ("cancelled", 5, 3))
     assert scene.do(commands.delete_queue(9, UID, if_unused=False, if_empty=True)) == 0
     assert not scene.machine.live()
 
