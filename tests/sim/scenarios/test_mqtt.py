@@ -1,9 +1,13 @@
 """MQTT under faults: a few of its random runs, and the races that they have shown."""
 
+import json
+
 import pytest
 
 from cluster.types import METADATA_GROUP
+from node.broker.effects import Announced
 from node.protocols.mqtt.session.service import MqttService
+from node.protocols.mqtt.session.subscribing.interest import Announcement
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import KEPT, Fleet
 from tests.sim import workloads
@@ -31,6 +35,19 @@ def test_a_node_that_was_just_removed_is_not_in_reach() -> None:
     core = fleet.cores[1]
     del core.host.peers[3]  # as a new roster does, between two ticks
     assert list(core.reachable_peers()) == [2]
+
+
+def test_the_end_of_a_filter_that_a_peer_never_had_leaves_nothing_there() -> None:
+    """A table travels in pages, and a filter may end before its page is sent."""
+    core = Fleet().cores[1]
+    interest = core.service(MqttService).interest
+    join_uid = core.metadata.revision + 1
+    for announcement in (
+        Announcement(join_uid, [], is_first=True),
+        Announcement(join_uid, [("/", "t", False)]),
+    ):
+        interest.receive(Announced(2, json.dumps(announcement).encode()))
+    assert core.frontend.context.topics.remote[2] == {}
 
 
 def test_an_old_value_in_the_queue_does_not_hide_the_retained_one() -> None:

@@ -220,7 +220,9 @@ class Interest:
                 filters[vhost] = FilterTrie()
             if is_wanted:
                 filters[vhost].add(topic_filter, 0, None)
-            elif filters[vhost].remove(topic_filter, 0) and not filters[vhost]:
+            else:
+                filters[vhost].remove(topic_filter, 0)
+            if not filters[vhost]:
                 del filters[vhost]
             topics.changed(vhost, topic_filter)
         if announcement.is_last:
