@@ -210,7 +210,13 @@ class BackupClient:
 class Backups(Part):
     """Each of `clients` takes backups. In the end `restores` of them are restored, and all parts check those."""
 
-    def __init__(self, run: Run, clients: tuple[str, ...] = ("first",), restores: int = RESTORES_MAX, pause_ms_max: int = 50) -> None:
+    def __init__(
+        self,
+        run: Run,
+        clients: tuple[str, ...] = ("first",),
+        restores: int = RESTORES_MAX,
+        pause_ms_max: int = 50,
+    ) -> None:
         super().__init__(run)
         self._names, self._restores, self.pause_ms_max = clients, restores, pause_ms_max
         self._restorable: list[Taken] = []

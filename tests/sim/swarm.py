@@ -12,7 +12,15 @@ from tests.sim import features
 from tests.sim.backups import Backups, Relay
 from tests.sim.features.key_order import KeyOrder
 from tests.sim.features.replay import Replays
-from tests.sim.links.hops import Bridge, DeadLetters, FederatedExchange, FederatedQueue, Hop, Shovel
+from tests.sim.links.hops import (
+    Bridge,
+    DeadLetters,
+    FederatedExchange,
+    FederatedQueue,
+    Hop,
+    Shovel,
+    StreamShovel,
+)
 from tests.sim.links.part import Links
 from tests.sim.moves import Moves
 from tests.sim.mqtt.part import Mqtt
@@ -91,6 +99,7 @@ FEATURES: dict[str, Row] = {
         0, *[f"through {each.title} to a stream" for each in (Shovel, FederatedExchange, Bridge)]
     ),
     "dead letters to streams": Row(0, "through dead letters to a stream"),
+    "restored links": Row(0, "restored links"),
     "policies": Row(0.25, "policies for all queues"),
     "backups": Row(0.15, "restores"),
     "queue moves": Row(0.2, "queues moved"),
@@ -119,7 +128,9 @@ PAIRS = list(combinations([name for name, each in FEATURES.items() if each.evide
 
 
 def drawn(seed: int) -> set[str]:
-    names = {name for name, each in FEATURES.items() if random.Random(f"{name} in {seed}").random() < each.chance}
+    names = {
+        name for name, each in FEATURES.items() if random.Random(f"{name} in {seed}").random() < each.chance
+    }
     return names if "links" in names else names - CHAINS.keys()
 
 
@@ -149,15 +160,18 @@ def _with_clients(run: Run, rng: random.Random, names: Set[str]) -> Iterator[Par
                 run.routes.append(("", kind.name, (kind.name,)))
     if "MQTT" in names:
         yield Mqtt(run)
-    if plans := [_draw_hops(rng, first) for name, first in CHAINS.items() if name in names]:
+    plans = [_draw_hops(rng, first) for name, first in CHAINS.items() if name in names]
+    if names >= {"links", "backups"}:
+        plans.append([StreamShovel])
+    if plans:
         yield Links(run, rng, plans, rng.choice((1, 1, 1, 3)), stream_ratio=rng.choice((0, 0.5, 1)))
     if "streams" in names:
         yield Streams(run, rng)
 
 
 def _draw_hops(rng: random.Random, first: type[Hop]) -> list[type[Hop]]:
-    """A federated queue needs a consumer, which dead letters are not."""
-    kinds = (Shovel, Shovel, FederatedQueue, *([] if first is FederatedQueue else [DeadLetters]))
+    """A federated queue pulls only for a consumer, which neither dead letters nor another federated queue are."""
+    kinds = (Shovel,) if first is FederatedQueue else (Shovel, Shovel, FederatedQueue, DeadLetters)
     return [first, rng.choice(kinds)] if rng.random() < 0.6 else [first]
 
 

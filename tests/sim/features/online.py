@@ -106,7 +106,10 @@ class Administrator(Actor):
         if queue is None or queue.backfill_pending[1]:
             return
         unpacked = [run for block in queue.blocks(with_dead_letters=False) for run in packed.unpack(block)]
+        acked = {each.run[:3] for each in queue.kind.history.extents(0)} if queue.kind.history else set()
         for run in unpacked[:10] + queue.loose_runs(with_dead_letters=False)[:10]:
+            if run[:3] in acked:  # a policy retains it, and so it has no time to live
+                continue
             try:
                 entry = core.host.repair.entry(record.group, run[0])
             except Exception:  # its row is damaged, and comes from another node

@@ -141,7 +141,7 @@ class SlowConsumer(Consumer):
 
 
 class Expiring(Feature):
-    """x-expires: a queue ends when it was not declared for so long, and not earlier."""
+    """x-expires: a queue ends when it was not declared for so long, not even passively, and not earlier."""
 
     name = "brief"
 
@@ -159,24 +159,25 @@ class User(Actor):
         super().__init__(run, "user-brief")
         self.queue = ""
         self.expires_ms = 0
-        self.used_ts: dict[int, int] = {}  # by group, before it was declared
+        self.used_ts: dict[int, int] = {}  # by group, before it was last declared
+        self.asked_ts: dict[int, int] = {}
         self.is_known = self.is_asking = False
 
     def act(self) -> None:
         if self.is_asking:
             return
         self.is_asking = True
+        self.asked_ts = {group: model.ts for group, model in self.run.model.groups.items()}
         if not self.queue or self.rng.random() < 0.3:
             self.queue, self.is_known = f"brief{self.run.new_number()}", False
             self.expires_ms = self.rng.choice((100, 500, 2_000))
-            self.used_ts = {group: model.ts for group, model in self.run.model.groups.items()}
             self.amqp.declare(CHANNEL, self.queue, {"x-expires": self.expires_ms}, durable=True)
         else:
             self.amqp.declare(CHANNEL, self.queue, passive=True)
 
     def handle(self, event: ClientEvent) -> None:
         if isinstance(event, Replied) and isinstance(event.method, methods.QueueDeclareOk):
-            self.is_known, self.is_asking = True, False
+            self.is_known, self.is_asking, self.used_ts = True, False, self.asked_ts
 
     def channel_gone(self, event: ChannelGone) -> None:
         if event.reply_code == 404 and "timeout" not in event.reply_text and self.is_known:

@@ -13,7 +13,7 @@ from node.protocols.amqp091.wire import methods
 from tests.amqp_client import ClientEvent, Received, Replied
 from tests.sim.checks.history import History, require
 from tests.sim.clients.actors import CHANNEL, Actor
-from tests.sim.links.hops import EXCHANGE, FIRST_WAYS, WAYS, FederatedQueue, Hop, Link, Shovel, Stage
+from tests.sim.links.hops import EXCHANGE, FIRST_WAYS, STREAM, WAYS, FederatedQueue, Hop, Link, Shovel, Stage
 from tests.sim.links.site import Site
 
 LENGTH_LIMITS: tuple[Table, ...] = (
@@ -22,7 +22,6 @@ LENGTH_LIMITS: tuple[Table, ...] = (
     {"x-max-length": 6},
     {"x-max-length-bytes": 5_200},
 )
-STREAM: Table = {"x-queue-type": "stream"}
 BODY = re.compile(rb"\((\d+):(\d+)\)")
 
 
@@ -52,7 +51,7 @@ class Chain:
             home = {True: source.site, False: other}.get(kind.is_local) or rng.choice((other, *sites))
             self.stages.append(Stage(home, f"{name}-{number}", EXCHANGE, f"{name}-{number}"))
             self.hops.append(hop := kind(source, self.stages[-1]))
-            if isinstance(hop, Shovel):
+            if kind is Shovel:
                 hop.site = rng.choice((source.site, home, *sites))
                 hop.way = rng.choice(WAYS if number > 1 else FIRST_WAYS)
         for stage, before, after in zip(self.stages, (None, *self.hops), (*self.hops, None), strict=True):

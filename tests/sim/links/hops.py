@@ -10,6 +10,7 @@ from node.message.field_types import Table
 from tests.sim.links.site import Site
 
 EXCHANGE = "amq.direct"
+STREAM: Table = {"x-queue-type": "stream"}
 WAYS = ("queue", "verbatim", "exchange", "exchange")
 FIRST_WAYS = (*WAYS, "copy", "split")
 """How a shovel publishes. With the last two, a second queue gets a copy of each message, or those with its key."""
@@ -144,6 +145,16 @@ class Shovel(Link):
             return super().is_through()
         end = self.source.site.length(self.source.queue)
         return [row["offset"] or 0 for row in self.rows()] == [end]
+
+
+class StreamShovel(Shovel):
+    """It pushes from a stream, so that both are in one backup and its destination is not."""
+
+    is_local = False
+
+    def __init__(self, source: Stage, destination: Stage) -> None:
+        super().__init__(source, destination)
+        self.site, source.arguments = source.site, STREAM
 
 
 class Federation(Link):

@@ -5,6 +5,7 @@ Deleted links must leave no socket, and nothing in the run's cluster.
 """
 
 import random
+from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any
@@ -18,22 +19,25 @@ from node.links.amqp import client
 from node.links.federation import queue as federated_queue
 from node.links.mqtt import client as mqtt_client
 from node.links.mqtt import session as mqtt_session
+from tests.sim.backups import Taken
 from tests.sim.checks.history import Violation, require
 from tests.sim.checks.queues import audit
 from tests.sim.clients.actors import Actor, Publisher
-from tests.sim.cluster import SimCluster
+from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.faults.injector import Faults
 from tests.sim.links.chain import Chain, ChainHistory, Reader, StageCreator
 from tests.sim.links.faults import LinkFaults
-from tests.sim.links.hops import FederatedQueue, Hop, Shovel
+from tests.sim.links.hops import FederatedQueue, Hop, Shovel, StreamShovel
 from tests.sim.links.network import Network
 from tests.sim.links.site import Site
 from tests.sim.part import Part
 from tests.sim.run import STALL_TIMEOUT_MS, Run
+from tests.sim.scenarios.test_partitions import publish, wait
 
 SKEW_MS = 3
 """The run's world lets that of the second cluster catch up so often."""
 REPAIR_MS = 300
+RESTORED_MS_MAX = 10_000
 LEFT_OUT = ("copy_disk", "lose_disk", "old_disk", "clock_jump")
 """These faults need the model of the log, which the second cluster lacks."""
 CONSTANTS: tuple[tuple[Any, str, tuple[Any, ...]], ...] = (
@@ -95,7 +99,13 @@ class Links(Part):
         ]
         self._run_second_world()
         self._chains = [
-            Chain(f"c{number}", rng, rng.sample(self._sites, 2), kinds, self._stream_ratio)
+            Chain(
+                f"c{number}",
+                rng,
+                self._sites if StreamShovel in kinds else rng.sample(self._sites, 2),
+                kinds,
+                self._stream_ratio,
+            )
             for number, kinds in enumerate(self._plans)
         ]
         self._links = [each for chain in self._chains for each in chain.links]
@@ -200,6 +210,26 @@ class Links(Part):
             count = chain.check_end(reader.stage.queue, reader.bodies, self._history)
             for hop in chain.hops if reader.stage is chain.ends[0] else ():
                 self._count(hop, count)
+
+    def check_restore(self, cluster: SimCluster, client: SimClient, taken: Taken) -> None:
+        """A restored stream gives out offsets that the link has forwarded. The new messages arrive all the same."""
+        second = self._sites[1]
+        for hop in [each for each in self._links if isinstance(each, StreamShovel)]:
+            Site("a", cluster, self._network, self._history, Counter())
+            require(
+                publish(cluster, client, hop.source.queue) == [True], "restore does not serve", "a stream"
+            )
+            reader = Reader(hop.destination)
+            for _ in range(RESTORED_MS_MAX // SKEW_MS):
+                if b"x" in reader.bodies:
+                    break
+                wait(cluster, SKEW_MS)
+                wait(second.cluster, SKEW_MS)
+            require(
+                b"x" in reader.bodies, "lost", "a new message of a restored stream does not pass its link"
+            )
+            reader.stop()
+            self.run.changes["restored links"] += 1
 
     def _count(self, hop: Hop, messages: int) -> None:
         counts = self.run.changes

@@ -189,6 +189,11 @@ def a_takeover_does_not_wait_for_the_old_connection(patch: Patch) -> None:
     )
 
 
+@found_as(("out of order", "retained value"))
+def a_connection_ends_before_its_messages_are_stored(patch: Patch) -> None:
+    patch.setattr(Publishing, "awaited_groups", lambda _publishing: [])
+
+
 @found_as("lost")
 def a_session_ends_with_its_socket_during_the_login(patch: Patch) -> None:
     patch.setattr(Frontend, "hang_up", lambda _frontend, _conn: False)
@@ -244,6 +249,7 @@ MUTANTS = [
 """Each with a seed that notices it."""
 
 SLOW_LINK_MUTANTS = [
+    (a_connection_ends_before_its_messages_are_stored, 117),
     (a_copy_follows_a_newer_value, 19),
     (suback_comes_before_the_peers_know, 58),
 ]

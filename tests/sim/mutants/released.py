@@ -1,0 +1,72 @@
+"""Faults that release 0.5.0 had, planted again. The workload `swarm` must find each."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from node.broker.version import NEWEST
+from node.links.amqp.stream_cursor import StreamCursor
+from node.protocols.mqtt.session.publishing.low_watermark import LowWatermark
+from node.session.topology.queue_creation import QueueCreator
+from tests.sim.mutants import partitions, queues
+from tests.sim.mutants.members import found_as
+from tests.sim.mutants.queues import needs
+
+Patch = pytest.MonkeyPatch
+
+
+@found_as("stale metadata")
+@needs({"declarations"})
+def a_change_is_answered_before_it_holds_everywhere(patch: Patch) -> None:
+    partitions.a_change_waits_for_no_peer(patch)
+
+
+@found_as("lost dead letter")
+@needs({"ending queues"})
+def a_queue_ends_with_its_dead_letters(patch: Patch) -> None:
+    queues.an_outbox_ends_with_its_queue(patch)
+
+
+@found_as("queue expired early")
+@needs({"queue expiry"})
+def a_passive_declaration_renews_nothing(patch: Patch) -> None:
+    patch.setattr(QueueCreator, "renew", QueueCreator.ensure)
+
+
+@found_as("lost: a new message of a restored stream")
+@needs({"links", "backups"})
+def a_link_names_a_message_by_its_offset_alone(patch: Patch) -> None:
+    found = StreamCursor.found_incarnations
+    patch.setattr(StreamCursor, "found_incarnations", lambda cursor, _: found(cursor, ()))
+
+
+@found_as("drained too early")
+@needs({"AMQP 1.0"})
+def a_node_guesses_when_a_drain_is_over(patch: Patch) -> None:
+    patch.setattr("node.session.delivery.client_credit.Behaviour", SimpleNamespace(RELEASE_1_0=NEWEST + 1))
+
+
+@found_as("out of order")
+@needs({"MQTT"})
+def a_repeat_at_qos_2_follows_a_newer_message(patch: Patch) -> None:
+    route = LowWatermark.route
+    patch.setattr(LowWatermark, "route", lambda *arguments, **flags: min(route(*arguments, **flags), 0))
+    patch.setattr(LowWatermark, "must_wait", lambda *_: False)
+
+
+@found_as(("out of order", "stale retained value", "retained value"))
+@needs({"MQTT"})
+def a_repeat_at_qos_2_follows_a_newer_retained_value(patch: Patch) -> None:
+    patch.setattr(LowWatermark, "stages", lambda _watermark, runs: iter([runs]))
+
+
+MUTANTS = [
+    (a_change_is_answered_before_it_holds_everywhere, 18),
+    (a_queue_ends_with_its_dead_letters, 29),
+    (a_passive_declaration_renews_nothing, 112),
+    (a_link_names_a_message_by_its_offset_alone, 129),
+    (a_node_guesses_when_a_drain_is_over, 0),
+    (a_repeat_at_qos_2_follows_a_newer_message, 0),
+    (a_repeat_at_qos_2_follows_a_newer_retained_value, 0),
+]
+"""Each with a seed that notices it."""
