@@ -11,7 +11,7 @@ PAGE_STAMP := build/page.installed
 PAGE_CHECKED := build/page.checked
 SEED ?= 1
 N ?= 200
-WORKLOAD ?= queues
+WORKLOAD ?= swarm
 SECONDS_MAX ?= 600
 JOBS ?= auto
 PYTEST := $(BIN)/python -m pytest -q
@@ -109,7 +109,7 @@ layers:
 house:
 	$(PYTEST) tests/house
 
-sim: install ## run N simulated clusters (N=200) from SEED (SEED=1) with WORKLOAD (queues, mqtt, links ... or all)
+sim: install ## run N simulated clusters (N=200) from SEED (SEED=1) with WORKLOAD (swarm, queues, mqtt ... or all)
 	$(BIN)/python -m tests.sim --workload $(WORKLOAD) --seeds $(SEED)-$$(($(SEED) + $(N) - 1)) --jobs $$(nproc)
 
 mutants: install ## plant bugs in Raft and the queue machine; the simulator must find each

@@ -141,10 +141,11 @@ def staged(seed: int, names: Set[str]) -> Run:
     run = Run(seed, mode, has_fixed_members="members" not in names, traits=names)
     run.drains_everywhere = False
     run.parts = list(_with_clients(run, rng, names))
-    run.limits.actor_ms = max(len(run.parts), 3) * rng.choice(ACTOR_MS)
+    slowness = 1 if run.has_fixed_members else 2  # a change of members takes seconds
+    run.limits.actor_ms = max(len(run.parts), 3) * rng.choice(ACTOR_MS) * slowness
     run.limits.fault_ms = rng.choice((40, 100, 200))
     run.parts += _of_operators(run, rng, names)
-    run.parts.append(Play(run, ms=PLAY_MS * (1 if run.has_fixed_members else 2), quiet_ms=QUIET_MS))
+    run.parts.append(Play(run, ms=PLAY_MS * slowness, quiet_ms=QUIET_MS))
     return run
 
 

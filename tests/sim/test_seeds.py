@@ -1,4 +1,4 @@
-"""A thousand seeds of each workload, in batches, so that `make test-long` can go on where it stopped."""
+"""A thousand seeds of the swarm and of each other workload, in batches, so that `make test-long` can resume."""
 
 import pytest
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.sim import swarm
 from tests.sim.__main__ import main
 from tests.sim.hunt import MUTANTS, hunt
 from tests.sim.known_failures import KNOWN_FAILURES, KnownFailure, surprise
@@ -57,6 +58,17 @@ def test_the_command_takes_a_known_failure_strictly(
         assert "fails as known: a planted bug" in capsys.readouterr().out
     assert main(arguments) == 1
     assert "passes, but" in capsys.readouterr().out
+
+
+def test_a_report_names_the_features_that_have_acted() -> None:
+    assert swarm.run(36).features & {"policies", "streams"} == {"policies"}
+
+
+def test_the_coverage_names_the_pairs_that_never_met() -> None:
+    lines = swarm.coverage([{"MQTT", "streams"}, {"MQTT", "shovels"}])
+    assert lines[1].startswith(f"met: 2 of {len(swarm.PAIRS)} pairs")
+    assert [line for line in lines if "never met" in line] == ["streams never met: shovels"]
+    assert "STOMP never acted" in lines
 
 
 @pytest.mark.parametrize("arguments", ["--seeds 9-1", "--workload backups --mode liveness"])
