@@ -214,8 +214,8 @@ def dedup_ids_are_ignored(patch: Patch) -> None:
     """What is sent again is there twice."""
     original = FifoKind.admit
 
-    def admit(queue: Any, run: Any, options: Any, *rest: Any) -> Any:
-        return original(queue, run, options and options._replace(dedup_ids=()), *rest)
+    def admit(queue: Any, run: Any, options: Any, *rest: Any, **flags: bool) -> Any:
+        return original(queue, run, options and options._replace(dedup_ids=()), *rest, **flags)
 
     patch.setattr(FifoKind, "admit", staticmethod(admit))
 
