@@ -16,6 +16,12 @@ from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import ready
 
+OF_CONNECTIONS = (
+    "node.connection",
+    "node.protocols.amqp091.connection",
+    "node.protocols.amqp091.wire",
+    "node.session",
+)
 CONNECTIONS = 3
 SHARDS = (1, 2)
 PIECE = bytes(5000)
@@ -149,7 +155,7 @@ def test_connection_leaves_nothing_when_it_ends_with(end: End) -> None:
     broker = Loopback()
     broker.lose(ready(broker))
     end(broker, broker.connect().login().open())  # what is made once and kept is made here
-    with nothing_left_of("node.protocols.amqp091.connection", "node.session", "node.protocols.amqp091.wire"):
+    with nothing_left_of(*OF_CONNECTIONS):
         for _ in range(CONNECTIONS):
             end(broker, broker.connect().login().open())
         broker.tick(LONG_MS)  # counters of queues that are gone stay for some seconds
@@ -159,7 +165,7 @@ def test_connection_leaves_nothing_when_it_ends_with(end: End) -> None:
 def test_connection_leaves_nothing_when_its_login_is_refused(capabilities: tuple[str, ...]) -> None:
     broker = Loopback()
     broker.lose(broker.connect())
-    with nothing_left_of("node.protocols.amqp091.connection", "node.session", "node.protocols.amqp091.wire"):
+    with nothing_left_of(*OF_CONNECTIONS):
         for _ in range(CONNECTIONS):
             broker.connect().login(user="nobody", capabilities=capabilities)
         broker.tick(LONG_MS)
@@ -168,6 +174,6 @@ def test_connection_leaves_nothing_when_its_login_is_refused(capabilities: tuple
 def test_connection_leaves_nothing_when_it_speaks_no_amqp() -> None:
     broker = Loopback()
     broker.lose(broker.connect())
-    with nothing_left_of("node.protocols.amqp091.connection", "node.session", "node.protocols.amqp091.wire"):
+    with nothing_left_of(*OF_CONNECTIONS):
         for _ in range(CONNECTIONS):
             broker.connect().write(b"GET / HTTP/1.1\r\n\r\n")

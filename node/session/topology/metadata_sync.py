@@ -29,7 +29,7 @@ class MetadataSync:
 
     __slots__ = (
         "_awaits_barrier", "_became_current", "_is_current", "_is_sharing", "_needed_ms", "_next_passed", "_node",
-        "_requests", "_sessions", "_timers", "timer_due_ms",
+        "_passed", "_requests", "_sessions", "_timers", "timer_due_ms",
     )  # fmt: skip
 
     def __init__(
@@ -49,7 +49,10 @@ class MetadataSync:
         self._awaits_barrier = False
         self._became_current = Signal()
         self._is_sharing = False  # a barrier of `await_latest` is in flight
-        self._next_passed = Signal()
+        self._passed, self._next_passed = (
+            Signal(),
+            Signal(),
+        )  # of that barrier and of the next; they take turns
 
     def await_current(self, script: AnyRunner) -> Script:
         if not self.need():
@@ -67,7 +70,8 @@ class MetadataSync:
         yield from script.wait(passed, WAIT_MS_MAX)
 
     def _share_barrier(self, runner: Runner) -> Script:
-        passed, self._next_passed, self._is_sharing = self._next_passed, Signal(), True
+        passed, self._is_sharing = self._next_passed, True
+        self._passed, self._next_passed = passed, self._passed
         with suppress(NoReply):
             yield from runner.barrier()
         self._is_sharing = False
