@@ -6,7 +6,7 @@ from node.limits import HANDSHAKE_TIMEOUT_MS
 from node.session.flow_control import input_budget, output_budget
 from tests.contract.broker import Broker
 from tests.contract.client import DONE, REFUSED, WAITING
-from tests.contract.driver import Message
+from tests.contract.driver import Dialect, Message
 from tests.contract.drivers import main_dialects
 
 MIB = 1 << 20
@@ -112,3 +112,18 @@ def test_message_may_come_byte_by_byte(broker: Broker) -> None:
         publisher.link.send(bytes([byte]))
     broker.wait(300)
     assert (subscriber.bodies, broker.cores[1].frontend.partial_bytes) == ([b"slow"], 0)
+
+
+@pytest.mark.parametrize("dialect", main_dialects(), ids=str)
+def test_client_that_misses_its_heartbeats_is_closed_and_logged(
+    broker: Broker, dialect: Dialect, caplog
+) -> None:
+    """For a device of MQTT that is the usual end, so the log is spared. The drivers agree on no heartbeats."""
+    client = broker.client()
+    (session,) = broker.cores[1].frontend.sessions()
+    session.core._heartbeats.begin(1_000, session.node.now_ms(), send_ms=0)
+    session.set_timer()
+    broker.wait(1_800)
+    assert client.is_open
+    broker.wait(400)
+    assert (client.is_open, "missed heartbeats" in caplog.text) == (False, dialect.protocol != "mqtt")
