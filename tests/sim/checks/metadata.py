@@ -2,6 +2,8 @@
 
 from typing import TYPE_CHECKING, Any
 
+from cluster.membership.failure_detector import CONTACTS_PER_GRACE
+from cluster.membership.metadata_lease import binding_ms
 from cluster.replication import version
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Reply
@@ -19,6 +21,7 @@ class MetadataChecks:
     def __init__(self, cluster: "SimCluster") -> None:
         self._cluster = cluster
         self.answered = self.answers = 0
+        self._unbound_until_ms = 0
         self._awaited: dict[tuple[int, int], int] = {}  # the entry of each change, by node and request
 
     def watch(self, core: NodeCore) -> None:
@@ -44,7 +47,7 @@ class MetadataChecks:
 
     def check(self, sim: SimNode) -> None:
         """A node that stands still is judged by the clock that it would read now."""
-        if sim.process is None:
+        if sim.process is None or self._cluster.world.now_ms < self._unbound_until_ms:
             return
         core, cluster = self._cluster.cores[sim.id], self._cluster
         applied = core.host.groups[METADATA_GROUP].applied
@@ -55,6 +58,14 @@ class MetadataChecks:
                 "stale metadata",
                 f"n{sim.id} has its lease at entry {applied}, and {self.answered} is answered",
             )
+
+    def on_clock_step(self) -> None:
+        """The clock of a process has stepped forward, which `ProcessClock` rules out and a lease relies on.
+
+        So the promises that this process has made end early for it. The rule holds again when they have run out.
+        """
+        lease_ms = self._cluster.limits.silent_ms_max // CONTACTS_PER_GRACE
+        self._unbound_until_ms = self._cluster.world.now_ms + binding_ms(lease_ms)
 
     def forget(self) -> None:
         """A recovery may give the indexes of answered changes to other entries."""

@@ -37,7 +37,9 @@ class Clocks:
         sim = self._run.world.machines[node]
         self._run.world.note(f"n{node}", "clock jump", jump_ms)
         sim.wall_ms += jump_ms
-        sim.clock_ms += max(0, jump_ms)
+        if jump_ms > 0:
+            sim.clock_ms += jump_ms
+            self._run.cluster.metadata_checks.on_clock_step()
 
     def check(self, group: int, ts: int) -> None:
         """An entry with this time is known to be committed: no clock but the wrong one can have gone so far.
