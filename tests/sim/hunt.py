@@ -70,6 +70,7 @@ MUTANTS = {
     "links": links.MUTANTS,
     "mqtt": mqtt.MUTANTS,
     "mqtt-lag": mqtt.SLOW_LINK_MUTANTS,
+    "succession": mqtt.SUCCESSION_MUTANTS,
     "backup": backups.MUTANTS,
     "core": raft_mutants.MUTANTS,
     "upgrade": upgrade_mutants.MUTANTS,

@@ -6,9 +6,12 @@ from node.broker.queues import commands
 from tests.sim.clients.actors import Actor, Consumer, Probe, Publisher
 from tests.sim.cluster import SimClient
 from tests.sim.limits import Limits
+from tests.sim.mqtt.actors import Publisher as MqttPublisher
+from tests.sim.mqtt.part import Mqtt
 from tests.sim.part import Part
 from tests.sim.queues import Amqp091, Declarations, ExclusiveQueues, Purges, Queues
 from tests.sim.run import Run
+from tests.sim.world import LinkRules
 
 GRACE_MS = 1_000
 QUEUE = "q0"
@@ -218,7 +221,40 @@ class CalmDrain(Story):
         self.run.until(lambda: self.run.model.roster.has_removed(4), "the drain ends")
 
 
+class Successions(Story):
+    """Publishers of MQTT leave a node from which the way to their subscriber's queue has become slow."""
+
+    @classmethod
+    def staged(cls, seed: int) -> Run:
+        run = Run(seed, has_fixed_members=True, nodes=3, traits=set())
+        run.limits, run.shards = Limits(), 3
+        mqtt = Mqtt(run)
+        mqtt.casts, mqtt.crash_ratio, run.limits.actor_ms = [], 0, 40
+        run.parts = [mqtt, cls(run)]
+        return run
+
+    def play(self) -> None:
+        run, core = self.run, self.run.cluster.cores[1]
+        run.faults.stop()
+        run.wait(GRACE_MS)
+        (queue,) = [each for each in core.metadata.topology.queues() if each.name.startswith("mqtt-")]
+        leader = core.host.handles[queue.group].leader
+        left = leader % 3 + 1
+        publishers = [MqttPublisher(run.parts[0], f"p{each}", expiry_s=0, nodes=(left,)) for each in range(6)]
+        for publisher in publishers:
+            publisher.restlessness = 0
+        run.until(lambda: all(each.is_connected for each in publishers), "the publishers are there")
+        run.world.rules[left, leader] = LinkRules((300, 300))
+        run.wait(80)
+        with run.step_of_its_own():
+            for publisher in publishers:
+                publisher.nodes = (leader,)
+                publisher.give_up()
+        run.wait(600)
+
+
 SCRIPTS = {
+    "succession": Successions.staged,
     "stale": StaleNode.staged,
     "old-disk": OlderDisk.staged,
     "outage": Outage.staged,

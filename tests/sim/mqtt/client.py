@@ -138,7 +138,7 @@ class MqttClient:
         if self.socket is None:
             self._connect()
         elif self._is_deaf or (not self.is_connected and world.now_ms - self._connect_ms > PATIENCE_MS):
-            self._give_up()
+            self.give_up()
         elif is_restless:
             self._is_deaf = True  # what the server says from now on is lost
         elif self.is_connected:
@@ -169,7 +169,7 @@ class MqttClient:
             )
         )
 
-    def _give_up(self) -> None:
+    def give_up(self) -> None:
         """The server learns of it at once, later, or only by the takeover."""
         socket = self.socket
         assert socket is not None

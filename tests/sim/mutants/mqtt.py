@@ -248,8 +248,9 @@ MUTANTS = [
 ]
 """Each with a seed that notices it."""
 
+SUCCESSION_MUTANTS = [(a_connection_ends_before_its_messages_are_stored, 1)]
+
 SLOW_LINK_MUTANTS = [
-    (a_connection_ends_before_its_messages_are_stored, 117),
     (a_copy_follows_a_newer_value, 19),
     (suback_comes_before_the_peers_know, 58),
 ]
