@@ -27,12 +27,12 @@ class Behaviour(IntEnum):
     columns of an enqueue command, and consumers share its runs as one."""
     RELEASE_1_0 = version.RELEASE_1_0
     """A change of the metadata is answered when no node can act on the older state, and a node that joins the
-    subscribers again gets a new uid. The outbox of a queue outlives it, with a tombstone in the metadata. Retained
-    messages outlive their setting, have a limit of bytes, and are replayed in the order of their first acks. A stream
+    subscribers again gets a new uid. The outbox of a queue outlives it, with a tombstone in the metadata. The history
+    of a queue outlives its setting, has a limit of bytes, and is replayed in the order of the first acks. A stream
     counts headers, takes dropped messages from its readers, and notes the incarnations of its log. Consumers without
     acks can have small windows, a sync point can ask for the end of a drain, and x-order-by takes group-id. A full
     queue takes messages whose node did not know that it refuses. The checkpoint of an ordered queue has the index of
-    its parked messages."""
+    its parked messages. A read-ahead of 0 takes a consumer out of the rotation for read-ahead."""
 
 
 NEWEST = max(Behaviour)
