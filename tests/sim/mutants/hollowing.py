@@ -10,7 +10,7 @@ from tests.sim.mutants.queues import needs
 Patch = pytest.MonkeyPatch
 
 
-@needs({"hollowing"})
+@needs({"hollowing", "AMQP 0-9-1"})
 def hollowing_waits_for_no_checkpoint(patch: Patch) -> None:
     """Messages leave the disk while the state from which a restart begins still has them."""
     patch.setattr(Compactor, "request_checkpoint", lambda compactor: None)
@@ -25,6 +25,6 @@ def hollowing_misses_a_run(patch: Patch) -> None:
 
 
 MUTANTS: list[tuple[Mutant, int]] = [
-    (hollowing_waits_for_no_checkpoint, 3),
-    (hollowing_misses_a_run, 3),
+    (hollowing_waits_for_no_checkpoint, 0),
+    (hollowing_misses_a_run, 4),
 ]

@@ -51,8 +51,8 @@ def link_credit_is_passed_by_one(patch: Patch) -> None:
 
 
 MUTANTS = [
-    (amqp10_drain_does_not_ask_the_group, 1),
-    (amqp10_released_counts_as_accepted, 2),
-    (stomp_receipt_vouches_for_all_earlier_frames, 2),
-    (link_credit_is_passed_by_one, 1),
+    (amqp10_drain_does_not_ask_the_group, 7),
+    (amqp10_released_counts_as_accepted, 7),
+    (stomp_receipt_vouches_for_all_earlier_frames, 17),
+    (link_credit_is_passed_by_one, 7),
 ]
