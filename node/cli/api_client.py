@@ -3,7 +3,8 @@
 import contextlib
 import json
 import os
-from collections.abc import Iterator, Mapping
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from http.client import HTTPResponse
 from pathlib import Path
 from typing import Any, NoReturn
@@ -25,6 +26,9 @@ from node.config.textfile import SecretFile, TextError, read_secret_file
 URL_VARIABLE = "WARREN_URL"
 DEFAULT_URL = "http://127.0.0.1:15672"
 TIMEOUT_S = 60.0
+POLL_S = 0.25
+UNAVAILABLE_S_MAX = 60
+"""For so long in a row the polls of a command may fail."""
 
 _ENTITY_NAMES = {
     "queues": "queue {1!r} in the virtual host {0!r}",
@@ -72,6 +76,22 @@ def _default_login() -> tuple[str, SecretFile]:
     return user, SecretFile("guest", None)
 
 
+def fill_path(template: str, values: Mapping[str, object]) -> list[str]:
+    """The segments of a path such as `queues/{vhost}/{name}`. A value with a slash stays one segment."""
+    return [each.format_map(values) for each in template.split("/")]
+
+
+def encode_path(path: Sequence[str], query: Mapping[str, str] | None, *, safe: str = "") -> str:
+    """Bytes of the command line that are not UTF-8 go as they are. `safe` stays unquoted in the query."""
+    where = "/api/" + "/".join(quote(segment, safe="", errors="surrogateescape") for segment in path)
+    return f"{where}?{urlencode(query, safe=safe, errors='surrogateescape')}" if query else where
+
+
+def given(fields: Mapping[str, Any]) -> dict[str, Any]:
+    """Without those of the options that the user has left out."""
+    return {name: value for name, value in fields.items() if value is not None}
+
+
 class ApiClient:
     """Each method takes the segments of a path below `/api`, not yet URL-encoded."""
 
@@ -99,12 +119,32 @@ class ApiClient:
     def get(self, *path: str, **query: str) -> Any:
         return self._parse(self._request("GET", path, query=query), "GET", path)
 
+    def poll(self, *path: str, report: Callable[[str], None], **query: str) -> Iterator[Any]:
+        """GET again and again. It outlasts a restart of the node, or waits until a load balancer has chosen another."""
+        answered_s, is_reported = time.monotonic(), False
+        while True:
+            try:
+                yield self.get(*path, **query)
+                answered_s, is_reported = time.monotonic(), False
+            except Unavailable as error:
+                if time.monotonic() >= answered_s + UNAVAILABLE_S_MAX:
+                    raise
+                if not is_reported:
+                    report(f"{error}; trying again for {UNAVAILABLE_S_MAX} s")
+                is_reported = True
+            time.sleep(POLL_S)
+
     def put(self, *path: str, body: object) -> bool:
         """Returns whether the entity was created."""
         return _warn(self._request("PUT", path, body=body)).status == 201
 
-    def patch(self, *path: str, body: object) -> None:
-        _warn(self._request("PATCH", path, body=body))
+    def change(
+        self, method: str, *path: str, body: object = None, reason: str | None = None, **query: str
+    ) -> Any:
+        """Prints the warnings, and returns what `post` does. `reason` goes to a client whose connection is closed."""
+        headers = {"X-Reason": reason} if reason else {}
+        response = _warn(self._request(method, path, body=body, query=query, headers=headers))
+        return self._parse(response, method, path) if response.body else None
 
     def preview(self, method: str, *path: str, body: object = None) -> Any:
         """The warnings of a request, which is not made. It has its own path, so that no other broker makes it."""
@@ -132,11 +172,8 @@ class ApiClient:
                 self._raise_error(Response(opened.status, opened.read()), "POST", (collection,))
             yield opened
 
-    def delete(self, *path: str, reason: str | None = None, **query: str) -> Any:
-        """Returns what `post` does. `reason` is sent to the client whose connection is closed."""
-        response = self._request("DELETE", path, query=query, headers={"X-Reason": reason} if reason else {})
-        _warn(response)
-        return self._parse(response, "DELETE", path) if response.body else None
+    def delete(self, *path: str, **query: str) -> Any:
+        return self.change("DELETE", *path, **query)
 
     def _request(
         self,
@@ -147,11 +184,10 @@ class ApiClient:
         query: Mapping[str, str] | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> Response:
-        where = "/api/" + "/".join(quote(segment, safe="", errors="surrogateescape") for segment in path)
         response = send_request(
             self.target,
             method,
-            f"{where}?{urlencode(query, errors='surrogateescape')}" if query else where,
+            encode_path(path, query),
             timeout_s=self.timeout_s,
             body=None if body is None else json.dumps(body).encode(),
             headers={"Content-Type": "application/json", **(headers or {})},

@@ -24,11 +24,11 @@ _GLOBAL_COLLECTIONS = {"users": ("users",), "vhosts": ("vhosts",), "members": ("
 
 
 def add_command(
-    commands: Commands, word: str, run: Run, text: str, example: str, *, has_vhost: bool = False
+    commands: Commands, word: str, run: Run, text: str, example: str, *, has_vhost: bool = False, of: str = ""
 ) -> argparse.ArgumentParser:
     """Add a command with the common options; the caller adds its own.
 
-    `text` is its help in a few words, and `example` a command line that can be copied.
+    `text` is its help in a few words, and `example` a command line that can be copied. `of`: see `add_name`.
     """
     parser = commands.add_parser(
         word,
@@ -49,6 +49,8 @@ def add_command(
             "--vhost", default=argparse.SUPPRESS, metavar="NAME", help="virtual host (default: /)"
         )
         complete(vhost, "vhosts")
+    if of:
+        add_name(parser, of)
     parser.set_defaults(run=lambda options: _call(run, options))
     return parser
 
@@ -90,6 +92,12 @@ def _lister(collection: str, listing: Listing) -> Run:
     if callable(listing):
         return listing
     return lambda api, options: list_entities(api, options, collection, listing)
+
+
+def add_name(parser: argparse.ArgumentParser, kind: str) -> None:
+    """Add the argument that names an existing queue, stream, exchange, user or vhost."""
+    text = f"name of the {'virtual host' if kind == 'vhost' else kind}"
+    complete(parser.add_argument(kind, help=text), "queues" if kind == "stream" else f"{kind}s")
 
 
 def add_json(parser: argparse.ArgumentParser) -> None:

@@ -19,7 +19,7 @@ from node.backup.targets.address import open_target
 from node.backup.targets.target import Target
 from node.cli.api_client import ApiClient
 from node.cli.http_client import RequestError
-from node.cli.output import print_line, print_note, show_json, show_list
+from node.cli.output import counted, print_line, print_note, show_json, show_list
 from node.cli.progress_line import ProgressLine
 
 COLUMNS = {
@@ -45,7 +45,7 @@ def _create(options: argparse.Namespace) -> None:
         manifest = take_backup(source, target, progress, is_full=options.full, keep=options.keep)
     warn_of_lost(manifest)
     print_line(
-        f"backup {manifest.id}: {_kind(manifest)}, {_messages(manifest)}; "
+        f"backup {manifest.id}: {_kind(manifest)}, {counted(manifest.messages, 'message')}; "
         f"wrote {_size(manifest.added_bytes)} of "
         f"{_size(manifest.size_bytes)} to {target} in {time.monotonic() - started:.1f} s; "
         f"publishers waited {manifest.pause_ms} ms"
@@ -133,7 +133,7 @@ def open_noting(address: str) -> Target:
 def describe_doubt(catalog: Catalog) -> str:
     """Empty if the newest backup is the one to restore."""
     choices = [
-        f"{each.id} (cluster {each.cluster_name}, id {each.cluster_id[:8]}, {_messages(each)})"
+        f"{each.id} (cluster {each.cluster_name}, id {each.cluster_id[:8]}, {counted(each.messages, 'message')})"
         for each in catalog.rivals()
     ]
     if not choices:
@@ -158,10 +158,6 @@ def warn_of_lost(manifest: Manifest) -> None:
         print_note(
             f"backup {manifest.id} lacks the messages of {lost} log entries, which the cluster had lost"
         )
-
-
-def _messages(manifest: Manifest) -> str:
-    return f"{manifest.messages:,} message{'s' * (manifest.messages != 1)}"
 
 
 def _kind(manifest: Manifest) -> str:

@@ -1,26 +1,46 @@
-"""Prints a collection of the API as a table or as JSON, for `warren queues` and all other groups."""
+"""Prints a list as the options of its command ask: as a table or as JSON, and with which columns."""
 
 import argparse
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 
 from node.cli.api_client import ApiClient
-from node.cli.output import show_json, show_list
+from node.cli.output import Item, show_json, show_list
 
 
 def list_entities(
     api: ApiClient, options: argparse.Namespace, collection: str, columns: Mapping[str, str]
 ) -> None:
-    """Print a collection of one virtual host, or of all. `columns`: header to field, unless --columns is given."""
-    columns = chosen_columns(options, columns)
+    """Print a collection of one virtual host, or of all. The API selects the fields."""
     # A script gets all fields, unless it selects some.
     has_all_fields = options.json and not options.columns
-    query = {} if has_all_fields else {"columns": ",".join(columns.values())}
+    query = {} if has_all_fields else {"columns": ",".join(chosen_columns(options, columns).values())}
     path = (collection, options.vhost) if options.vhost else (collection,)
-    items = api.get(*path, **query)
+    show(options, api.get(*path, **query), columns, of=collection.replace("-", " "))
+
+
+def show_fields(
+    options: argparse.Namespace, items: Sequence[Item], columns: Mapping[str, str], *, of: str
+) -> None:
+    """As `show`, for items whose fields the API has not selected."""
+    if options.json and options.columns:
+        fields = chosen_columns(options, {}).values()
+        items = [{name: item[name] for name in fields if name in item} for item in items]
+    show(options, items, columns, of=of)
+
+
+def show(
+    options: argparse.Namespace,
+    items: Sequence[Item],
+    columns: Mapping[str, str],
+    *,
+    of: str,
+    derived: Callable[[Item], Item] = lambda _: {},
+) -> None:
+    """`columns`: header to field, unless --columns is given. `derived` gives the fields that only the table has."""
     if options.json:
         show_json(items)
     else:
-        show_list(items, columns, of=collection.replace("-", " "))
+        show_list([{**item, **derived(item)} for item in items], chosen_columns(options, columns), of=of)
 
 
 def chosen_columns(options: argparse.Namespace, default: Mapping[str, str]) -> Mapping[str, str]:

@@ -4,13 +4,12 @@ import time
 from collections.abc import Callable, Sequence
 
 from node.cli.api_client import ApiClient
-from node.cli.http_client import RequestError, Unavailable
+from node.cli.http_client import RequestError
 from node.cli.output import Item, print_line, print_note
 
-POLL_S = 0.25
 REPORT_S = 1.0
 """Progress is printed at most so often."""
-UNAVAILABLE_S_MAX = 60
+
 
 _ACTIONS = {"join": "is joining", "drain": "is being drained", "replace": "is being replaced"}
 
@@ -47,14 +46,15 @@ def wait_for_moves(
     """
     reported: list[str] = []
     due_s = 0.0
+    query = {"draining": ",".join(map(str, draining))} if draining else {}
+    cluster: Item
     try:
-        while True:
-            cluster = _poll(api, draining, report)
+        for cluster in api.poll("cluster", report=report, **query):
             lines = list(map(describe_move, select(cluster)))
             # A removal is final, so even a node without a majority can vouch for it.
             are_gone = draining and not any(member["id"] in draining for member in cluster["members"])
             if not lines and (cluster["is_current"] or are_gone):
-                return cluster
+                break
             if not cluster["is_current"] and not cluster["has_majority"]:
                 lines.append(f"waiting because {cluster['node']} reaches no majority")
             if lines != reported and time.monotonic() >= due_s:
@@ -62,28 +62,11 @@ def wait_for_moves(
                     if line not in reported:
                         report(line)
                 reported, due_s = lines, time.monotonic() + REPORT_S
-            time.sleep(POLL_S)
+
     except KeyboardInterrupt:
         if resume:
             print_note(resume)
         raise
     except RequestError as error:
         raise RequestError(f"{error}; {resume}" if resume else str(error)) from None
-
-
-def _poll(api: ApiClient, draining: Sequence[int], report: Callable[[str], None]) -> Item:
-    """Outlast a restart of the node, or wait until a load balancer has chosen another."""
-    query = {"draining": ",".join(map(str, draining))} if draining else {}
-    deadline_s, is_reported = time.monotonic() + UNAVAILABLE_S_MAX, False
-    while True:
-        try:
-            cluster: Item = api.get("cluster", **query)
-        except Unavailable as error:
-            if time.monotonic() >= deadline_s:
-                raise
-            if not is_reported:
-                report(f"{error}; trying again for {UNAVAILABLE_S_MAX} s")
-            is_reported = True
-            time.sleep(POLL_S)
-        else:
-            return cluster
+    return cluster

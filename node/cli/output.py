@@ -78,6 +78,11 @@ def cell(value: object) -> str:
     return str(value)
 
 
+def counted(number: int, noun: str, spec: str = ",") -> str:
+    """Such as "1 message" and "2,000 messages". `spec` formats the number."""
+    return f"{number:{spec}} {noun}{'s' * (number != 1)}"
+
+
 def table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     lines = [[printable(text) for text in line] for line in [header, *rows]]
     widths = [max(width(line[column]) for line in lines) for column in range(len(header))]

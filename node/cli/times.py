@@ -3,6 +3,7 @@
 import argparse
 import datetime as dt
 import re
+from collections.abc import Sequence
 from typing import Final
 
 MOMENT_HELP: Final = (
@@ -50,3 +51,11 @@ def _parse_time(text: str, now: dt.datetime) -> dt.datetime:
 def format_moment(ms: int) -> str:
     """Local time with its zone, which `moment_ms` reads back."""
     return dt.datetime.fromtimestamp(ms // 1000, dt.UTC).astimezone().isoformat()
+
+
+def format_span(seconds: int, units: Sequence[str] = ("d", "h", "min")) -> str:
+    """In the largest unit of which it has two. `units` are the words for days, hours and minutes."""
+    for unit_s, unit in zip((86_400, 3_600, 60), units, strict=True):
+        if seconds >= 2 * unit_s:
+            return f"{seconds // unit_s} {unit}"
+    return f"{seconds} s"

@@ -12,11 +12,13 @@ from pathlib import Path
 
 import pytest
 
+from node.cli import api_client
 from node.cli.api_client import ApiClient
 from node.cli.commands import users
 from node.cli.http_client import Target
 from node.cli.main import main
 from node.cli.output import table, without_passwords
+from node.cli.rabbitmq_tools.api import Api
 
 pytestmark = pytest.mark.usefixtures("one_parser")
 
@@ -155,6 +157,32 @@ def test_status_queries_the_node_that_the_variable_names(peer: type[Peer]) -> No
     """Like all other commands: else it would show another cluster than they do."""
     peer.responses = [(404, "")]
     assert (main(["status"]), peer.requests) == (1, ["GET /status"])
+
+
+def test_columns_count_also_for_lists_that_the_command_puts_together(
+    peer: type[Peer], capsys: pytest.CaptureFixture[str]
+) -> None:
+    peer.responses = [(200, '[{"user": "anna", "value": {"max-channels": 5}}]'), (200, "[]"), (200, "[]")]
+    assert main(["limits", "--columns", "name,value.max-channels"]) == 0
+    assert capsys.readouterr().out == "NAME  VALUE.MAX-CHANNELS\nanna  5\n"
+    assert main(["logs", "--json", "--columns", "area"]) == 0
+    assert {key for area in json.loads(capsys.readouterr().out) for key in area} == {"area"}
+
+
+def test_wait_for_a_replay_outlasts_a_restart_of_the_node(
+    peer: type[Peer], capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(api_client, "POLL_S", 0)
+    done = (200, '{"messages": 0, "replay": null}')
+    peer.responses = [*[(503, '{"reason": "starting"}')] * 25, done, done]
+    assert main(["replay", "orders", "--wait"]) == 0
+    assert capsys.readouterr() == ("0 messages retained\n", "warren: starting; trying again for 60 s\n")
+
+
+def test_tools_of_rabbitmq_send_a_column_that_is_not_utf8(peer: type[Peer]) -> None:
+    peer.responses = [(200, "[]")]
+    assert Api(ApiClient(None).target).call("GET", "queues", columns="name,\udcff") == []
+    assert peer.requests == ["GET /api/queues?columns=name,%FF"]
 
 
 def test_option_stands_before_or_behind_the_last_word(peer: type[Peer]) -> None:

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from node.cli import moves
+from node.cli import api_client, moves
 from node.cli.arguments import complete
 from node.cli.main import main
 from tests.cli.test_commands import Peer, peer
@@ -36,7 +36,7 @@ def cluster(*members: dict[str, Any], **fields: Any) -> tuple[int, str]:
 
 @pytest.fixture(autouse=True)
 def no_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(moves, "POLL_S", 0)
+    monkeypatch.setattr(api_client, "POLL_S", 0)
 
 
 @pytest.mark.parametrize(
@@ -65,7 +65,7 @@ def test_drain_succeeds_only_once_the_member_is_gone(
 def test_drain_that_loses_its_node_claims_nothing(
     peer: type[Peer], capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(moves, "UNAVAILABLE_S_MAX", 0)
+    monkeypatch.setattr(api_client, "UNAVAILABLE_S_MAX", 0)
     peer.responses += [BEGUN, cluster(LEAVING), UNAVAILABLE]
     assert main(["drain", "n4"]) == 1
     assert "`warren drain n4` waits for it" in capsys.readouterr().err

@@ -5,6 +5,7 @@ import json
 
 import pytest
 
+from node.cli import api_client
 from node.cli.main import main
 from tests.cli.test_commands import Peer, peer  # noqa: F401 - a fixture
 
@@ -67,3 +68,10 @@ def test_plan_that_was_shown_is_carried_out(
     listed = [line.split()[1] for line in output.splitlines() if line.startswith(("/ ", "recovered "))]
     assert "lose ALL their messages" in output.partition("gone ")[0]
     assert listed == ["gone", "orders\\x1b[2J", "late", "queue-7"]
+
+
+@pytest.mark.usefixtures("peer")
+def test_wait_for_the_groups_outlasts_a_node_that_does_not_answer(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(api_client, "POLL_S", 0)
+    Peer.responses += [(200, json.dumps(PLAN)), (204, ""), (503, ""), (200, json.dumps(DONE))]
+    assert main(["recover", "--lost", "n2,n3", "--yes"]) == 0

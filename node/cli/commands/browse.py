@@ -6,8 +6,9 @@ from typing import Any
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_json, complete, count, offset
-from node.cli.output import print_note, show_json, show_list
-from node.cli.times import MOMENT_HELP, moment_ms
+from node.cli.listing import show
+from node.cli.output import Item, print_note
+from node.cli.times import MOMENT_HELP, format_span, moment_ms
 
 PREVIEW_BYTES = 60
 """So much of a message is in the table."""
@@ -27,9 +28,8 @@ _COLUMNS = {
 def add_browse(commands: Commands) -> None:
     browse = add_command(
         commands, "browse", _browse, "list the messages of a queue without consuming or marking them",
-        "warren browse orders --header customer=anna", has_vhost=True,
+        "warren browse orders --header customer=anna", has_vhost=True, of="queue",
     )  # fmt: skip
-    complete(browse.add_argument("queue", help="name of the queue"), "queues")
     browse.add_argument("--count", type=count, default=20, help="how many at most (20)")
     browse.add_argument(
         "--position", type=count, help="begin at this ready message; 1 is the next one that a consumer gets"
@@ -102,35 +102,24 @@ def _browse(api: ApiClient, options: argparse.Namespace) -> None:
         page = api.get("queues", options.vhost or "/", options.queue, "messages", **query, **{"from": cursor})
         messages += page["messages"]
         cursor, unreadable = page["next"], unreadable + page["unreadable"]
-    if options.json:
-        show_json(messages)
-    else:
-        rows = [
-            {
-                **message,
-                "state": _state(message),
-                "age": _duration(message["age_ms"] // 1000),
-                "payload": message.get("amqp10", {}).get("body", message["payload"]),
-            }
-            for message in messages
-        ]
-        show_list(rows, _COLUMNS, of="messages")
+    show(options, messages, _COLUMNS, of="messages", derived=_summary)
     if unreadable:
         print_note(f"{unreadable} messages cannot be read now")
     if cursor is not None:
         print_note("there are more: see --count")
 
 
-def _state(message: dict[str, Any]) -> str:
+def _summary(message: Item) -> Item:
+    return {
+        "state": _state(message),
+        "age": format_span(message["age_ms"] // 1000),
+        "payload": message.get("amqp10", {}).get("body", message["payload"]),
+    }
+
+
+def _state(message: Item) -> str:
     """A delayed message also shows how long it has to wait."""
     state: str = "unacked" if message["state"] == "held" else message["state"]
     if "deliver_at_ms" not in message:
         return state
-    return f"{state} {_duration(max(message['deliver_at_ms'] // 1000 - int(time.time()), 0))}"
-
-
-def _duration(seconds: int) -> str:
-    for size, unit in ((86_400, "d"), (3600, "h"), (60, "min")):
-        if seconds >= 2 * size:
-            return f"{seconds // size} {unit}"
-    return f"{seconds} s"
+    return f"{state} {format_span(max(message['deliver_at_ms'] // 1000 - int(time.time()), 0))}"

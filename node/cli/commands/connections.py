@@ -71,7 +71,7 @@ def _close(api: ApiClient, options: argparse.Namespace) -> None:
         connections = api.get("connections", columns="name,user")
         names = [each["name"] for each in connections if each["user"] == options.user]
     for name in names:
-        api.delete("connections", name, reason=options.reason)
+        api.change("DELETE", "connections", name, reason=options.reason)
         print_line(f"connection {name} closed")
     if not names:
         print_line(f"{options.user} has no connection")

@@ -52,9 +52,14 @@ def add_exchanges(commands: Commands) -> None:
     declare.add_argument("--internal", action="store_true", help="only other exchanges may send to it")
     add_pairs(declare, "--argument", "argument of the exchange, such as alternate-exchange=lost")
     delete = add_command(
-        group, "delete", _delete, "delete an exchange", "warren exchanges delete shop", has_vhost=True
+        group,
+        "delete",
+        _delete,
+        "delete an exchange",
+        "warren exchanges delete shop",
+        has_vhost=True,
+        of="exchange",
     )
-    complete(delete.add_argument("exchange", help="name of the exchange"), "exchanges")
     delete.add_argument("--if-unused", action="store_true", help="only if nothing is bound to it")
 
 

@@ -5,7 +5,8 @@ import argparse
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_group, complete, pair
 from node.cli.http_client import RequestError
-from node.cli.output import print_line, show_json, show_list
+from node.cli.listing import show_fields
+from node.cli.output import print_line
 
 _COLUMNS = {"OF": "of", "NAME": "name", "LIMITS": "value"}
 
@@ -39,10 +40,7 @@ def _list(api: ApiClient, options: argparse.Namespace) -> None:
         for kind in ("user", "vhost")
         for each in api.get(f"{kind}-limits")
     ]
-    if options.json:
-        show_json(limits)
-    else:
-        show_list(limits, _COLUMNS, of="limits")
+    show_fields(options, limits, _COLUMNS, of="limits")
 
 
 def _owner(options: argparse.Namespace) -> tuple[str, str]:

@@ -2,8 +2,8 @@
 
 import argparse
 
-from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, add_group, add_json, complete
+from node.cli.api_client import ApiClient, fill_path
+from node.cli.arguments import Commands, Run, add_command, add_group, add_json, complete
 from node.cli.commands.new_links import COMPONENTS, add_create_commands, names_of
 from node.cli.http_client import RequestError
 from node.cli.listing import list_entities
@@ -21,6 +21,8 @@ _COLUMNS = {
     "FORWARDED": "forwarded",
     "LAST ERROR": "error",
 }
+_LINK = "links/{vhost}/{component}/{name}"
+_PARAMETER = "parameters/{component}/{vhost}/{name}"
 
 
 def add_links(commands: Commands) -> None:
@@ -29,10 +31,22 @@ def add_links(commands: Commands) -> None:
     add_create_commands(group)
     for word, run, text in (
         ("show", _show, "show all fields of a link, or of each link of an upstream"),
-        ("pause", _pause, "pause a link; its messages wait at the source"),
-        ("resume", _resume, "resume a paused link"),
-        ("restart", _restart, "let a link connect again at both ends"),
-        ("delete", _delete, "delete a link; a source queue keeps its messages"),
+        (
+            "pause",
+            _control("PUT", f"{_LINK}/pause", "paused"),
+            "pause a link; its messages wait at the source",
+        ),
+        ("resume", _control("DELETE", f"{_LINK}/pause", "resumed"), "resume a paused link"),
+        (
+            "restart",
+            _control("POST", f"{_LINK}/restart", "restarted"),
+            "let a link connect again at both ends",
+        ),
+        (
+            "delete",
+            _control("DELETE", _PARAMETER, "deleted"),
+            "delete a link; a source queue keeps its messages",
+        ),
     ):
         parser = add_command(group, word, run, text, f"warren links {word} orders", has_vhost=True)
         complete(
@@ -81,28 +95,15 @@ def _show(api: ApiClient, options: argparse.Namespace) -> None:
         show_item(link)
 
 
-def _pause(api: ApiClient, options: argparse.Namespace) -> None:
-    vhost, kind = _find(api, options)
-    api.put("links", vhost, COMPONENTS[kind], options.name, "pause", body=None)
-    print_line(f"{kind} {options.name} paused")
+def _control(method: str, path: str, done: str) -> Run:
+    def run(api: ApiClient, options: argparse.Namespace) -> None:
+        vhost, kind = _find(api, options)
+        api.change(
+            method, *fill_path(path, {"vhost": vhost, "component": COMPONENTS[kind], "name": options.name})
+        )
+        print_line(f"{kind} {options.name} {done}")
 
-
-def _resume(api: ApiClient, options: argparse.Namespace) -> None:
-    vhost, kind = _find(api, options)
-    api.delete("links", vhost, COMPONENTS[kind], options.name, "pause")
-    print_line(f"{kind} {options.name} resumed")
-
-
-def _restart(api: ApiClient, options: argparse.Namespace) -> None:
-    vhost, kind = _find(api, options)
-    api.post("links", vhost, COMPONENTS[kind], options.name, "restart", body=None)
-    print_line(f"{kind} {options.name} restarted")
-
-
-def _delete(api: ApiClient, options: argparse.Namespace) -> None:
-    vhost, kind = _find(api, options)
-    api.delete("parameters", COMPONENTS[kind], vhost, options.name)
-    print_line(f"{kind} {options.name} deleted")
+    return run
 
 
 def _find(api: ApiClient, options: argparse.Namespace) -> tuple[str, str]:

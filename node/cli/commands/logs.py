@@ -5,7 +5,8 @@ from typing import Any
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_group
-from node.cli.output import print_line, show_json, show_list
+from node.cli.listing import show_fields
+from node.cli.output import print_line
 from node.system.logs import AREAS, LEVELS, PARAMETER
 
 _COLUMNS = {"AREA": "area", "LEVEL": "level", "DESCRIPTION": "description"}
@@ -39,10 +40,7 @@ def _list(api: ApiClient, options: argparse.Namespace) -> None:
         {"area": name, "level": levels.get(name), "description": area.description, "tells": area.description}
         for name, area in AREAS.items()
     ]
-    if options.json:
-        show_json(areas)
-    else:
-        show_list(areas, _COLUMNS, of="areas")
+    show_fields(options, areas, _COLUMNS, of="areas")
 
 
 def _set(api: ApiClient, options: argparse.Namespace) -> None:

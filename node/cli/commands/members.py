@@ -8,6 +8,7 @@ from node.cli.arguments import Commands, add_command, add_json, complete, count
 from node.cli.http_client import RequestError
 from node.cli.moves import describe_move, wait_for_moves
 from node.cli.output import Item, cell, print_line, print_note, show_json, table
+from node.cli.times import format_span
 
 
 def add_members(commands: Commands) -> None:
@@ -78,12 +79,7 @@ def _processes(member: Item) -> str:
 
 
 def _age(age_s: int | None) -> str:
-    if age_s is None:
-        return "none"
-    for unit, unit_s in (("days", 86_400), ("hours", 3600), ("minutes", 60)):
-        if age_s >= 2 * unit_s:
-            return f"{age_s // unit_s} {unit} ago"
-    return f"{age_s} s ago"
+    return "none" if age_s is None else f"{format_span(age_s, ('days', 'hours', 'minutes'))} ago"
 
 
 def _tolerance(cluster: Item) -> str:

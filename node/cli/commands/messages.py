@@ -38,9 +38,14 @@ def add_messages(commands: Commands) -> None:
     add_pairs(publish, "--header", "header of the message")
     add_pairs(publish, "--property", "property, such as priority=5 or content_type=text/plain")
     get = add_command(
-        commands, "get", _get, "show messages of a queue", "warren get orders --count 10", has_vhost=True
+        commands,
+        "get",
+        _get,
+        "show messages of a queue",
+        "warren get orders --count 10",
+        has_vhost=True,
+        of="queue",
     )
-    complete(get.add_argument("queue", help="name of the queue"), "queues")
     get.add_argument("--count", type=count, default=1, help="how many at most (1)")
     get.add_argument(
         "--ack", "--take", dest="ack", action="store_true", help="ack them, which removes them from the queue"
@@ -48,9 +53,8 @@ def add_messages(commands: Commands) -> None:
     add_json(get)
     consume = add_command(
         commands, "consume", _consume, "consume messages, until Ctrl-C", "warren consume orders",
-        has_vhost=True,
+        has_vhost=True, of="queue",
     )  # fmt: skip
-    complete(consume.add_argument("queue", help="name of the queue"), "queues")
     consume.add_argument("--count", type=count, help="end after this many")
 
 

@@ -4,14 +4,12 @@ import argparse
 import os
 import sys
 from base64 import b64encode
-from collections.abc import Iterator, Mapping
-from itertools import islice
 from typing import Any
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_list, count
 from node.cli.commands.mosquitto import add_import
-from node.cli.listing import chosen_columns
+from node.cli.listing import show_fields
 from node.cli.output import print_line, print_note, show_item, show_json, show_list
 
 PAGE_SIZE = 500
@@ -98,7 +96,7 @@ def _add_lists(group: Commands) -> None:
 
 def _sessions(api: ApiClient, options: argparse.Namespace) -> None:
     if options.client_id is None:
-        _show(options, _items(api, options, "sessions"), _SESSIONS, of="sessions")
+        show_fields(options, _items(api, options, "sessions"), _SESSIONS, of="sessions")
         return
     session = api.get("mqtt", "sessions", options.vhost or "/", options.client_id)
     if options.json:
@@ -115,31 +113,23 @@ def _sessions(api: ApiClient, options: argparse.Namespace) -> None:
 
 def _subscriptions(api: ApiClient, options: argparse.Namespace) -> None:
     columns = {"CLIENT ID": "client_id", **_OPTIONS}
-    _show(options, _items(api, options, "subscriptions"), columns, of="subscriptions")
+    show_fields(options, _items(api, options, "subscriptions"), columns, of="subscriptions")
 
 
 def _retained(api: ApiClient, options: argparse.Namespace) -> None:
     truncate = str(WHOLE_BYTES if options.json else PREVIEW_BYTES)
     items = _items(api, options, "retained", filter=options.filter, truncate=truncate)
-    _show(options, items, _RETAINED, of="retained messages")
+    show_fields(options, items, _RETAINED, of="retained messages")
 
 
-def _items(api: ApiClient, options: argparse.Namespace, collection: str, **query: str) -> Iterator[Any]:
-    cursor, size = "", str(min(options.count or PAGE_SIZE, PAGE_SIZE))
-    while cursor is not None:
+def _items(api: ApiClient, options: argparse.Namespace, collection: str, **query: str) -> list[Any]:
+    cursor: str | None = ""
+    items, size = list[Any](), str(min(options.count or PAGE_SIZE, PAGE_SIZE))
+    while cursor is not None and (options.count is None or len(items) < options.count):
         page = api.get("mqtt", collection, options.vhost or "/", count=size, cursor=cursor, **query)
-        yield from page["items"]
+        items += page["items"]
         cursor = page["next"]
-
-
-def _show(options: argparse.Namespace, items: Iterator[Any], columns: Mapping[str, str], *, of: str) -> None:
-    rows, columns = list(islice(items, options.count)), chosen_columns(options, columns)
-    if not options.json:
-        show_list(rows, columns, of=of)
-    elif options.columns:
-        show_json([{name: row[name] for name in columns.values() if name in row} for row in rows])
-    else:
-        show_json(rows)
+    return items[: options.count]
 
 
 def _publish(api: ApiClient, options: argparse.Namespace) -> None:

@@ -3,12 +3,17 @@
 import argparse
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, add_group, complete
+from node.cli.arguments import Commands, add_command, add_group, add_name
+from node.cli.changes import plain_change
 from node.cli.http_client import RequestError
 from node.cli.output import print_line
 
 _COLUMNS = {"USER": "user", "VHOST": "vhost", "CONFIGURE": "configure", "WRITE": "write", "READ": "read"}
 _TOPIC_COLUMNS = {"USER": "user", "VHOST": "vhost", "EXCHANGE": "exchange", "WRITE": "write", "READ": "read"}
+_CLEAR = plain_change("DELETE", "permissions/{scope}/{user}", "{user} may no longer use {scope}")
+_CLEAR_TOPICS = plain_change(
+    "DELETE", "topic-permissions/{scope}/{user}", "topic permissions of {user} cleared in {scope}"
+)
 
 
 def add_permissions(commands: Commands) -> None:
@@ -22,19 +27,17 @@ def add_permissions(commands: Commands) -> None:
     )
     set_ = add_command(
         group, "set", _set, "set which queues and exchanges a user may use, by patterns",
-        'warren permissions set anna --read ".*" --write "^orders"', has_vhost=True,
+        'warren permissions set anna --read ".*" --write "^orders"', has_vhost=True, of="user",
     )  # fmt: skip
-    complete(set_.add_argument("user", help="name of the user"), "users")
     set_.add_argument("--configure", metavar="PATTERN", help="may declare and delete these (none)")
     set_.add_argument("--write", metavar="PATTERN", help="may publish to these, and bind them (none)")
     set_.add_argument(
         "--read", metavar="PATTERN", help="may consume and purge these, and bind to them (none)"
     )
-    clear = add_command(
-        group, "clear", _clear, "revoke a user's access to a virtual host", "warren permissions clear anna",
-        has_vhost=True,
+    add_command(
+        group, "clear", _CLEAR, "revoke a user's access to a virtual host", "warren permissions clear anna",
+        has_vhost=True, of="user",
     )  # fmt: skip
-    complete(clear.add_argument("user", help="name of the user"), "users")
     _add_topics(commands)
 
 
@@ -45,15 +48,13 @@ def _add_topics(commands: Commands) -> None:
     )  # fmt: skip
     set_ = add_command(
         group, "set", _set_topic, "set which routing keys a user may use at a topic exchange",
-        'warren topic-permissions set anna amq.topic --write "^{username}[.]" --read ".*"', has_vhost=True,
+        'warren topic-permissions set anna amq.topic --write "^{username}[.]" --read ".*"', has_vhost=True, of="user",
     )  # fmt: skip
-    clear = add_command(
-        group, "clear", _clear_topics, "let a user use all routing keys again",
-        "warren topic-permissions clear anna", has_vhost=True,
+    add_command(
+        group, "clear", _CLEAR_TOPICS, "let a user use all routing keys again",
+        "warren topic-permissions clear anna", has_vhost=True, of="user",
     )  # fmt: skip
-    for parser in (set_, clear):
-        complete(parser.add_argument("user", help="name of the user"), "users")
-    complete(set_.add_argument("exchange", help="name of the exchange"), "exchanges")
+    add_name(set_, "exchange")
     set_.add_argument("--write", metavar="PATTERN", help="may publish with these keys (none)")
     set_.add_argument("--read", metavar="PATTERN", help="may bind with these keys (none)")
 
@@ -72,17 +73,7 @@ def _set(api: ApiClient, options: argparse.Namespace) -> None:
     print_line(f"permissions of {options.user} set in {options.vhost or '/'}")
 
 
-def _clear(api: ApiClient, options: argparse.Namespace) -> None:
-    api.delete("permissions", options.vhost or "/", options.user)
-    print_line(f"{options.user} may no longer use {options.vhost or '/'}")
-
-
 def _set_topic(api: ApiClient, options: argparse.Namespace) -> None:
     body = {"exchange": options.exchange, **_patterns(options, "write", "read")}
     api.put("topic-permissions", options.vhost or "/", options.user, body=body)
     print_line(f"topic permissions of {options.user} set for {options.exchange}")
-
-
-def _clear_topics(api: ApiClient, options: argparse.Namespace) -> None:
-    api.delete("topic-permissions", options.vhost or "/", options.user)
-    print_line(f"topic permissions of {options.user} cleared in {options.vhost or '/'}")

@@ -4,9 +4,8 @@ import argparse
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_group, add_pairs
-from node.cli.dry_run import add_dry_run, show_preview
+from node.cli.changes import add_dry_run, change
 from node.cli.listing import list_entities
-from node.cli.output import print_line
 
 _COLUMNS = {
     "POLICY": "name",
@@ -65,16 +64,8 @@ def _set(api: ApiClient, options: argparse.Namespace) -> None:
         "apply-to": options.apply_to,
         "priority": options.priority,
     }
-    if options.dry_run:
-        show_preview(api, "PUT", *_path(options), body=body)
-        return
-    api.put(*_path(options), body=body)
-    print_line(f"policy {options.policy} set")
+    change(api, options, "PUT", *_path(options), body=body, done=f"policy {options.policy} set")
 
 
 def _delete(api: ApiClient, options: argparse.Namespace) -> None:
-    if options.dry_run:
-        show_preview(api, "DELETE", *_path(options))
-        return
-    api.delete(*_path(options))
-    print_line(f"policy {options.policy} deleted")
+    change(api, options, "DELETE", *_path(options), done=f"policy {options.policy} deleted")

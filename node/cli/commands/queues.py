@@ -3,9 +3,10 @@
 import argparse
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, add_group, add_json, add_pairs, complete, count
-from node.cli.dry_run import add_dry_run, show_preview
-from node.cli.output import print_line, show_item, show_json, show_list
+from node.cli.arguments import Commands, add_command, add_group, add_json, add_pairs, count
+from node.cli.changes import add_dry_run, change, plain_change
+from node.cli.listing import show
+from node.cli.output import print_line, show_item, show_json
 from node.cli.times import format_moment
 
 _COLUMNS = {
@@ -31,6 +32,9 @@ _KEY_COLUMNS = {
     "CONNECTION": "holder.connection",
     "MESSAGE": "message_id",
 }
+_PAUSE = plain_change("PUT", "queues/{scope}/{queue}/pause", "queue {queue} paused")
+_RESUME = plain_change("DELETE", "queues/{scope}/{queue}/pause", "queue {queue} resumed")
+_PURGE = plain_change("DELETE", "queues/{scope}/{queue}/contents", "queue {queue} purged")
 
 
 def add_queues(commands: Commands) -> None:
@@ -49,41 +53,39 @@ def add_queues(commands: Commands) -> None:
     )
     declare.add_argument("--auto-delete", action="store_true", help="delete it after its last consumer")
     add_pairs(declare, "--argument", "argument of the queue, such as x-message-ttl=60000")
-    change = add_command(
+    change_ = add_command(
         group, "change", _change, "change arguments of a running queue",
-        "warren queues change orders x-max-length=1000 --dry-run", has_vhost=True,
+        "warren queues change orders x-max-length=1000 --dry-run", has_vhost=True, of="queue",
     )  # fmt: skip
-    _add_queue(change)
-    add_pairs(change, "arguments", "such as x-max-length=1000; null restores the declared value")
-    add_dry_run(change)
-    show = add_command(
-        group, "show", _show, "show all fields of a queue", "warren queues show orders", has_vhost=True
+    add_pairs(change_, "arguments", "such as x-max-length=1000; null restores the declared value")
+    add_dry_run(change_)
+    show_ = add_command(
+        group,
+        "show",
+        _show,
+        "show all fields of a queue",
+        "warren queues show orders",
+        has_vhost=True,
+        of="queue",
     )
-    _add_queue(show)
-    add_json(show)
+    add_json(show_)
     text = "list the busy keys of an ordered queue, the longest stuck first"
-    keys = add_command(group, "keys", _keys, text, "warren queues keys orders", has_vhost=True)
-    _add_queue(keys)
+    keys = add_command(group, "keys", _keys, text, "warren queues keys orders", has_vhost=True, of="queue")
     keys.add_argument("--count", type=count, default=50, help="how many, up to 500 (default: 50)")
     add_json(keys)
     delete = add_command(
         group, "delete", _delete, "delete a queue with its messages", "warren queues delete orders --if-empty",
-        has_vhost=True,
+        has_vhost=True, of="queue",
     )  # fmt: skip
-    _add_queue(delete)
     delete.add_argument("--if-empty", action="store_true", help="only if no message is in it")
     delete.add_argument("--if-unused", action="store_true", help="only if it has no consumer")
     pause = "pause delivery from a queue; its consumers stay connected"
-    _add_queue(add_command(group, "pause", _pause, pause, "warren queues pause orders", has_vhost=True))
+    add_command(group, "pause", _PAUSE, pause, "warren queues pause orders", has_vhost=True, of="queue")
     for word, text in (("resume", "resume delivery from a paused queue"), ("continue", "old name of resume")):
-        _add_queue(add_command(group, word, _resume, text, f"warren queues {word} orders", has_vhost=True))
+        add_command(group, word, _RESUME, text, f"warren queues {word} orders", has_vhost=True, of="queue")
     for parent, example in ((group, "warren queues purge orders"), (commands, "warren purge orders")):
         text = "remove all ready messages of a queue"
-        _add_queue(add_command(parent, "purge", _purge, text, example, has_vhost=True))
-
-
-def _add_queue(parser: argparse.ArgumentParser) -> None:
-    complete(parser.add_argument("queue", help="name of the queue"), "queues")
+        add_command(parent, "purge", _PURGE, text, example, has_vhost=True, of="queue")
 
 
 def _declare(api: ApiClient, options: argparse.Namespace) -> None:
@@ -98,21 +100,18 @@ def _declare(api: ApiClient, options: argparse.Namespace) -> None:
 
 def _change(api: ApiClient, options: argparse.Namespace) -> None:
     path, body = ("queues", options.vhost or "/", options.queue), {"arguments": dict(options.arguments)}
-    if options.dry_run:
-        show_preview(api, "PATCH", *path, body=body)
-        return
-    api.patch(*path, body=body)
-    print_line(f"queue {options.queue} changed")
+    change(api, options, "PATCH", *path, body=body, done=f"queue {options.queue} changed")
 
 
 def _keys(api: ApiClient, options: argparse.Namespace) -> None:
     keys = api.get("queues", options.vhost or "/", options.queue, "keys", count=str(options.count))
-    if options.json:
-        show_json(keys)
-    else:
-        show_list(
-            [key | {"since": format_moment(key["since_ms"])} for key in keys], _KEY_COLUMNS, of="busy keys"
-        )
+    show(
+        options,
+        keys,
+        _KEY_COLUMNS,
+        of="busy keys",
+        derived=lambda key: {"since": format_moment(key["since_ms"])},
+    )
 
 
 def _show(api: ApiClient, options: argparse.Namespace) -> None:
@@ -121,25 +120,7 @@ def _show(api: ApiClient, options: argparse.Namespace) -> None:
 
 
 def _delete(api: ApiClient, options: argparse.Namespace) -> None:
-    query = {}
-    if options.if_empty:
-        query["if-empty"] = "true"
-    if options.if_unused:
-        query["if-unused"] = "true"
+    conditions = {"if-empty": options.if_empty, "if-unused": options.if_unused}
+    query = {name: "true" for name, is_set in conditions.items() if is_set}
     api.delete("queues", options.vhost or "/", options.queue, **query)
     print_line(f"queue {options.queue} deleted")
-
-
-def _pause(api: ApiClient, options: argparse.Namespace) -> None:
-    api.put("queues", options.vhost or "/", options.queue, "pause", body=None)
-    print_line(f"queue {options.queue} paused")
-
-
-def _resume(api: ApiClient, options: argparse.Namespace) -> None:
-    api.delete("queues", options.vhost or "/", options.queue, "pause")
-    print_line(f"queue {options.queue} resumed")
-
-
-def _purge(api: ApiClient, options: argparse.Namespace) -> None:
-    api.delete("queues", options.vhost or "/", options.queue, "contents")
-    print_line(f"queue {options.queue} purged")

@@ -10,7 +10,6 @@ from node.cli.arguments import Commands, add_command
 from node.cli.http_client import RequestError
 from node.cli.output import print_line, print_note, show_list
 
-POLL_S = 0.25
 REMINDER_S = 10.0
 """Progress is printed when it changes, and at least so often."""
 
@@ -127,11 +126,11 @@ def _is_confirmed() -> bool:
 
 def _await_service(api: ApiClient) -> dict[str, Any]:
     shown, shown_s = "", 0.0
-    while True:
-        progress: dict[str, Any] = api.get("cluster", "recovery")
+    progress: dict[str, Any]
+    for progress in api.poll("cluster", "recovery", report=print_line):
         count = progress["group_count"]
         if not any(progress["waiting"].values()):
-            return progress
+            break
         line = ", ".join(
             f"{name} serves {count - len(groups)} of {count} groups"
             for name, groups in progress["waiting"].items()
@@ -139,7 +138,8 @@ def _await_service(api: ApiClient) -> dict[str, Any]:
         if line != shown or time.monotonic() - shown_s >= REMINDER_S:
             print_line(line if line != shown else f"{line}; if this stays so, interrupt and run it again")
             shown, shown_s = line, time.monotonic()
-        time.sleep(POLL_S)
+
+    return progress
 
 
 def _show_outcome(plan: dict[str, Any], outcome: dict[str, Any]) -> None:

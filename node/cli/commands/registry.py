@@ -39,4 +39,4 @@ COMMANDS = (
 def add_commands(parser: argparse.ArgumentParser, commands: Commands) -> None:
     for add in COMMANDS:
         add(commands)
-    parser.set_defaults(url=None, vhost=None, json=False, columns=None)
+    parser.set_defaults(url=None, vhost=None, json=False, columns=None, dry_run=False)

@@ -1,19 +1,14 @@
 """`warren replay`: deliver acknowledged messages again, or drop them."""
 
 import argparse
-import time
-from typing import Any, Final
+from typing import Any
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_json, complete
-from node.cli.http_client import RequestError, Unavailable
-from node.cli.output import print_line, print_note, show_json
+from node.cli.http_client import RequestError
+from node.cli.output import counted, print_line, print_note, show_json
 from node.cli.progress_line import ProgressLine
 from node.cli.times import MOMENT_HELP, format_moment, moment_ms
-
-POLL_S: Final = 0.5
-UNANSWERED_MAX: Final = 20
-"""So many polls in a row may fail, as they do during a failover."""
 
 
 def add_replay(commands: Commands) -> None:
@@ -75,9 +70,8 @@ def _start(api: ApiClient, path: tuple[str, ...], options: argparse.Namespace) -
     else:
         until = "now" if options.until is None else format_moment(min(options.until, moment_ms("now")))
         verb = "would replay" if options.dry_run else "replaying"
-        print_line(
-            f"{verb} {_messages(answer['messages'])}, acknowledged from {format_moment(options.since)} to {until}"
-        )
+        messages = counted(answer["messages"], "message")
+        print_line(f"{verb} {messages}, acknowledged from {format_moment(options.since)} to {until}")
     if options.wait and answer["messages"]:
         _wait(api, path)
 
@@ -95,41 +89,35 @@ def _drop(api: ApiClient, queue: tuple[str, ...], options: argparse.Namespace) -
     if options.json:
         show_json(answer)
     else:
-        print_line(f"{'would drop' if options.dry_run else 'dropped'} {_messages(answer['deleted'])}")
+        print_line(
+            f"{'would drop' if options.dry_run else 'dropped'} {counted(answer['deleted'], 'message')}"
+        )
 
 
 def _wait(api: ApiClient, path: tuple[str, ...]) -> None:
-    remaining, unanswered = 0, 0
+    remaining = 0
     with ProgressLine() as progress:
-        while True:
-            try:
-                replay, unanswered = api.get(*path)["replay"], 0
-            except Unavailable:
-                if (unanswered := unanswered + 1) > UNANSWERED_MAX:
-                    raise
+        for retained in api.poll(*path, report=progress.note):
+            replay = retained["replay"]
+            if replay is None or replay["state"] == "done":
+                return
+            if replay["state"] == "cancelled":
+                raise RequestError(
+                    f"the replay was cancelled with {counted(replay['remaining'], 'message')} left"
+                )
+            if replay["remaining"] > remaining:
+                progress.begin("replay", replay["remaining"])
+                progress.note("waiting for the consumers; the replay goes on if you interrupt this")
             else:
-                if replay is None or replay["state"] == "done":
-                    return
-                if replay["state"] == "cancelled":
-                    raise RequestError(f"the replay was cancelled with {_messages(replay['remaining'])} left")
-                if replay["remaining"] > remaining:
-                    progress.begin("replay", replay["remaining"])
-                    progress.note("waiting for the consumers; the replay goes on if you interrupt this")
-                else:
-                    progress.advance(remaining - replay["remaining"])
-                remaining = replay["remaining"]
-            time.sleep(POLL_S)
+                progress.advance(remaining - replay["remaining"])
+            remaining = replay["remaining"]
 
 
 def _show(retained: Any) -> None:
     since = f", acknowledged since {format_moment(retained['oldest_ms'])}" if retained["messages"] else ""
-    print_line(f"{_messages(retained['messages'])} retained{since}")
+    print_line(f"{counted(retained['messages'], 'message')} retained{since}")
     if replay := retained["replay"]:
         print_line(
             f"replay {replay['state']}: {replay['total'] - replay['remaining']:,} of {replay['total']:,} delivered,"
             f" started by {replay['by']} at {format_moment(replay['started_ms'])}"
         )
-
-
-def _messages(count: int) -> str:
-    return f"{count:,} message{'' if count == 1 else 's'}"

@@ -1,12 +1,21 @@
 """`warren streams`: list, declare and truncate streams, and manage the offsets of their named readers."""
 
 import argparse
-from typing import Any
 
-from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, Run, add_command, add_group, add_list, complete, count, offset
-from node.cli.listing import chosen_columns
-from node.cli.output import print_line, show_json, show_list
+from node.cli.api_client import ApiClient, given
+from node.cli.arguments import (
+    Commands,
+    Run,
+    add_command,
+    add_group,
+    add_list,
+    add_name,
+    count,
+    offset,
+)
+from node.cli.changes import plain_change
+from node.cli.listing import chosen_columns, show
+from node.cli.output import Item, counted, print_line
 from node.cli.times import MOMENT_HELP, format_moment, moment_ms
 
 _COLUMNS = {
@@ -29,6 +38,9 @@ _READER_COLUMNS = {
     "ATTACHED": "attached",
     "UPDATED": "updated",
 }
+_DELETE_OFFSET = plain_change(
+    "DELETE", "queues/{scope}/{stream}/readers/{reader}", "offset of reader {reader} deleted from {stream}"
+)
 
 
 def add_streams(commands: Commands) -> None:
@@ -40,10 +52,12 @@ def add_streams(commands: Commands) -> None:
     declare.add_argument("--max-bytes", type=count, metavar="BYTES", help="how much it keeps")
 
     text = "list the named readers of a stream, with their lag"
-    _add_stream(add_list(group, "readers", _readers, text, "warren streams readers events", has_vhost=True))
+    add_name(
+        add_list(group, "readers", _readers, text, "warren streams readers events", has_vhost=True), "stream"
+    )
 
     seek = _add(group, "set-offset", _set_offset, "set where a named reader goes on", "billing --since 2h")
-    delete = _add(group, "delete-offset", _delete_offset, "forget a named reader", "billing")
+    delete = _add(group, "delete-offset", _DELETE_OFFSET, "forget a named reader", "billing")
     for parser in (seek, delete):
         parser.add_argument("reader", help="its x-stream-consumer; it must not be attached")
     place = seek.add_mutually_exclusive_group(required=True)
@@ -59,13 +73,9 @@ def add_streams(commands: Commands) -> None:
 
 
 def _add(group: Commands, word: str, run: Run, text: str, example: str) -> argparse.ArgumentParser:
-    parser = add_command(group, word, run, text, f"warren streams {word} events {example}", has_vhost=True)
-    _add_stream(parser)
-    return parser
-
-
-def _add_stream(parser: argparse.ArgumentParser) -> None:
-    complete(parser.add_argument("stream", help="name of the stream"), "queues")
+    return add_command(
+        group, word, run, text, f"warren streams {word} events {example}", has_vhost=True, of="stream"
+    )
 
 
 def _place(text: str) -> int | str:
@@ -77,14 +87,13 @@ def _list(api: ApiClient, options: argparse.Namespace) -> None:
         "queues", *[options.vhost] if options.vhost else [], only="stream", **_query(options, "type")
     )
     queues = [each for each in queues if each["type"] == "stream"]  # an older release ignores `only`
-    if options.json:
-        show_json(queues)
-        return
-    for queue in queues:
-        for column, field in (("oldest", "first_at_ms"), ("newest", "last_at_ms")):
-            at_ms = queue.get("stream", {}).get(field)
-            queue[column] = at_ms and format_moment(at_ms)
-    show_list(queues, chosen_columns(options, _COLUMNS), of="streams")
+    show(options, queues, _COLUMNS, of="streams", derived=_times)
+
+
+def _times(queue: Item) -> Item:
+    fields = {"oldest": "first_at_ms", "newest": "last_at_ms"}
+    times_ms = {column: queue.get("stream", {}).get(field) for column, field in fields.items()}
+    return {column: at_ms and format_moment(at_ms) for column, at_ms in times_ms.items()}
 
 
 def _declare(api: ApiClient, options: argparse.Namespace) -> None:
@@ -93,34 +102,31 @@ def _declare(api: ApiClient, options: argparse.Namespace) -> None:
         "x-max-age": options.max_age,
         "x-max-length-bytes": options.max_bytes,
     }
-    is_new = api.put(*_path(options), body={"durable": True, "arguments": _given(arguments)})
+    is_new = api.put(*_path(options), body={"durable": True, "arguments": given(arguments)})
     print_line(f"stream {options.stream} {'declared' if is_new else 'was there already'}")
 
 
 def _readers(api: ApiClient, options: argparse.Namespace) -> None:
     readers = api.get(*_path(options), "readers", **_query(options))
-    if options.json:
-        show_json(readers)
-        return
-    rows = [reader | {"updated": format_moment(reader["updated_at_ms"])} for reader in readers]
-    show_list(rows, chosen_columns(options, _READER_COLUMNS), of="named readers")
+    show(
+        options,
+        readers,
+        _READER_COLUMNS,
+        of="named readers",
+        derived=lambda reader: {"updated": format_moment(reader["updated_at_ms"])},
+    )
 
 
 def _set_offset(api: ApiClient, options: argparse.Namespace) -> None:
-    body = _given({"offset": options.offset, "since_ms": options.since})
+    body = given({"offset": options.offset, "since_ms": options.since})
     stored = api.replace(*_path(options), "readers", options.reader, body=body)["offset"]
     print_line(f"reader {options.reader} of {options.stream} goes on at offset {stored}")
 
 
-def _delete_offset(api: ApiClient, options: argparse.Namespace) -> None:
-    api.delete(*_path(options), "readers", options.reader)
-    print_line(f"offset of reader {options.reader} deleted from {options.stream}")
-
-
 def _truncate(api: ApiClient, options: argparse.Namespace) -> None:
-    body = _given({"before_offset": options.before_offset, "before_ms": options.before})
+    body = given({"before_offset": options.before_offset, "before_ms": options.before})
     deleted = api.post(*_path(options), "truncate", body=body)["deleted"]
-    print_line(f"{deleted} {'message' if deleted == 1 else 'messages'} deleted from {options.stream}")
+    print_line(f"{counted(deleted, 'message', 'd')} deleted from {options.stream}")
 
 
 def _path(options: argparse.Namespace) -> tuple[str, str, str]:
@@ -133,7 +139,3 @@ def _query(options: argparse.Namespace, *needed: str) -> dict[str, str]:
         if options.json and options.columns
         else {}
     )
-
-
-def _given(fields: dict[str, Any]) -> dict[str, Any]:
-    return {name: value for name, value in fields.items() if value is not None}

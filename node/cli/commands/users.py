@@ -6,7 +6,7 @@ from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from getpass import getpass
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, add_group, complete
+from node.cli.arguments import Commands, add_command, add_group
 from node.cli.http_client import RequestError
 from node.cli.output import print_line, print_note
 from node.config.textfile import TextError, decode
@@ -27,9 +27,8 @@ def add_users(commands: Commands) -> None:
     add.add_argument("user", help="name of the user")
     change = add_command(
         group, "change", _change, "give a user a new password; or with --tag, other tags",
-        "warren users change anna --tag monitoring --tag policymaker",
+        "warren users change anna --tag monitoring --tag policymaker", of="user",
     )  # fmt: skip
-    complete(change.add_argument("user", help="name of the user"), "users")
     tags = f"{', '.join(TAGS)}; may be repeated"
     add.add_argument("--tag", action="append", default=[], help=tags)
     change.add_argument("--tag", action="append", help=f"{tags}; the user keeps no others, and with '' none")
@@ -37,8 +36,7 @@ def add_users(commands: Commands) -> None:
         parser.add_argument(
             "--password", help="the password; others on this machine can see it while the command runs"
         )
-    delete = add_command(group, "delete", _delete, "delete a user", "warren users delete anna")
-    complete(delete.add_argument("user", help="name of the user"), "users")
+    add_command(group, "delete", _delete, "delete a user", "warren users delete anna", of="user")
 
 
 def _add(api: ApiClient, options: argparse.Namespace) -> None:

@@ -10,6 +10,7 @@ from node.cli.dev.child import READY_S_MAX, Child
 from node.cli.dev.directory import HOST
 from node.cli.dev.optional_ports import OPTIONAL_PORTS
 from node.cli.http_client import Target, send_request
+from node.cli.output import counted
 from node.config.settings import Config
 
 
@@ -28,9 +29,8 @@ def serve_line(child: Child) -> str:
 
 def welcome(children: list[Child], took_s: float) -> str:
     first, last = children[0].config, children[-1].config
-    nodes = "1 node" if len(children) == 1 else f"{len(children)} nodes"
     lines = [
-        f"ready    {nodes} after {took_s:.1f} s, data in {first.data.parent}",
+        f"ready    {counted(len(children), 'node')} after {took_s:.1f} s, data in {first.data.parent}",
         "",
         "connect  "
         + "\n         ".join(f"{amqp_url(child.config)}  {child.config.name}" for child in children),

@@ -240,7 +240,7 @@ class Migration:
         def change(name: Name) -> None:
             arguments = {f"x-{key}": value for key, value in wanted[name].items()}
             with suppress(NotFound):
-                self._warren.api.patch("queues", *name, body={"arguments": arguments})
+                self._warren.api.change("PATCH", "queues", *name, body={"arguments": arguments})
 
         with ThreadPoolExecutor(CHANGES_AT_ONCE) as pool:
             list(pool.map(change, wanted))

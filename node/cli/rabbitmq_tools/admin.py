@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from node.cli.api_client import fill_path
 from node.cli.http_client import Target
 from node.cli.output import find, printable
 from node.cli.rabbitmq_tools.api import Api, Failure, Refused, local_target, parse_json, split_options
@@ -153,7 +154,7 @@ def _request(api: Api, verb: str, noun: str, fields: dict[str, str], options: di
     values = {"vhost": options.get("vhost", "/"), "destination_type": "queue", "exchange": "amq.default"}
     values |= {key: value for key, value in fields.items() if value}
     try:
-        path = [each.format_map(values) for each in kind.path.split("/")]
+        path = fill_path(kind.path, values)
         keys = [*kind.needed.split(), *(key for key in kind.optional.split() if key in fields)]
         body = {key: fields[key] for key in keys} if verb in ("declare", noun) else {}
     except KeyError as error:

@@ -5,9 +5,8 @@ import os
 import sys
 from pathlib import Path
 from typing import Any, NamedTuple
-from urllib.parse import quote, urlencode
 
-from node.cli.api_client import URL_VARIABLE, ApiClient
+from node.cli.api_client import URL_VARIABLE, ApiClient, encode_path
 from node.cli.http_client import Target, send_request
 from node.cli.output import print_warnings, printable
 from node.cli.split_definitions import split_definitions
@@ -65,8 +64,7 @@ class Api(NamedTuple):
 
     def call(self, method: str, *path: str, body: object = None, **query: str) -> Any:
         """Returns the parsed answer. Raises Refused, or Unavailable."""
-        where = "/api/" + "/".join(quote(each, safe="", errors="surrogateescape") for each in path)
-        where += f"?{urlencode(query, safe=',')}" if query else ""
+        where = encode_path(path, query, safe=",")
         data = None if body is None else json.dumps(body).encode()
         headers = {"Content-Type": "application/json"}
         response = send_request(self.target, method, where, timeout_s=TIMEOUT_S, body=data, headers=headers)
@@ -88,6 +86,12 @@ class Api(NamedTuple):
             if error.status != 404:
                 raise
             return None
+
+    def require(self, *path: str, absent: str, code: int) -> Any:
+        """Fails with the text `absent` and this exit code if there is no such thing."""
+        if (found := self.find(*path)) is None:
+            raise Failure(absent, code)
+        return found
 
     def accepts(self, user: str, password: str) -> bool:
         """Whether a login is right, also one of a user without tags."""

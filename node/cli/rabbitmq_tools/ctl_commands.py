@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
+from node.cli.api_client import fill_path
 from node.cli.rabbitmq_tools.api import (
     BAD_DATA,
     NO_USER,
@@ -32,13 +33,18 @@ def _request(method: str, path: str, *keys: str, absent: str = "") -> Action:
     """One request with these values as its body. Deleting what is not there fails only with the text `absent`."""
 
     def run(api: Api, values: Values) -> None:
-        if "{user}" in path and api.find("users", values["user"]) is None:
-            raise Failure(f"User {values['user']} does not exist", NO_USER)
-        if "{vhost}" in path and api.find("vhosts", values["vhost"]) is None:
-            raise Failure(f"Virtual host {values['vhost']} does not exist", UNAVAILABLE)
+        if "{user}" in path:
+            api.require("users", values["user"], absent=f"User {values['user']} does not exist", code=NO_USER)
+        if "{vhost}" in path:
+            api.require(
+                "vhosts",
+                values["vhost"],
+                absent=f"Virtual host {values['vhost']} does not exist",
+                code=UNAVAILABLE,
+            )
         body = {key.replace("_", "-"): _typed(key, values[key]) for key in keys}
         try:
-            api.call(method, *[each.format_map(values) for each in path.split("/")], body=body or None)
+            api.call(method, *fill_path(path, values), body=body or None)
         except Refused as error:
             if error.status != 404 or method != "DELETE":
                 raise
@@ -53,9 +59,9 @@ def _typed(key: str, text: str) -> Any:
 
 
 def _user(api: Api, values: Values) -> Any:
-    if (user := api.find("users", values["user"])) is None:
-        raise Failure(f'User "{values["user"]}" does not exist', NO_USER)
-    return user
+    return api.require(
+        "users", values["user"], absent=f'User "{values["user"]}" does not exist', code=NO_USER
+    )
 
 
 def _add_user(api: Api, values: Values) -> str:
@@ -97,8 +103,9 @@ def _add_vhost(api: Api, values: Values) -> None:
 
 
 def _delete_vhost(api: Api, values: Values) -> None:
-    if api.find("vhosts", values["name"]) is None:
-        raise Failure(f"Virtual host '{values['name']}' does not exist", BAD_DATA)
+    api.require(
+        "vhosts", values["name"], absent=f"Virtual host '{values['name']}' does not exist", code=BAD_DATA
+    )
     api.call("DELETE", "vhosts", values["name"])
 
 
@@ -131,15 +138,13 @@ def _set_limits(scope: str) -> Action:
 
 def _purge_queue(api: Api, values: Values) -> None:
     path = ("queues", values["vhost"], values["queue"])
-    if api.find(*path) is None:
-        raise Failure("Object (queue, stream, exchange, etc) was not found", BAD_DATA)
+    api.require(*path, absent="Object (queue, stream, exchange, etc) was not found", code=BAD_DATA)
     api.call("DELETE", *path, "contents")
 
 
 def _delete_queue(api: Api, values: Values) -> str:
     path = ("queues", values["vhost"], values["queue"])
-    if (queue := api.find(*path)) is None:
-        raise Failure("No such queue was found", USAGE)
+    queue = api.require(*path, absent="No such queue was found", code=USAGE)
     query = {key.replace("_", "-"): "true" for key in ("if_empty", "if_unused") if values[key]}
     api.call("DELETE", *path, **query)
     return f"Queue was successfully deleted with {queue.get('messages_ready', 0)} ready messages"
@@ -148,8 +153,14 @@ def _delete_queue(api: Api, values: Values) -> str:
 def _control_shovel(*action: str) -> Action:
     def run(api: Api, values: Values) -> None:
         vhost, name = values["vhost"], values["name"]
-        if api.find("parameters", "shovel", vhost, name) is None:
-            raise Failure(f"Shovel '{name}' was not found in virtual host '{vhost}'", UNAVAILABLE)
+        api.require(
+            "parameters",
+            "shovel",
+            vhost,
+            name,
+            absent=f"Shovel '{name}' was not found in virtual host '{vhost}'",
+            code=UNAVAILABLE,
+        )
         api.call("DELETE", "shovels", "vhost", vhost, name, *action)
 
     return run

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
+from node.cli.api_client import fill_path
 from node.cli.output import find, print_line, printable
 from node.cli.rabbitmq_tools.api import BAD_DATA, NO_USER, USAGE, Api, Failure
 
@@ -104,7 +105,7 @@ def show_list(api: Api, table: Table, words: list[str], options: Mapping[str, st
     if form != "json" and not options.keys() & {"quiet", "silent"}:
         for line in table.banner.split("\n"):
             print_line(line.format_map(values))
-    items = api.find(*[each.format_map(values) for each in table.path.split("/")])
+    items = api.find(*fill_path(table.path, values))
     if items is None and "user" in values:
         raise Failure(f'{{:no_such_user, "{values["user"]}"}}', NO_USER)
     if items is None:
