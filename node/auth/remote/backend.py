@@ -1,6 +1,7 @@
 """What a node needs of a server that decides logins and permissions."""
 
 import ssl
+from collections.abc import Mapping
 from contextlib import nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -64,6 +65,19 @@ class Backend(Protocol):
     async def decide(self, account: Account, question: Question, *, address: str, client_id: str) -> bool: ...
 
     async def close(self) -> None: ...
+
+
+def question_fields(
+    question: Question, own: Mapping[str, str], *, user: str, client_id: str
+) -> dict[str, str]:
+    """A question under the names that RabbitMQ gives all its backends. `own` are those of one backend."""
+    kind, vhost, name, action, routing_key = question
+    who, client = {"username": user, "vhost": vhost}, {"client_id": client_id} if client_id else {}
+    resource = {} if kind == "vhost" else {"resource": kind, "name": name, "permission": action}
+    if kind != "topic":
+        return {**who, **resource, **own, **client}
+    variables = {f"variable_map.{each}": value for each, value in (client | who).items()}
+    return {**who, **resource, **own, "routing_key": routing_key, **variables}
 
 
 def client_context(

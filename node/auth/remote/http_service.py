@@ -8,7 +8,7 @@ import aiohttp
 from yarl import URL
 
 from cluster.rate_limited_log import RateLimitedLog
-from node.auth.remote.backend import Account, Login, Unavailable, client_context
+from node.auth.remote.backend import Account, Login, Unavailable, client_context, question_fields
 from node.config.settings import Config
 from node.session.access.remote_grant import Question
 
@@ -59,20 +59,9 @@ class HttpService:
         return None if tags is None else Account(login.user, tuple(tags))
 
     async def decide(self, account: Account, question: Question, *, address: str, client_id: str) -> bool:
-        kind, vhost, name, action, routing_key = question
-        fields = {"username": account.user, "vhost": vhost}
-        fields |= (
-            {"ip": address} if kind == "vhost" else {"resource": kind, "name": name, "permission": action}
-        )
-        fields["tags"] = " ".join(account.tags)
-        client = {"client_id": client_id} if client_id else {}
-        if kind == "topic":
-            variables = client | {"username": account.user, "vhost": vhost}
-            fields["routing_key"] = routing_key
-            fields |= {f"variable_map.{each}": value for each, value in variables.items()}
-        else:
-            fields |= client
-        return await self._ask(kind if kind in self._urls else "resource", fields) == []
+        own = ({"ip": address} if question.kind == "vhost" else {}) | {"tags": " ".join(account.tags)}
+        fields = question_fields(question, own, user=account.user, client_id=client_id)
+        return await self._ask(question.kind if question.kind in self._urls else "resource", fields) == []
 
     async def _ask(self, path: str, fields: dict[str, str]) -> list[str] | None:
         """The words after `allow`; None: refused. What is neither a yes nor a failure of the server is a no."""

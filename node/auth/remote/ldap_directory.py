@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from typing import Final, TypeVar
 
-from node.auth.remote.backend import Account, Login, Unavailable, client_context
+from node.auth.remote.backend import Account, Login, Unavailable, client_context, question_fields
 from node.auth.remote.ldap_connection import (
     ANONYMOUS,
     Bind,
@@ -76,22 +76,12 @@ class LdapDirectory:
         return await self._in_thread(lambda connection: self._log_in(connection, login))
 
     async def decide(self, account: Account, question: Question, *, address: str, client_id: str) -> bool:  # noqa: ARG002
-        kind, vhost, name, action, routing_key = question
-        variables = variables_of(account.user) | {"user_dn": account.dn, "vhost": vhost}
-        client = {"client_id": client_id} if client_id else {}
-        if kind != "vhost":
-            variables |= {"resource": kind, "name": name, "permission": action}
-        if kind == "topic":
-            named = client | {"username": account.user, "vhost": vhost}
-            variables |= {"routing_key": routing_key} | {
-                f"variable_map.{each}": named[each] for each in named
-            }
-        else:
-            variables |= client
+        own = variables_of(account.user) | {"user_dn": account.dn}
+        variables = question_fields(question, own, user=account.user, client_id=client_id)
 
         def decide(connection: LdapConnection) -> bool:
             connection.use(self._query_bind or (Bind(*account.bind) if account.bind else ANONYMOUS))
-            return is_true(self._queries[kind], Context(connection, variables, self._group_base))
+            return is_true(self._queries[question.kind], Context(connection, variables, self._group_base))
 
         return bool(await self._in_thread(decide))
 
