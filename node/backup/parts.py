@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 from cluster.types import Entry
 from node.backup.errors import Damaged
-from node.backup.manifest import Part
+from node.backup.manifest import Group, Part
 from node.backup.targets.target import Target
 
 PART_BYTES = 8 << 20
@@ -125,3 +125,14 @@ class PartReader:
     def _records(self, part: Part) -> bytes:
         data = self.read(part)
         return zlib.decompress(data) if part.compression == "zlib" else data
+
+
+def live_entries(reader: PartReader, group: Group) -> Iterator[Entry]:
+    """The live entries of a group that were not lost, without the consumed ones in their parts. Raises Damaged."""
+    stored, lost = reader.entries(group.entries), set(group.lost)
+    for index in reader.indexes(group.live):
+        if index not in lost:
+            entry = next((each for each in stored if each.index >= index), None)
+            if entry is None or entry.index != index:
+                raise Damaged(f"no file has the log entry {index}, which {group.live[0].name} lists")
+            yield entry

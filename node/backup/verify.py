@@ -7,9 +7,8 @@ from cluster.replication.checkpoint import GroupState, restore
 from cluster.types import METADATA_GROUP
 from node.backup.errors import BackupError, Damaged
 from node.backup.manifest import Group, Manifest
-from node.backup.parts import PartReader
+from node.backup.parts import PartReader, live_entries
 from node.backup.progress import Progress
-from node.backup.reading import live_entries
 from node.backup.targets.target import Target
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues.machine import QueueMachine

@@ -7,8 +7,7 @@ from cluster.backup.stream import Position
 from node.backup.catalog import LATEST, Catalog
 from node.backup.errors import BackupError, Damaged
 from node.backup.manifest import Group, Manifest
-from node.backup.parts import PartReader
-from node.backup.reading import live_entries
+from node.backup.parts import PartReader, live_entries
 from node.backup.verify import Contents, verify
 from node.cli.backups import describe_damage, describe_doubt, open_noting, warn_of_lost, warn_of_unfinished
 from node.cli.output import print_line

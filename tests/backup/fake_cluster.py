@@ -8,8 +8,7 @@ from cluster.backup.stream import Entries, Header, Live, Lost, Position, Record,
 from cluster.types import Entry
 from node.backup.catalog import Catalog
 from node.backup.manifest import Manifest
-from node.backup.parts import PartReader
-from node.backup.reading import live_entries
+from node.backup.parts import PartReader, live_entries
 from node.backup.take import take_backup
 from node.backup.targets.target import Target
 

@@ -92,7 +92,7 @@ def _refuse_web_page(response_dict: dict[str, Any] | None, **_: object) -> None:
 
 @contextlib.contextmanager
 def explained(address: str) -> Iterator[None]:
-    """Raises BackupError, Transient or Retained for whatever a request about `address` raises."""
+    """Raises BackupError, Transient or ObjectLocked for whatever a request about `address` raises."""
     try:
         yield
     except ClientError as error:

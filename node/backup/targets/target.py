@@ -35,7 +35,7 @@ class Target(Protocol):
         """Create a file, atomically and durably."""
 
     def delete(self, name: str) -> None:
-        """Delete a file durably, if it exists. Raises Retained."""
+        """Delete a file durably, if it exists. Raises ObjectLocked."""
 
     def lock(self) -> AbstractContextManager[Callable[[], None]]:
         """Keep other writers out, or raise BackupError. Gives a function that raises it if the lock was lost."""
