@@ -4,8 +4,9 @@ The dataclasses are the JSON of `/status`, field by field: adding a field is fre
 All calls come from the event loop and must not block.
 """
 
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Literal, NamedTuple, Protocol
+from typing import Any, Literal, NamedTuple, Protocol
 
 from cluster.replication.histogram import Histogram
 from node.session.access.remote_grant import RemoteGrant
@@ -175,29 +176,40 @@ class NodeStatus:
     warnings: list[WarningStatus] = field(default_factory=list)
 
 
+Samples = list[tuple[dict[str, str], float]]
+"""Pairs of labels and value."""
+
+
 @dataclass(slots=True, frozen=True)
 class Metric:
-    """A metric that is not derived from the status.
-
-    Args:
-        name: without the prefix `warren_`; a counter gets "_total" appended.
-        samples: pairs of labels and value.
-        histogram_ms: of a histogram, which has no samples; it is exported in seconds.
-    """
+    """A metric of a node. Its `name` lacks the prefix, such as `warren_`; a counter gets "_total" appended."""
 
     name: str
     help: str
-    kind: Literal["counter", "gauge", "histogram"]
-    samples: list[tuple[dict[str, str], float]]
-    histogram_ms: Histogram | None = None
+    kind: Literal["counter", "gauge"]
+    samples: Samples
 
     @classmethod
-    def counter(cls, name: str, text: str, value: int) -> "Metric":
-        return cls(name, text, "counter", [({}, float(value))])
+    def counter(cls, name: str, text: str, value: float | Samples) -> "Metric":
+        return cls(name, text, "counter", value if isinstance(value, list) else [({}, value)])
 
     @classmethod
-    def gauge(cls, name: str, text: str, value: int) -> "Metric":
-        return cls(name, text, "gauge", [({}, float(value))])
+    def gauge(cls, name: str, text: str, value: float | Samples) -> "Metric":
+        return cls(name, text, "gauge", value if isinstance(value, list) else [({}, value)])
+
+
+class HistogramMetric(NamedTuple):
+    """`scale` multiplies the bounds and the sum, such as 0.001 for milliseconds to seconds."""
+
+    name: str
+    help: str
+    observed: Histogram
+    scale: float = 1.0
+
+
+def by_label(label: str, values: Mapping[Any, float]) -> Samples:
+    """One sample for each key, which is the value of its label."""
+    return [({label: str(key)}, value) for key, value in values.items()]
 
 
 class StatusSource(Protocol):
@@ -224,7 +236,7 @@ class StatusSource(Protocol):
     def unstoppable_reason(self) -> str | None:
         """None if this node may stop: the others keep a quorum without it, or have none with it either."""
 
-    def metrics(self) -> list[Metric]:
+    def metrics(self) -> Sequence[Metric | HistogramMetric]:
         """Counters and gauges of the node's parts."""
 
     async def identify(self, user: str, password: str, address: str) -> Identity | str:

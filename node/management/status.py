@@ -24,6 +24,7 @@ from node.management.api.responses.sorting import sorted_cooperatively
 from node.management.health import ClusterHealth
 from node.management.interfaces import (
     AlarmStatus,
+    HistogramMetric,
     Metric,
     NodeStatus,
     QueueStatus,
@@ -253,7 +254,7 @@ class CoreStatus:
     def unstoppable_reason(self) -> str | None:
         return self._health.unstoppable_reason()
 
-    def metrics(self) -> list[Metric]:
+    def metrics(self) -> list[Metric | HistogramMetric]:
         return self._metrics.collect()
 
     async def identify(self, user: str, password: str, address: str) -> Identity | str:

@@ -1,11 +1,14 @@
-"""Warren's metrics that are not derived from `/status`: memory, replication, protocols and latencies."""
+"""Warren's metrics of a node: those of its status, memory, replication, protocols and latencies."""
 
 import sys
+from collections.abc import Callable
 
+from cluster.membership.moves import MoveKind
 from cluster.replication.histogram import LATENCIES_MS, Histogram
+from cluster.roster import State
 from cluster.types import METADATA_GROUP
 from node.core import NodeCore
-from node.management.interfaces import Metric
+from node.management.interfaces import HistogramMetric, Metric, NodeStatus, Samples, ShardStatus, by_label
 from node.management.protocol_stats import PROTOCOL_STATS
 
 
@@ -15,12 +18,12 @@ class CoreMetrics:
         self._flushes_ms = flushes_ms
         self._confirms, self._commits = _Cumulative(), _Cumulative()
 
-    def collect(self) -> list[Metric]:
+    def collect(self) -> list[Metric | HistogramMetric]:
         core = self._core
         of_protocols = [metric for protocol in PROTOCOL_STATS for metric in protocol.metrics(core)]
         return [*_node(core), *_replication(core), *_relay(core), *of_protocols, *self._latencies()]
 
-    def _latencies(self) -> list[Metric]:
+    def _latencies(self) -> list[HistogramMetric]:
         host = self._core.host
         confirms = self._confirms.sum(
             [handle.answers.histogram for gid, handle in host.handles.items() if gid != METADATA_GROUP]
@@ -33,7 +36,7 @@ class CoreMetrics:
             ("commit_seconds", "Latency from append to commit, in the shards that this node leads.", commits),
             ("flush_seconds", "Latency of writing and syncing a WAL record.", self._flushes_ms),
         )
-        return [Metric(name, text, "histogram", [], histogram) for name, text, histogram in histograms]
+        return [HistogramMetric(*each, scale=0.001) for each in histograms]
 
 
 class _Cumulative:
@@ -51,6 +54,102 @@ class _Cumulative:
         for histogram in (self._gone, *histograms):
             total.join(histogram)
         return total
+
+
+def of_status(status: NodeStatus) -> list[Metric]:
+    """A node has these before it has a core."""
+    return [
+        Metric.gauge("ready", "1 if the node serves clients.", status.is_ready),
+        Metric.gauge(
+            "failures_tolerated",
+            "Further node failures that all queues would survive.",
+            status.failures_tolerated,
+        ),
+        Metric.gauge("uptime_seconds", "Seconds since the node started.", status.uptime_s),
+        Metric.gauge("connections", "Open client connections.", status.connections),
+        Metric.gauge("channels", "Open channels.", status.channels),
+        Metric.gauge("queues", "Queues of the cluster.", status.queue_count),
+        Metric.gauge(
+            "member_up",
+            "1 if the member is reachable from here.",
+            by_label("member", {member.name: member.is_up for member in status.members}),
+        ),
+        Metric.gauge(
+            "alarm", "1 for each active alarm.", by_label("alarm", {alarm.name: 1 for alarm in status.alarms})
+        ),
+        *_shards(status),
+        *_membership(status),
+    ]
+
+
+def _shards(status: NodeStatus) -> list[Metric]:
+    def gauge(name: str, text: str, read: Callable[[ShardStatus], float]) -> Metric:
+        return Metric.gauge(name, text, by_label("shard", {each.group: read(each) for each in status.shards}))
+
+    lags: Samples = [
+        ({"shard": str(shard.group), "member": replica.node}, replica.lag)
+        for shard in status.shards
+        for replica in shard.replicas
+        if replica.lag is not None
+    ]
+    return [
+        gauge("shard_leader", "1 if this node leads the shard.", lambda each: each.leader == status.node),
+        gauge("shard_has_leader", "1 if this node knows a leader.", lambda each: each.leader is not None),
+        gauge("shard_term", "Raft term.", lambda each: each.term),
+        gauge("shard_commit_index", "Commit index.", lambda each: each.commit),
+        gauge("shard_applied_index", "Index of the last applied entry.", lambda each: each.applied),
+        gauge(
+            "raft_log_bytes",
+            "Size of the shard's Raft log on this node; 0 without a replica.",
+            lambda each: each.log_bytes,
+        ),
+        Metric.gauge(
+            "replica_lag_entries", "Replication lag in entries; 100 ms worth of entries is normal.", lags
+        ),
+    ]
+
+
+def _membership(status: NodeStatus) -> list[Metric]:
+    states = [member.state for member in status.members]
+    own = [member.state for member in status.members if member.name == status.node]
+    kinds = [move.kind for move in status.moves]
+    return [
+        Metric.gauge(
+            "members",
+            "Members of the cluster, by state.",
+            by_label("state", {state: states.count(state) for state in State}),
+        ),
+        Metric.gauge(
+            "node_state",
+            "1 for the state of this node: joining, active or leaving.",
+            by_label("state", {state: own.count(state) for state in State}),
+        ),
+        Metric.gauge("replicas", "Voters that each shard should have.", status.replicas),
+        Metric.gauge(
+            "moves",
+            "Moves in flight, by kind: join, drain, replace or rebalance.",
+            by_label("kind", {kind: kinds.count(kind) for kind in MoveKind}),
+        ),
+        Metric.gauge(
+            "moves_waiting",
+            "Moves that wait for something; `warren nodes` says for what.",
+            sum([bool(move.waits_for) for move in status.moves]),
+        ),
+        Metric.gauge(
+            "move_groups_left",
+            "Groups that a move has yet to do. Of a join, only that node reports it.",
+            [
+                ({"kind": move.kind, "member": move.node or ""}, move.groups - move.groups_done)
+                for move in status.moves
+                if move.groups_done is not None
+            ],
+        ),
+        Metric.gauge(
+            "last_backup_timestamp_seconds",
+            "Time of the last complete backup; absent before the first.",
+            status.last_backup_ms / 1000 if status.last_backup_ms else [],
+        ),
+    ]
 
 
 def _node(core: NodeCore) -> list[Metric]:
@@ -80,29 +179,25 @@ def _node(core: NodeCore) -> list[Metric]:
             "Oldest messages that full queues have dropped or dead-lettered, in the shards that this node led.",
             core.usage_reports.overflowed,
         ),
-        Metric(
+        Metric.counter(
             "clients_closed",
             "Clients that this node closed, by cause: it was cut_off, or the others gave it up (session_expired).",
-            "counter",
-            [({"cause": cause}, count) for cause, count in core.frontend.counters.forced_closes.items()],
+            by_label("cause", core.frontend.counters.forced_closes),
         ),
-        Metric(
+        Metric.counter(
             "queue_moves",
             "Moves of queues out of the shards that this node led, by outcome: moved or aborted.",
-            "counter",
-            [({"outcome": "moved"}, core.mover.moved), ({"outcome": "aborted"}, core.mover.aborted)],
+            by_label("outcome", {"moved": core.mover.moved, "aborted": core.mover.aborted}),
         ),
     ]
 
 
 def _replication(core: NodeCore) -> list[Metric]:
     host, groups = core.host, core.host.groups
-    applied = [
-        ({"group": str(gid)}, float(groups[gid].applied if gid in groups else 0)) for gid in host.handles
-    ]
+    applied = by_label("group", {gid: groups[gid].applied if gid in groups else 0 for gid in host.handles})
     shards = [group for gid, group in groups.items() if gid != METADATA_GROUP]
     return [
-        Metric("entries_applied", "Log entries applied, by group; 0 without a replica.", "counter", applied),
+        Metric.counter("entries_applied", "Log entries applied, by group; 0 without a replica.", applied),
         Metric.gauge("shards", "Shards of the cluster.", host.roster.shard_count),
         Metric.gauge("shards_held", "Shards of which this node has a replica.", len(shards)),
         Metric.gauge("shards_led", "Shards that this node leads.", sum([group.leads for group in shards])),

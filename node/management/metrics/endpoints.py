@@ -11,14 +11,16 @@ from typing import Final
 from aiohttp import web
 
 from cluster.types import Query
+from node.broker.queues.machine import QueueMachine
 from node.management.api.request import ManagedNode
 from node.management.health import own_processes
 from node.management.interfaces import StatusSource
-from node.management.metrics import links, ordered, queues, retained, streams
-from node.management.metrics.exposition import family_of, node_families, render
+from node.management.metrics import links, queues, rabbitmq, streams
+from node.management.metrics.core import of_status
+from node.management.metrics.exposition import Parts, render
 from node.management.metrics.processes import merge
-from node.management.metrics.rabbitmq import PREFIX, identity
-from node.management.metrics.rabbitmq import node_families as rabbitmq_families
+from node.management.metrics.rabbitmq import PREFIX
+from node.management.stats.totals import count, led_queues
 from node.system.cooperative import yield_if_due, yield_to_loop
 
 METRICS_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
@@ -28,7 +30,6 @@ PATHS: Final = QUEUE_PATHS | {"/metrics"}
 VISIBLE_VHOSTS: Final = ContextVar[frozenset[str] | None]("visible_vhosts", default=None)
 """The vhosts whose queues the caller may see; None: all. Each request runs in a task of its own, and so has its own."""
 
-Parts = AsyncIterator[bytes]
 Vhosts = frozenset[str] | None
 """The vhosts whose queues are exported; None: all."""
 
@@ -88,56 +89,54 @@ class Scrapes:
         async for text in self._of_process(wanted):
             yield [text.decode()]
 
-    def _of_process(self, wanted: Scrape) -> Parts:
+    async def _of_process(self, wanted: Scrape) -> Parts:
         vhosts = None if wanted.vhosts is None else frozenset(wanted.vhosts)
         if wanted.endpoint == "detailed":
-            columns = [column for family in wanted.families for column in queues.DETAILED.get(family, ())]
-            return self._of_queues(columns, vhosts)
-        if wanted.endpoint == "queues":
-            return self._of_queues_and_links(vhosts)
-        return self._of_node(vhosts, is_aggregated=wanted.endpoint == "aggregated")
+            sections = self._of_families(wanted.families, vhosts)
+        elif wanted.endpoint == "queues":
+            sections = self._of_queues_and_links(vhosts)
+        else:
+            sections = self._of_node(wanted.endpoint, vhosts)
+        async for section in sections:
+            async for part in section:
+                yield part
 
-    async def _of_node(self, vhosts: Vhosts, *, is_aggregated: bool) -> Parts:
-        yield await render(node_families(self._source))
-        managed = self._managed
+    async def _of_node(self, endpoint: str, vhosts: Vhosts) -> AsyncIterator[Parts]:
+        status, managed = self._source.status(), self._managed
+        yield render("warren_", of_status(status))
+        yield render("warren_", self._source.metrics())
         if managed is None:
             return
-        yield await render(identity(managed, "aggregated" if is_aggregated else "per-object"))
+        core, is_aggregated = managed.core, endpoint == "aggregated"
+        yield render(PREFIX, rabbitmq.identity(status, endpoint))
         if managed.links is not None:
-            yield await render(map(family_of, links.totals(managed.links)))
-        yield await render(map(family_of, await streams.totals(managed.core)))
-        totals = await queues.totals(managed.core)
+            yield render("warren_", links.totals(managed.links))
+        yield render("warren_", await streams.totals(core))
         await yield_if_due()  # the next step reads /proc, which takes a while
-        yield await render(rabbitmq_families(managed, totals, is_aggregated=is_aggregated))
+        yield render(PREFIX, rabbitmq.of_node(core, managed.stats.local.describe()))
+        yield render("", rabbitmq.of_peers(status))
+        yield render(PREFIX, rabbitmq.of_queues(await count(led_queues(core)), is_aggregated=is_aggregated))
         if not is_aggregated:
-            async for part in self._lines(PREFIX, queues.RABBITMQ, vhosts):
-                yield part
+            yield queues.lines(core, PREFIX, queues.RABBITMQ, vhosts)
 
-    async def _of_queues(self, columns: Iterable[queues.Column], vhosts: Vhosts) -> Parts:
-        if self._managed is None:
-            return
-        yield await render(identity(self._managed, "detailed"))
-        # Families may overlap, and a metric must appear only once.
-        unique = list({column.name: column for column in columns}.values())
-        async for part in self._lines(f"{PREFIX}detailed_", unique, vhosts):
-            yield part
-
-    async def _of_queues_and_links(self, vhosts: Vhosts) -> Parts:
-        async for part in self._lines("warren_", queues.WARREN, vhosts):
-            yield part
-        if self._managed is None:
-            return
-        for lines in (streams.lines, retained.lines, ordered.lines):
-            async for part in lines(self._managed.core, vhosts):
-                yield part
-        if self._managed.links is not None:
-            async for part in links.lines(self._managed.links, vhosts):
-                yield part
-
-    async def _lines(self, prefix: str, columns: Collection[queues.Column], vhosts: Vhosts) -> Parts:
+    async def _of_families(self, families: Iterable[str], vhosts: Vhosts) -> AsyncIterator[Parts]:
         if self._managed is not None:
-            async for part in queues.lines(self._managed.core, prefix, columns, vhosts):
-                yield part
+            # Families may overlap, and a metric must appear only once.
+            columns = dict.fromkeys([each for family in families for each in queues.DETAILED.get(family, ())])
+            yield render(PREFIX, rabbitmq.identity(self._source.status(), "detailed"))
+            yield queues.lines(self._managed.core, f"{PREFIX}detailed_", columns, vhosts)
+
+    async def _of_queues_and_links(self, vhosts: Vhosts) -> AsyncIterator[Parts]:
+        if self._managed is None:
+            return
+        core, manager = self._managed.core, self._managed.links
+        yield queues.lines(core, "warren_", queues.WARREN, vhosts)
+        for section in await streams.sections(core, vhosts):
+            yield section
+        yield queues.lines(core, "warren_", queues.HISTORY, vhosts, QueueMachine.history_summary)
+        yield queues.lines(core, "warren_", queues.ORDERED, vhosts, QueueMachine.order)
+        for section in [] if manager is None else links.sections(manager, vhosts):
+            yield section
 
 
 def _vhosts(requested: Collection[str] = ()) -> Vhosts:

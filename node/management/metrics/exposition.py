@@ -1,132 +1,82 @@
-"""Prometheus text exposition, and the metrics derived from the status. Stateless: the node's parts do the counting."""
+"""Prometheus's text format: `render` for the metrics of a node, and `series` for those of each queue or link."""
 
 import math
-from collections.abc import Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from functools import partial
+from itertools import accumulate
+from typing import Final, Generic, NamedTuple, TypeVar
 
 from prometheus_client import generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 from prometheus_client.metrics_core import Metric as Family
-from prometheus_client.registry import Collector, CollectorRegistry
 from prometheus_client.utils import floatToGoString
 
-from cluster.membership.moves import MoveKind
-from cluster.replication.histogram import Histogram
-from cluster.roster import State
-from node.management.interfaces import Metric, NodeStatus, StatusSource
-from node.system.cooperative import map_cooperatively
+from node.management.interfaces import HistogramMetric, Metric
+from node.system.cooperative import map_cooperatively, yield_if_due
+
+T = TypeVar("T")
+Parts = AsyncIterator[bytes]
+
+BATCH_LINES: Final = 100
+_NOT_UTF8 = {0xDC00 + byte: f"\\\\x{byte:02x}" for byte in range(0x80, 0x100)}
+"""A name may have such bytes, and a label may not."""
+_ESCAPES: Final = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"}) | _NOT_UTF8
 
 
-def node_families(source: StatusSource) -> Iterator[Family]:
-    """Warren's own node-level metrics."""
-    status = source.status()
-    yield from _families(status)
-    yield from _membership_families(status)
-    yield from map(family_of, source.metrics())
+class Column(NamedTuple, Generic[T]):
+    """A metric with one series for each row. Its `name` lacks the prefix. `read` returns None for no series."""
+
+    name: str
+    help: str
+    read: Callable[[T], float | None]
+    kind: str = "gauge"
 
 
-async def render(families: Iterable[Family]) -> bytes:
-    return b"".join(await map_cooperatively(_render, families, at_once=1))
+async def series(prefix: str, columns: Iterable[Column[T]], rows: Sequence[tuple[str, T]]) -> Parts:
+    """Each row comes with its labels. prometheus_client would write all 10,000 series of a metric in one step."""
+    for column in columns:
+        name, read = prefix + column.name, column.read
+        yield f"# HELP {name} {column.help}\n# TYPE {name} {column.kind}\n".encode()
+        for start in range(0, len(rows), BATCH_LINES):
+            batch = [(labels, read(row)) for labels, row in rows[start : start + BATCH_LINES]]
+            lines = [f"{name}{{{labels}}} {value}\n" for labels, value in batch if value is not None]
+            yield "".join(lines).encode(errors="replace")
+            await yield_if_due()
 
 
-def histogram(name: str, text: str, observed: Histogram, *, scale: float = 1.0) -> Family:
-    """`scale` multiplies the bounds and the sum, such as 0.001 for milliseconds to seconds."""
-    count, buckets = 0, []
-    for bound, more in zip((*observed.bounds, math.inf), observed.counts, strict=True):
-        count += more
-        buckets.append((_bound(bound * scale), count))
-    return HistogramMetricFamily(name, text, buckets=buckets, sum_value=observed.total * scale)
+def label(name: str, value: str) -> str:
+    """One label of a row. Commas join several."""
+    return f'{name}="{value.translate(_ESCAPES)}"'
 
 
-def _render(family: Family) -> bytes:
-    registry = CollectorRegistry(auto_describe=False)
-    registry.register(_One(family))
-    return generate_latest(registry)
+async def render(prefix: str, metrics: Iterable[Metric | HistogramMetric]) -> Parts:
+    yield b"".join(await map_cooperatively(partial(_render, prefix), metrics, at_once=1))
 
 
-class _One(Collector):
-    def __init__(self, family: Family) -> None:
-        self._family = family
-
-    def collect(self) -> Iterator[Family]:
-        yield self._family
-
-
-def _bound(value: float) -> str:
-    text: str = floatToGoString(value)  # type: ignore[no-untyped-call]  # the library's own text for values, too
-    return text
-
-
-def _gauge(
-    name: str, help_text: str, labels: list[str], samples: Iterable[tuple[list[str], float]]
-) -> Family:
-    family = GaugeMetricFamily(f"warren_{name}", help_text, labels=labels)
-    for values, value in samples:
-        family.add_metric(values, value)
-    return family
-
-
-def _families(status: NodeStatus) -> list[Family]:
-    shards = [(str(shard.group), shard) for shard in status.shards]
-    here = status.node
-    return [
-        _gauge("ready", "1 if the node serves clients.", [], [([], float(status.is_ready))]),
-        _gauge("failures_tolerated", "Further node failures that all queues would survive.", [],
-               [([], status.failures_tolerated)]),
-        _gauge("uptime_seconds", "Seconds since the node started.", [], [([], status.uptime_s)]),
-        _gauge("connections", "Open client connections.", [], [([], status.connections)]),
-        _gauge("channels", "Open channels.", [], [([], status.channels)]),
-        _gauge("queues", "Queues of the cluster.", [], [([], status.queue_count)]),
-        _gauge("member_up", "1 if the member is reachable from here.", ["member"],
-               [([member.name], float(member.is_up)) for member in status.members]),
-        _gauge("alarm", "1 for each active alarm.", ["alarm"],
-               [([alarm.name], 1.0) for alarm in status.alarms]),
-        _gauge("shard_leader", "1 if this node leads the shard.", ["shard"],
-               [([group], float(shard.leader == here)) for group, shard in shards]),
-        _gauge("shard_has_leader", "1 if this node knows a leader.", ["shard"],
-               [([group], float(shard.leader is not None)) for group, shard in shards]),
-        _gauge("shard_term", "Raft term.", ["shard"], [([group], shard.term) for group, shard in shards]),
-        _gauge("shard_commit_index", "Commit index.", ["shard"],
-               [([group], shard.commit) for group, shard in shards]),
-        _gauge("shard_applied_index", "Index of the last applied entry.", ["shard"],
-               [([group], shard.applied) for group, shard in shards]),
-        _gauge("raft_log_bytes", "Size of the shard's Raft log on this node; 0 without a replica.", ["shard"],
-               [([group], shard.log_bytes) for group, shard in shards]),
-        _gauge("replica_lag_entries", "Replication lag in entries; 100 ms worth of entries is normal.",
-               ["shard", "member"],
-               [([group, replica.node], replica.lag)
-                for group, shard in shards for replica in shard.replicas if replica.lag is not None]),
-    ]  # fmt: skip
-
-
-def _membership_families(status: NodeStatus) -> list[Family]:
-    states = [member.state for member in status.members]
-    own = [member.state for member in status.members if member.name == status.node]
-    kinds = [move.kind for move in status.moves]
-    return [
-        _gauge("members", "Members of the cluster, by state.", ["state"],
-               [([state], states.count(state)) for state in State]),
-        _gauge("node_state", "1 for the state of this node: joining, active or leaving.", ["state"],
-               [([state], own.count(state)) for state in State]),
-        _gauge("replicas", "Voters that each shard should have.", [], [([], status.replicas)]),
-        _gauge("moves", "Moves in flight, by kind: join, drain, replace or rebalance.", ["kind"],
-               [([kind], kinds.count(kind)) for kind in MoveKind]),
-        _gauge("moves_waiting", "Moves that wait for something; `warren nodes` says for what.", [],
-               [([], sum([bool(move.waits_for) for move in status.moves]))]),
-        _gauge("move_groups_left", "Groups that a move has yet to do. Of a join, only that node reports it.",
-               ["kind", "member"],
-               [([move.kind, move.node or ""], move.groups - move.groups_done)
-                for move in status.moves if move.groups_done is not None]),
-        _gauge("last_backup_timestamp_seconds", "Time of the last complete backup; absent before the first.", [],
-               [([], status.last_backup_ms / 1000)] if status.last_backup_ms else []),
-    ]  # fmt: skip
-
-
-def family_of(metric: Metric) -> Family:
-    if metric.histogram_ms is not None:
-        return histogram(f"warren_{metric.name}", metric.help, metric.histogram_ms, scale=0.001)
-    labels = list(metric.samples[0][0]) if metric.samples else []
+def _render(prefix: str, metric: Metric | HistogramMetric) -> bytes:
+    if isinstance(metric, HistogramMetric):
+        return generate_latest(_Collector(_histogram(prefix, metric)))
     make = CounterMetricFamily if metric.kind == "counter" else GaugeMetricFamily
-    family = make(f"warren_{metric.name}", metric.help, labels=labels)
-    for values, value in metric.samples:
-        family.add_metric([values[label] for label in labels], value)
-    return family
+    family = make(
+        prefix + metric.name, metric.help, labels=list(metric.samples[0][0]) if metric.samples else []
+    )
+    for labels, value in metric.samples:
+        family.add_metric(list(labels.values()), value)
+    return generate_latest(_Collector(family))
+
+
+def _histogram(prefix: str, metric: HistogramMetric) -> Family:
+    name, text, observed, scale = metric
+    bounds = [
+        floatToGoString(bound * scale)  # type: ignore[no-untyped-call]  # the library's own text for values, too
+        for bound in (*observed.bounds, math.inf)
+    ]
+    buckets = list(zip(bounds, accumulate(observed.counts), strict=True))
+    return HistogramMetricFamily(prefix + name, text, buckets=buckets, sum_value=observed.total * scale)
+
+
+class _Collector(NamedTuple):
+    family: Family
+
+    def collect(self) -> list[Family]:
+        return [self.family]

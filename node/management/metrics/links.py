@@ -1,74 +1,60 @@
 """The metrics of links. Only its owner exports a link, so sums over all nodes are correct."""
 
 from collections import Counter
-from collections.abc import AsyncIterator, Collection
+from collections.abc import Collection
+from operator import itemgetter
 from typing import Final
 
 from node.links.interfaces import State
 from node.links.manager import LinkManager
-from node.management.interfaces import Metric
+from node.management.interfaces import Metric, by_label
 from node.management.link_alarm import is_stalled
-from node.management.metrics.queues import BATCH_LINES, LABEL_ESCAPES
-from node.system.cooperative import yield_if_due
+from node.management.metrics.exposition import Column, Parts, label, series
+from node.session.clients.client import Row
 
 LINK_LABELS: Final = {"vhost": "vhost", "type": "type", "parameter": "parameter", "link": "name"}
-_COLUMNS: Final = (
-    ("state", "gauge", "1, with the state of the link as a label.", "state"),
-    ("forwarded_total", "counter", "Messages that the destination has confirmed.", "forwarded"),
-    ("doubtful_total", "counter", "Forwarded messages that may have arrived twice.", "doubtful"),
-    (
-        "dropped_total",
-        "counter",
-        "Messages that an MQTT bridge has given up, or a stream has dropped unread.",
-        "dropped",
+_STATE: Final = Column[Row]("state", "1, with the state of the link as a label.", lambda _: 1)
+_COLUMNS: Final[tuple[Column[Row], ...]] = (
+    Column(
+        "forwarded_total", "Messages that the destination has confirmed.", itemgetter("forwarded"), "counter"
     ),
-    ("lag_messages", "gauge", "Messages that wait at the source, or are under way.", "lag"),
-    (
+    Column(
+        "doubtful_total", "Forwarded messages that may have arrived twice.", itemgetter("doubtful"), "counter"
+    ),
+    Column(
+        "dropped_total",
+        "Messages that an MQTT bridge has given up, or a stream has dropped unread.",
+        itemgetter("dropped"),
+        "counter",
+    ),
+    Column("lag_messages", "Messages that wait at the source, or are under way.", itemgetter("lag")),
+    Column(
         "stalled_seconds",
-        "gauge",
         "For how long the link has carried nothing although it should.",
-        "stalled_s",
+        itemgetter("stalled_s"),
     ),
 )
-"""Name, type, help, and the field of a link's row."""
 
 
 def totals(manager: LinkManager) -> list[Metric]:
     """They name no link, because /metrics needs no login."""
     rows = list(manager.rows())
     states = Counter([row["state"] for row in rows])
-    by_state = [({"state": str(state)}, float(states[state])) for state in (*State, "paused")]
+    by_state = by_label("state", {state: states[state] for state in (*State, "paused")})
     lag = sum([row["lag"] or 0 for row in rows])
     return [
-        Metric("links", "Links that this node owns, by state.", "gauge", by_state),
+        Metric.gauge("links", "Links that this node owns, by state.", by_state),
         Metric.gauge("links_stalled", "Links that raise the alarm link_stalled.", sum(map(is_stalled, rows))),
         Metric.gauge("links_lag_messages", "Messages that wait for the links of this node.", lag),
     ]
 
 
-async def lines(manager: LinkManager, vhosts: Collection[str] | None) -> AsyncIterator[bytes]:
-    """The exposition text for each link that this process owns in `vhosts` (None: all)."""
-    labelled = [
-        (
-            ",".join(
-                [f'{label}="{row[field].translate(LABEL_ESCAPES)}"' for label, field in LINK_LABELS.items()]
-            ),
-            row,
-        )
+def sections(manager: LinkManager, vhosts: Collection[str] | None) -> list[Parts]:
+    """The series of each link that this process owns in `vhosts` (None: all)."""
+    rows = [
+        (",".join([label(name, row[field]) for name, field in LINK_LABELS.items()]), row)
         for row in manager.rows()
         if vhosts is None or row["vhost"] in vhosts
     ]
-    for suffix, kind, text, field in _COLUMNS:
-        name = f"warren_link_{suffix}"
-        yield f"# HELP {name} {text}\n# TYPE {name} {kind}\n".encode()
-        for start in range(0, len(labelled), BATCH_LINES):
-            part = labelled[start : start + BATCH_LINES]
-            samples = [_sample(name, labels, row[field]) for labels, row in part]
-            yield "".join(samples).encode(errors="replace")
-            await yield_if_due()
-
-
-def _sample(name: str, labels: str, value: str | float | None) -> str:
-    if isinstance(value, str):
-        return f'{name}{{{labels},state="{value}"}} 1\n'
-    return "" if value is None else f"{name}{{{labels}}} {value}\n"
+    with_state = [(f"{labels},{label('state', row['state'])}", row) for labels, row in rows]
+    return [series("warren_link_", [_STATE], with_state), series("warren_link_", _COLUMNS, rows)]

@@ -18,6 +18,8 @@ _SUMMED: Final = (
     "warren_shards_held", "warren_relay_cache_bytes",
     "warren_links", "warren_links_stalled", "warren_links_lag_messages",
     "warren_streams_messages", "warren_streams_bytes",
+    "warren_mqtt_connections", "warren_mqtt_sessions", "warren_mqtt_subscriptions", "warren_mqtt_backlog_bytes",
+    "warren_mqtt_retained_messages", "warren_mqtt_retained_bytes",
     "warren_shards_led", "rabbitmq_connections", "rabbitmq_channels", "rabbitmq_consumers",
     "rabbitmq_channel_consumers", "rabbitmq_global_consumers", "rabbitmq_global_publishers", "rabbitmq_queues",
     "rabbitmq_queue_messages", "rabbitmq_queue_messages_ready", "rabbitmq_queue_messages_unacked",

@@ -1,49 +1,43 @@
-"""Per-queue metrics, rendered in batches so that 10,000 queues do not block the event loop.
+"""The metrics of each queue. Only the leader of its group exports a queue, so sums over all nodes are correct."""
 
-Only the leader of its group exports a queue, so sums over all nodes are correct.
-"""
-
-from collections.abc import AsyncIterator, Callable, Collection
-from operator import itemgetter
-from typing import Final, NamedTuple
+from collections.abc import Callable, Collection, Iterable
+from operator import attrgetter
+from typing import Any, Final, NamedTuple, TypeVar
 
 from node.broker.queues.machine import QueueMachine
+from node.broker.queues.ordering.summary import OrderSummary
+from node.broker.queues.replay.summary import HistorySummary
 from node.core import NodeCore
-from node.management.stats.totals import count, led_queues
-from node.system.cooperative import filter_cooperatively, map_cooperatively, yield_if_due
+from node.management.metrics.exposition import Column, Parts, label, series
+from node.management.stats.totals import led_queues
+from node.system.cooperative import map_cooperatively
 
-BATCH_LINES: Final = 100
-
-_NOT_UTF8 = {0xDC00 + byte: f"\\\\x{byte:02x}" for byte in range(0x80, 0x100)}
-"""A name may have such bytes, and a label may not."""
-LABEL_ESCAPES: Final = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"}) | _NOT_UTF8
+T = TypeVar("T")
 
 
-class Column(NamedTuple):
-    """A per-queue gauge: its name without the prefix, its help text, and a getter by queue uid."""
+class Counts(NamedTuple):
+    """What every queue has. The messages of a stream wait for nobody, and do not count."""
 
-    name: str
-    help: str
-    read: Callable[[QueueMachine, int], int]
+    ready: int
+    unacked: int
+    consumers: int
+    delayed: int
+    dead_letters: int
 
 
-READY: Final = Column(
-    "queue_messages_ready", "Messages ready for delivery.", lambda m, uid: m.backlog(uid)[0]
+READY: Final = Column[Counts]("queue_messages_ready", "Messages ready for delivery.", attrgetter("ready"))
+UNACKED: Final = Column[Counts](
+    "queue_messages_unacked", "Messages delivered and not yet acknowledged.", attrgetter("unacked")
 )
-UNACKED: Final = Column(
-    "queue_messages_unacked", "Messages delivered and not yet acknowledged.", lambda m, uid: m.backlog(uid)[1]
+MESSAGES: Final = Column[Counts](
+    "queue_messages", "Ready and unacknowledged messages.", lambda each: each.ready + each.unacked
 )
-MESSAGES: Final = Column(
-    "queue_messages", "Ready and unacknowledged messages.", lambda m, uid: sum(m.backlog(uid)[:2])
+CONSUMERS: Final = Column[Counts]("queue_consumers", "Consumers.", attrgetter("consumers"))
+DELAYED: Final = Column[Counts](
+    "queue_messages_delayed", "Delayed messages that are not due yet.", attrgetter("delayed")
 )
-CONSUMERS: Final = Column("queue_consumers", "Consumers.", lambda m, uid: m.backlog(uid)[2])
-DELAYED: Final = Column(
-    "queue_messages_delayed", "Delayed messages that are not due yet.", lambda m, uid: m.waiting(uid)[0]
-)
-DEAD_LETTERS: Final = Column(
-    "queue_dead_letters",
-    "Dead letters that no target queue has accepted yet.",
-    lambda m, uid: m.waiting(uid)[1],
+DEAD_LETTERS: Final = Column[Counts](
+    "queue_dead_letters", "Dead letters that no target queue has accepted yet.", attrgetter("dead_letters")
 )
 
 WARREN: Final = (READY, UNACKED, DELAYED, DEAD_LETTERS, CONSUMERS)
@@ -54,37 +48,68 @@ DETAILED: Final = {
     "queue_metrics": (CONSUMERS,),
 }
 """The families of `/metrics/detailed`, by RabbitMQ's names."""
+HISTORY: Final[tuple[Column[HistorySummary], ...]] = (
+    Column(
+        "queue_messages_retained", "Acknowledged messages that can be replayed.", lambda each: each.messages
+    ),
+    Column(
+        "queue_oldest_retained_timestamp_seconds",
+        "When the oldest was acknowledged, or 0.",
+        lambda each: (each.oldest_ms or 0) / 1000,
+    ),
+    Column(
+        "queue_messages_replaying",
+        "Retained messages that a replay has yet to deliver.",
+        lambda each: each.replay.remaining if each.replay and each.replay.state == "running" else 0,
+    ),
+)
+"""Only of queues that retain acknowledged messages."""
+ORDERED: Final[tuple[Column[OrderSummary], ...]] = (
+    Column(
+        "queue_busy_keys",
+        "Keys with a message that is unacknowledged or waits for a retry.",
+        lambda each: each.busy_keys,
+    ),
+    Column(
+        "queue_messages_waiting_for_key",
+        "Ready messages that were passed over, as their key was busy.",
+        lambda each: each.messages_waiting,
+    ),
+    Column(
+        "queue_oldest_busy_key_timestamp_seconds",
+        "Since when the slowest key has been at one message, or 0.",
+        lambda each: (each.oldest_since_ms or 0) / 1000,
+    ),
+)
+"""Only of queues with x-order-by. Clients choose the keys, so none is a label."""
 
 
-async def totals(core: NodeCore) -> dict[str, int]:
-    """The sums of `RABBITMQ` over the queues that this node leads, and their number."""
-    ready, unacked, consumers, queues = await count(led_queues(core))
-    values = (ready, unacked, ready + unacked, consumers)
-    return {"queues": queues, **{column.name: total for column, total in zip(RABBITMQ, values, strict=True)}}
+def _counts(machine: QueueMachine, uid: int) -> Counts:
+    return Counts(*machine.backlog(uid), *machine.waiting(uid))
 
 
 async def lines(
-    core: NodeCore, prefix: str, columns: Collection[Column], vhosts: Collection[str] | None = None
-) -> AsyncIterator[bytes]:
-    """The exposition text of `columns` for each queue that this node leads in `vhosts` (None: all)."""
-    led = await map_cooperatively(lambda queue: (*queue, labels_of(core, queue[1], vhosts)), led_queues(core))
-    named = await filter_cooperatively(itemgetter(2), led)
-    for column in columns:
-        name, read = prefix + column.name, column.read
-        yield f"# HELP {name} {column.help}\n# TYPE {name} gauge\n".encode()
-        for start in range(0, len(named), BATCH_LINES):
-            part = named[start : start + BATCH_LINES]
-            yield "".join(
-                [f"{name}{labels} {read(machine, uid)}\n" for machine, uid, labels in part]
-            ).encode()
-            await yield_if_due()
+    core: NodeCore,
+    prefix: str,
+    columns: Iterable[Column[Any]],
+    vhosts: Collection[str] | None = None,
+    read: Callable[[QueueMachine, int], Any] = _counts,
+) -> Parts:
+    """The series of `columns` for the `rows`."""
+    async for part in series(prefix, columns, await rows(core, vhosts, read)):
+        yield part
 
 
-def labels_of(core: NodeCore, uid: int, vhosts: Collection[str] | None) -> str:
-    """The labels of a queue; "" if it is deleted or filtered out."""
-    record = core.metadata.topology.queue_by_uid(uid)
-    if record is None or (vhosts is not None and record.vhost not in vhosts):
-        return ""
-    return (
-        f'{{vhost="{record.vhost.translate(LABEL_ESCAPES)}",queue="{record.name.translate(LABEL_ESCAPES)}"}}'
-    )
+async def rows(
+    core: NodeCore, vhosts: Collection[str] | None, read: Callable[[QueueMachine, int], T | None]
+) -> list[tuple[str, T]]:
+    """The labels of each queue that this node leads in `vhosts` (None: all), with what `read` finds, if anything."""
+    found: list[tuple[str, T]] = []
+
+    def note(queue: tuple[QueueMachine, int]) -> None:
+        record = core.metadata.topology.queue_by_uid(queue[1])
+        if record is not None and (vhosts is None or record.vhost in vhosts) and (row := read(*queue)):
+            found.append((f"{label('vhost', record.vhost)},{label('queue', record.name)}", row))
+
+    await map_cooperatively(note, led_queues(core))
+    return found

@@ -7,16 +7,14 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Final
 
-from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
-from prometheus_client.metrics_core import Metric as Family
-
 import node
 from cluster.types import METADATA_GROUP
 from node.core import NodeCore
-from node.management.api.request import ManagedNode
 from node.management.health import own_processes
-from node.management.metrics.exposition import histogram
+from node.management.interfaces import HistogramMetric, Metric, NodeStatus, by_label
+from node.management.metrics.queues import RABBITMQ
 from node.management.stats.message_stats import NONE, add
+from node.management.stats.totals import Totals
 from node.session.clients.client import Row
 from node.session.monitoring.counters import Counted
 
@@ -68,87 +66,86 @@ _RAFT: Final = (
 )
 
 
-def identity(managed: ManagedNode, endpoint: str) -> Iterator[Family]:
+def identity(status: NodeStatus, endpoint: str) -> list[Metric]:
     """The identity and build metrics. Dashboards select by the label `endpoint`."""
-    status, version = managed.status.status(), node.RABBITMQ_VERSION
-    yield _gauge(
-        "identity_info",
-        "The node and its cluster.",
-        1,
-        {
-            "rabbitmq_node": status.node,
-            "rabbitmq_cluster": status.cluster,
-            "rabbitmq_cluster_permanent_id": status.cluster,
-            "rabbitmq_endpoint": endpoint,
-        },
-    )
-    yield _gauge(
-        "build_info",
-        "Warren's version, and the RabbitMQ version that it emulates.",
-        1,
-        {
-            "rabbitmq_version": version,
-            "erlang_version": "",
-            "product_name": "Warren",
-            "product_version": node.__version__,
-        },
-    )
+    names = {
+        "rabbitmq_node": status.node,
+        "rabbitmq_cluster": status.cluster,
+        "rabbitmq_cluster_permanent_id": status.cluster,
+        "rabbitmq_endpoint": endpoint,
+    }
+    versions = {
+        "rabbitmq_version": node.RABBITMQ_VERSION,
+        "erlang_version": "",
+        "product_name": "Warren",
+        "product_version": node.__version__,
+    }
+    return [
+        Metric.gauge("identity_info", "The node and its cluster.", [(names, 1)]),
+        Metric.gauge(
+            "build_info", "Warren's version, and the RabbitMQ version that it emulates.", [(versions, 1)]
+        ),
+    ]
 
 
-def node_families(managed: ManagedNode, queues: dict[str, int], *, is_aggregated: bool) -> Iterator[Family]:
-    """All but the per-queue series. `queues` is `queues.totals`, exported only if `is_aggregated`."""
-    core, row = managed.core, managed.stats.local.describe()
-    yield from _process(row)
+def of_node(core: NodeCore, process: Row) -> Iterator[Metric | HistogramMetric]:
+    """All that are not about queues or peers. `process`: its row of `/api/nodes`."""
+    yield from _process(process)
     yield from _messages(core)
     yield from _raft(core)
-    yield from _peers(managed)
-    frontend = core.frontend
-    yield _gauge("connections", "Open connections.", frontend.connection_count)
-    yield _gauge("channels", "Open channels.", frontend.channel_count)
-    yield _gauge("consumers", "Consumers connected to this node.", frontend.consumer_count)
-    yield _gauge("channel_consumers", "Consumers connected to this node.", frontend.consumer_count)
-    yield from _clients_by_protocol(core)
-    yield _gauge("queues", "Queues that this node leads.", queues["queues"])
+    yield from _clients(core)
+
+
+def of_queues(totals: Totals, *, is_aggregated: bool) -> Iterator[Metric]:
+    """Unless `is_aggregated`, each queue has its own series under the names of the sums."""
+    ready, unacked, consumers, count = totals
+    yield Metric.gauge("queues", "Queues that this node leads.", count)
     if is_aggregated:
-        for name, count in queues.items():
-            if name != "queues":
-                yield _gauge(name, "Sum over the queues that this node leads.", count)
+        for column, total in zip(RABBITMQ, (ready, unacked, ready + unacked, consumers), strict=True):
+            yield Metric.gauge(column.name, "Sum over the queues that this node leads.", total)
 
 
-def _process(row: Row) -> Iterator[Family]:
-    yield _gauge("erlang_uptime_seconds", "Seconds since the node started.", row["uptime"] / 1000)
-    yield _gauge("process_resident_memory_bytes", "Resident memory of the process.", row["mem_used"])
-    yield _gauge("resident_memory_limit_bytes", "Memory limit of the process.", row["mem_limit"])
-    yield _gauge("disk_space_available_bytes", "Free space on the data disk.", row["disk_free"])
-    yield _gauge(
+def of_peers(status: NodeStatus) -> list[Metric]:
+    """What RabbitMQ's rules for lost nodes and broken links read. These names are complete."""
+    peers = {member.name: member.is_up for member in status.members if member.name != status.node}
+    lost = sum([not is_up for is_up in peers.values()])
+    states = by_label("peer", {name: 3 if is_up else 1 for name, is_up in peers.items()})
+    return [
+        Metric.gauge(f"{PREFIX}unreachable_cluster_peers_count", "Peers that this node cannot reach.", lost),
+        Metric.gauge(
+            "erlang_vm_dist_node_state", "The link to another node. 3: up; 1: being dialled.", states
+        ),
+    ]
+
+
+def _process(row: Row) -> Iterator[Metric]:
+    yield Metric.gauge("erlang_uptime_seconds", "Seconds since the node started.", row["uptime"] / 1000)
+    yield Metric.gauge("process_resident_memory_bytes", "Resident memory of the process.", row["mem_used"])
+    yield Metric.gauge("resident_memory_limit_bytes", "Memory limit of the process.", row["mem_limit"])
+    yield Metric.gauge("disk_space_available_bytes", "Free space on the data disk.", row["disk_free"])
+    yield Metric.gauge(
         "disk_space_available_limit_bytes",
         "Free space below which publishers are blocked.",
         row["disk_free_limit"],
     )
-    yield _gauge("process_open_fds", "Open file descriptors.", row["fd_used"])
-    yield _gauge("process_max_fds", "File descriptor limit.", row["fd_total"])
-    yield _gauge("alarms_memory_used_watermark", "1 if the memory alarm blocks publishers.", row["mem_alarm"])
-    yield _gauge("alarms_free_disk_space_watermark", "1 if the disk alarm is on.", row["disk_free_alarm"])
-    is_full = row["fd_used"] >= row["fd_total"] or row["sockets_used"] >= row["sockets_total"]
-    yield _gauge("alarms_file_descriptor_limit", "1 if no more clients can connect.", is_full)
-
-
-def _peers(managed: ManagedNode) -> Iterator[Family]:
-    """What RabbitMQ's rules for lost nodes and broken links read."""
-    status = managed.status.status()
-    peers = [member for member in status.members if member.name != status.node]
-    lost = sum([not peer.is_up for peer in peers])
-    yield _gauge("unreachable_cluster_peers_count", "Peers that this node cannot reach.", lost)
-    links = GaugeMetricFamily(
-        "erlang_vm_dist_node_state", "The link to another node. 3: up; 1: being dialled.", labels=["peer"]
+    yield Metric.gauge("process_open_fds", "Open file descriptors.", row["fd_used"])
+    yield Metric.gauge("process_max_fds", "File descriptor limit.", row["fd_total"])
+    yield Metric.gauge(
+        "alarms_memory_used_watermark", "1 if the memory alarm blocks publishers.", row["mem_alarm"]
     )
-    for peer in peers:
-        links.add_metric([peer.name], 3 if peer.is_up else 1)
-    yield links
+    yield Metric.gauge(
+        "alarms_free_disk_space_watermark", "1 if the disk alarm is on.", row["disk_free_alarm"]
+    )
+    is_full = row["fd_used"] >= row["fd_total"] or row["sockets_used"] >= row["sockets_total"]
+    yield Metric.gauge("alarms_file_descriptor_limit", "1 if no more clients can connect.", is_full)
 
 
-def _clients_by_protocol(core: NodeCore) -> Iterator[Family]:
+def _clients(core: NodeCore) -> Iterator[Metric]:
     frontend, counters = core.frontend, core.frontend.counters
+    yield Metric.gauge("connections", "Open connections.", frontend.connection_count)
+    yield Metric.gauge("channels", "Open channels.", frontend.channel_count)
+    yield Metric.gauge("consumers", "Consumers connected to this node.", frontend.consumer_count)
+    yield Metric.gauge("channel_consumers", "Consumers connected to this node.", frontend.consumer_count)
     consumers = (
         frontend.consumers_by_label() if counters.protocols else Counter({"": frontend.consumer_count})
     )
@@ -156,41 +153,42 @@ def _clients_by_protocol(core: NodeCore) -> Iterator[Family]:
         ("consumers", "Consumers connected to this node.", consumers),
         ("publishers", "Open channels that have published.", counters.publishers),
     ):
-        family = GaugeMetricFamily(f"{PREFIX}global_{name}", text, labels=["protocol"])
-        for label in ("", *counters.protocols):
-            family.add_metric([label or _UNLABELLED], counts[label])
-        yield family
+        by_protocol = {label or _UNLABELLED: counts[label] for label in ("", *counters.protocols)}
+        yield Metric.gauge(f"global_{name}", text, by_label("protocol", by_protocol))
 
 
-def _messages(core: NodeCore) -> Iterator[Family]:
+def _messages(core: NodeCore) -> Iterator[Metric | HistogramMetric]:
     counters, now_ms = core.frontend.counters, core.now_ms()
     counted = add([traffic.counted(now_ms) for traffic in counters.vhosts.values()])
     unlabelled = Counter({kind: _count(counted, kind) for kind in counted})
     for counts in counters.protocols.values():
         unlabelled -= counts
     for name, text, labels, kinds in _GLOBAL:
-        family = CounterMetricFamily(f"{PREFIX}global_messages_{name}", text, labels=["protocol", *labels])
-        for protocol, counts in {_UNLABELLED: unlabelled, **counters.protocols}.items():
-            family.add_metric([protocol, *labels.values()], sum([counts[kind] for kind in kinds]))
-        yield family
+        yield Metric.counter(
+            f"global_messages_{name}",
+            text,
+            [
+                ({"protocol": protocol, **labels}, sum([counts[kind] for kind in kinds]))
+                for protocol, counts in {_UNLABELLED: unlabelled, **counters.protocols}.items()
+            ],
+        )
     for name, kind in _OF_CHANNELS:
-        yield _counter(
+        yield Metric.counter(
             f"channel_{name}", "Total over all channels since the node started.", _count(counted, kind)
         )
-    yield _counter("queue_messages_published", "Messages routed to queues.", _count(counted, "publish_out"))
+    yield Metric.counter(
+        "queue_messages_published", "Messages routed to queues.", _count(counted, "publish_out")
+    )
     churn = counters.churn.counted(now_ms)
     for name, kind in _CHURN:
-        yield _counter(name, "Total since the node started.", _count(churn, kind))
-    yield histogram(f"{PREFIX}message_size_bytes", "Size of published messages.", counters.sizes)
+        yield Metric.counter(name, "Total since the node started.", _count(churn, kind))
+    yield HistogramMetric("message_size_bytes", "Size of published messages.", counters.sizes)
 
 
-def _raft(core: NodeCore) -> Iterator[Family]:
+def _raft(core: NodeCore) -> Iterator[Metric]:
     rows = {f"shard {gid}": row for gid, row in _raft_rows(core)}
     for column, (name, text) in enumerate(_RAFT):
-        family = GaugeMetricFamily(PREFIX + name, text, labels=["queue"])
-        for queue, row in rows.items():
-            family.add_metric([queue], row[column])
-        yield family
+        yield Metric.gauge(name, text, by_label("queue", {queue: row[column] for queue, row in rows.items()}))
 
 
 def _raft_rows(core: NodeCore) -> Iterator[tuple[int, tuple[float, ...]]]:
@@ -214,13 +212,3 @@ def _raft_rows(core: NodeCore) -> Iterator[tuple[int, tuple[float, ...]]]:
 
 def _count(counted: Counted, kind: str) -> int:
     return counted.get(kind, NONE)[0]
-
-
-def _gauge(name: str, text: str, value: float, labels: dict[str, str] | None = None) -> Family:
-    family = GaugeMetricFamily(PREFIX + name, text, labels=list(labels or ()))
-    family.add_metric(list((labels or {}).values()), float(value))
-    return family
-
-
-def _counter(name: str, text: str, value: float) -> Family:
-    return CounterMetricFamily(PREFIX + name, text, value)

@@ -1,51 +1,69 @@
 """The metrics of streams. Only its leader exports a stream, so sums over all nodes are correct."""
 
-from collections.abc import AsyncIterator, Callable, Collection
+from collections.abc import Collection
 from heapq import nsmallest
-from typing import Final, TypeVar
+from typing import Final, NamedTuple
 
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.streams.stream import Stream
+from node.broker.queues.state.history import History
 from node.core import NodeCore
 from node.management.interfaces import Metric
-from node.management.metrics.queues import BATCH_LINES, LABEL_ESCAPES, labels_of
+from node.management.metrics import queues
+from node.management.metrics.exposition import Column, Parts, label, series
 from node.management.stats.streams import ReaderStats, consumer_lag_max, lag_max, read_readers
-from node.management.stats.totals import led_queues
-from node.system.cooperative import filter_cooperatively, map_cooperatively, yield_if_due
-
-T = TypeVar("T")
+from node.system.cooperative import map_cooperatively, yield_if_due
 
 READERS_MAX: Final = 100
 """Clients choose the names. Only so many of a stream have series: the first by name, so that they stay the same."""
 
-_OF_STREAMS: Final[tuple[tuple[str, str, Callable[[Stream], float]], ...]] = (
-    ("messages", "Messages that the stream stores.", lambda each: each.history.count),
-    ("bytes", "Bytes of their bodies.", lambda each: each.history.size_bytes),
-    ("first_offset", "Offset of the oldest message, or else the next.", lambda each: each.history.start),
-    ("next_offset", "Offset of the next message to come.", lambda each: each.history.end),
-    (
+
+class _Row(NamedTuple):
+    """The lags take a pass over all readers, so they are read one stream at a time, before any series is written."""
+
+    history: History
+    names: int
+    lag_max: int
+    consumer_lag_max: int
+
+
+_OF_STREAMS: Final[tuple[Column[_Row], ...]] = (
+    Column("messages", "Messages that the stream stores.", lambda each: each.history.count),
+    Column("bytes", "Bytes of their bodies.", lambda each: each.history.size_bytes),
+    Column(
+        "first_offset", "Offset of the oldest message, or else the next.", lambda each: each.history.start
+    ),
+    Column("next_offset", "Offset of the next message to come.", lambda each: each.history.end),
+    Column(
         "first_timestamp_seconds",
         "When the oldest was stored, or 0.",
         lambda each: each.history.first_ts / 1000,
     ),
-    ("last_timestamp_seconds", "When the newest was stored, or 0.", lambda each: each.history.last_ts / 1000),
-    ("named_readers", "Readers with a stored offset.", lambda each: len(each.offsets)),
-    ("max_lag_messages", "The highest lag of a named reader.", lag_max),
+    Column(
+        "last_timestamp_seconds",
+        "When the newest was stored, or 0.",
+        lambda each: each.history.last_ts / 1000,
+    ),
+    Column("named_readers", "Readers with a stored offset.", lambda each: each.names),
+    Column("max_lag_messages", "The highest lag of a named reader.", lambda each: each.lag_max),
+    Column(
+        "max_consumer_lag_messages",
+        "The highest lag of an attached reader, with or without a name.",
+        lambda each: each.consumer_lag_max,
+    ),
 )
-_OF_READERS: Final[tuple[tuple[str, str, Callable[[ReaderStats], float]], ...]] = (
-    ("offset", "Stored offset of a named reader.", lambda each: each.offset),
-    ("lag_messages", "Stored messages from its offset on.", lambda each: each.lag),
-    ("consumers", "Consumers that are attached under its name.", lambda each: each.consumers),
+_OF_READERS: Final[tuple[Column[ReaderStats], ...]] = (
+    Column("offset", "Stored offset of a named reader.", lambda each: each.offset),
+    Column("lag_messages", "Stored messages from its offset on.", lambda each: each.lag),
+    Column("consumers", "Consumers that are attached under its name.", lambda each: each.consumers),
 )
 
 
 async def totals(core: NodeCore) -> list[Metric]:
     """They name no stream, because /metrics needs no login."""
-    messages = size_bytes = lag = 0
-    async for _, _, stream in _led_streams(core):
-        messages += stream.history.count
-        size_bytes += stream.history.size_bytes
-        lag = max(lag, lag_max(stream))
+    streams = [stream for _, stream in await queues.rows(core, None, QueueMachine.stream)]
+    messages = sum([each.history.count for each in streams])
+    size_bytes = sum([each.history.size_bytes for each in streams])
+    lag = max(await map_cooperatively(lag_max, streams, at_once=1), default=0)
     return [
         Metric.gauge("streams_messages", "Messages in the streams that this node leads.", messages),
         Metric.gauge("streams_bytes", "Bytes of the bodies in the streams that this node leads.", size_bytes),
@@ -53,44 +71,22 @@ async def totals(core: NodeCore) -> list[Metric]:
     ]
 
 
-async def lines(core: NodeCore, vhosts: Collection[str] | None) -> AsyncIterator[bytes]:
-    """The exposition text for each stream that this node leads in `vhosts` (None: all), and for its readers."""
-    streams: list[tuple[str, Stream]] = []
+async def sections(core: NodeCore, vhosts: Collection[str] | None) -> list[Parts]:
+    """The series of each stream that this node leads in `vhosts` (None: all), and of its readers."""
+    streams: list[tuple[str, _Row]] = []
     readers: list[tuple[str, ReaderStats]] = []
-    lags: list[tuple[str, int]] = []
-    async for machine, uid, stream in _led_streams(core):
-        if labels := labels_of(core, uid, vhosts):
-            streams.append((labels, stream))
-            lags.append((labels, consumer_lag_max(machine, uid)))
-            for reader in read_readers(machine, uid, nsmallest(READERS_MAX, stream.offsets)):
-                escaped = reader.name.translate(LABEL_ESCAPES)
-                readers.append((f'{labels[:-1]},reader="{escaped}"}}', reader))
-    for name, text, of_stream in _OF_STREAMS:
-        async for part in gauge(f"warren_stream_{name}", text, streams, of_stream):
-            yield part
-    text = "The highest lag of an attached reader, with or without a name."
-    async for part in gauge("warren_stream_max_consumer_lag_messages", text, lags, int):
-        yield part
-    for name, text, of_reader in _OF_READERS:
-        async for part in gauge(f"warren_stream_reader_{name}", text, readers, of_reader):
-            yield part
-
-
-async def gauge(
-    name: str, text: str, rows: list[tuple[str, T]], read: Callable[[T], float]
-) -> AsyncIterator[bytes]:
-    yield f"# HELP {name} {text}\n# TYPE {name} gauge\n".encode()
-    for start in range(0, len(rows), BATCH_LINES):
-        samples = await map_cooperatively(
-            lambda row: f"{name}{row[0]} {read(row[1])}\n", rows[start : start + BATCH_LINES], at_once=1
-        )
-        yield "".join(samples).encode()
-
-
-async def _led_streams(core: NodeCore) -> AsyncIterator[tuple[QueueMachine, int, Stream]]:
-    for machine, uid in await filter_cooperatively(
-        lambda each: bool(each[0].stream(each[1])), led_queues(core)
-    ):
+    for labels, (machine, uid) in await queues.rows(core, vhosts, _if_stream):
         if (stream := machine.stream(uid)) is not None:
-            yield machine, uid, stream
+            row = _Row(stream.history, len(stream.offsets), lag_max(stream), consumer_lag_max(machine, uid))
+            streams.append((labels, row))
+            named = read_readers(machine, uid, nsmallest(READERS_MAX, stream.offsets))
+            readers += [(f"{labels},{label('reader', each.name)}", each) for each in named]
         await yield_if_due()
+    return [
+        series("warren_stream_", _OF_STREAMS, streams),
+        series("warren_stream_reader_", _OF_READERS, readers),
+    ]
+
+
+def _if_stream(machine: QueueMachine, uid: int) -> tuple[QueueMachine, int] | None:
+    return None if machine.stream(uid) is None else (machine, uid)

@@ -3,7 +3,7 @@
 from cluster.types import METADATA_GROUP
 from node.broker.queues.mqtt.state import MqttState
 from node.core import NodeCore
-from node.management.interfaces import Metric
+from node.management.interfaces import Metric, by_label
 from node.protocols.mqtt.session.client import PROTOCOLS
 from node.protocols.mqtt.session.service import MqttService
 
@@ -23,26 +23,23 @@ def metrics(core: NodeCore) -> list[Metric]:
     protocols = [web + name for web in ("", "Web ") for name in PROTOCOLS.values()]
     kept = core.metadata.subscribers.subscription_count if handles[METADATA_GROUP].leads else 0
     return [
-        Metric(
+        Metric.gauge(
             "mqtt_connections",
             "MQTT clients of this node, by protocol.",
-            "gauge",
-            [({"protocol": name}, counters.connections[name]) for name in protocols],
+            by_label("protocol", {name: counters.connections[name] for name in protocols}),
         ),
-        Metric(
+        Metric.gauge(
             "mqtt_sessions",
             "MQTT sessions in the shards that this node leads, by state: connected or disconnected.",
-            "gauge",
-            [
-                ({"state": "connected"}, connected),
-                ({"state": "disconnected"}, sum([each.sessions for each in led]) - connected),
-            ],
+            by_label(
+                "state",
+                {"connected": connected, "disconnected": sum([each.sessions for each in led]) - connected},
+            ),
         ),
-        Metric(
+        Metric.gauge(
             "mqtt_subscriptions",
             "Topic filters, by session: clean (of this node's clients) or kept (all, at the leader of the metadata).",
-            "gauge",
-            [({"session": "clean"}, service.subscription_count), ({"session": "kept"}, kept)],
+            by_label("session", {"clean": service.subscription_count, "kept": kept}),
         ),
         Metric.gauge(
             "mqtt_retained_messages",

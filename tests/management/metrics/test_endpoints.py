@@ -1,14 +1,19 @@
 """Metrics of a real node over HTTP, read as Prometheus reads them."""
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 from aiohttp.test_utils import TestClient, TestServer
 from prometheus_client.parser import text_string_to_metric_families
 
 from node.management.http.server import build_metrics
-from node.management.metrics.queues import BATCH_LINES, CONSUMERS, READY, lines
+from node.management.interfaces import AlarmStatus
+from node.management.metrics.exposition import BATCH_LINES
+from node.management.metrics.processes import merge
+from node.management.metrics.queues import CONSUMERS, READY, lines
 from node.protocols.amqp091.wire import methods as m
+from tests.management import status_source
 from tests.management.api.client import ApiDriver
 
 Series = dict[tuple[str, frozenset[tuple[str, str]]], float]
@@ -180,3 +185,22 @@ def test_consumer_whose_client_is_gone_counts_for_no_protocol(api: ApiDriver) ->
     (consumer,) = frontend.context.consumers.by_id.values()
     consumer.suspend()
     assert _value(_scrape(api), "rabbitmq_global_consumers") == 0
+
+
+def test_alarm_that_is_raised_twice_is_one_series(monkeypatch: pytest.MonkeyPatch) -> None:
+    alarms = [AlarmStatus("peer_slow_disk", f"the disk of {node} is slow", 1) for node in ("n2", "n3")]
+    monkeypatch.setattr(status_source, "STATUS", replace(status_source.STATUS, alarms=alarms))
+    assert _value(_scrape(ApiDriver()), "warren_alarm") == 1
+
+
+def test_gauges_of_mqtt_add_up_over_the_processes_of_a_node(api: ApiDriver) -> None:
+    """Each process has its own clients, and leads its own shards."""
+    lines = asyncio.run(api.read("/metrics")).splitlines()
+    ones = "\n".join([line if line.startswith("#") else f"{line.rpartition(' ')[0]} 1" for line in lines])
+
+    async def merged() -> str:
+        return b"".join([part async for part in merge({"n1": ones, "n1+2": ones})]).decode()
+
+    families = text_string_to_metric_families(asyncio.run(merged()))
+    gauges = [each for each in families if each.type == "gauge" and each.name.startswith("warren_mqtt_")]
+    assert {sample.value for each in gauges for sample in each.samples} == {2}

@@ -4,7 +4,8 @@ import asyncio
 
 import pytest
 
-from node.management.metrics import ordered
+from node.broker.queues.machine import QueueMachine
+from node.management.metrics.queues import ORDERED, lines
 from node.protocols.amqp091.wire import methods
 from tests.management.api.client import ApiDriver
 
@@ -39,7 +40,9 @@ def test_stuck_key_is_shown_with_its_holder_and_keeps_its_time_through_a_retry(a
     assert api("GET", JOBS).json["order"] == {"by": "header:user", **totals}
 
     async def scrape() -> bytes:
-        return b"".join([part async for part in ordered.lines(api.node.core, None)])
+        return b"".join(
+            [part async for part in lines(api.core, "warren_", ORDERED, None, QueueMachine.order)]
+        )
 
     assert b'warren_queue_messages_waiting_for_key{vhost="/",queue="jobs"} 2\n' in asyncio.run(scrape())
 

@@ -5,7 +5,8 @@ import logging
 
 import pytest
 
-from node.management.metrics import retained as metrics
+from node.broker.queues.machine import QueueMachine
+from node.management.metrics import queues as metrics
 from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import ApiDriver
 from tests.management.api.test_without_replica import Cluster
@@ -90,7 +91,8 @@ def test_replay_says_why_a_queue_has_none(api: ApiDriver, declared: dict, reason
 
 def test_metrics_name_only_queues_that_retain(api: ApiDriver) -> None:
     async def scrape() -> list[str]:
-        return b"".join([part async for part in metrics.lines(api.core, None)]).decode().splitlines()
+        parts = metrics.lines(api.core, "warren_", metrics.HISTORY, None, QueueMachine.history_summary)
+        return b"".join([part async for part in parts]).decode().splitlines()
 
     api.alone.declare("other")
     api("POST", REPLAY, ALL)
