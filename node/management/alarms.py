@@ -34,7 +34,7 @@ class LocalAlarm(NamedTuple):
 
 
 class Alarms:
-    """Evaluates all alarm conditions on demand. Poll `active`: an alarm dates from the first call that sees it."""
+    """Evaluates the conditions on demand. Poll `active`, once in each round of the `Onsets`."""
 
     def __init__(
         self,
@@ -48,11 +48,7 @@ class Alarms:
         self._health = health
         self._local_alarms = local_alarms
         self._disk_advice = DiskAdvice(core)
-        self._leaderless: dict[int, int] = {}
-        self._local_since_ms: dict[str, int] = {}
-        self._recovering_since_ms = 0
-        self._full_since_ms = 0
-        self._lead_since_ms = 0
+        self._onsets = health.onsets
         self._affected: dict[tuple[int, int], dict[int, int]] = {}  # by corrupt entry: counts by uid
 
     def active(self) -> list[AlarmStatus]:
@@ -62,7 +58,6 @@ class Alarms:
         host = self._core.host
         clock = host.clock
         if self._health.stalls.stands_still(host.node):
-            self._lead_since_ms = 0
             return  # the clocks that it reads are old by then
         if clock.ahead_ms and clock.now_ms - clock.ahead_since_ms > CLOCK_MS_MAX:
             side = "ahead of" if clock.ahead_ms > 0 else "behind"
@@ -75,13 +70,12 @@ class Alarms:
             gid: host.directory.log_time(gid) - clock.ts for gid, group in host.groups.items() if group.leads
         }
         ahead = [str(gid) for gid, lead_ms in leads.items() if lead_ms > CLOSE_MS]
-        self._lead_since_ms = (self._lead_since_ms or clock.now_ms) if ahead else 0
-        if ahead and clock.now_ms - self._lead_since_ms > CLOCK_MS_MAX:
+        if ahead and clock.now_ms - self._onsets.note("time") > CLOCK_MS_MAX:
             text = (
                 f"the time in groups {', '.join(ahead)} is up to {max(leads.values()) // 1000} s ahead, because clocks "
                 "were wrong: until they have caught up, delays and TTLs last a ninth longer there"
             )
-            yield AlarmStatus("time", text, self._lead_since_ms)
+            yield self._onsets.alarm("time", text)
 
     def _state_alarms(self) -> Iterator[AlarmStatus]:
         now = self._core.host.clock.now_ms
@@ -93,42 +87,35 @@ class Alarms:
         for divergence in self._core.host.consistency_check.divergences:
             yield AlarmStatus("replicas_differ", self.format_divergence(divergence), divergence.since_ms)
         yield from self._corruption_alarms()
-        for name, check in self._local_alarms:
-            if text := check():
-                text += self._disk_advice.text() if name == "disk" else ""
-                yield AlarmStatus(name, text, self._local_since_ms.setdefault(name, now))
-            else:
-                self._local_since_ms.pop(name, None)
-        if "memory" not in self._local_since_ms:
-            yield from self._unfinished_messages(now)
+        local = {name: text for name, check in self._local_alarms if (text := check())}
+        for name, text in local.items():
+            yield self._onsets.alarm(name, text + (self._disk_advice.text() if name == "disk" else ""))
+        if "memory" not in local:
+            yield from self._unfinished_messages()
 
-    def _unfinished_messages(self, now_ms: int) -> Iterator[AlarmStatus]:
+    def _unfinished_messages(self) -> Iterator[AlarmStatus]:
         frontend = self._core.frontend
-        waiting = frontend.waiting_count
-        self._full_since_ms = (self._full_since_ms or now_ms) if waiting else 0
-        if waiting:
+        if waiting := frontend.waiting_count:
             text = (
                 f"partially received messages take {frontend.partial_bytes >> 20} MiB, about all that "
                 f"memory_bytes_max leaves for them: {waiting} connections wait for others to complete theirs; "
                 "wait for them, or raise that setting"
             )
-            yield AlarmStatus("memory", text, self._full_since_ms)
+            yield AlarmStatus("memory", text, self._onsets.note("unfinished messages"))
 
     def _recovery_alarms(self, now_ms: int) -> Iterator[AlarmStatus]:
         groups = self._core.host.groups
         recovering = sum(group.raft.recovering for group in groups.values())
         if not self._core.host.replicas.is_recovering:  # a copy for a planned move is no alarm
-            self._recovering_since_ms = 0
             return
-        self._recovering_since_ms = self._recovering_since_ms or now_ms
         text = f"{recovering} of {len(groups)} groups are recovering lost data from the peers"
         outage = self._health.outage()
         # After a start, it takes a moment to reach the peers that run.
-        if outage.stopped and now_ms - self._recovering_since_ms > LEADERLESS_MS_MAX:
+        if outage.stopped and now_ms - self._onsets.note("healing") > LEADERLESS_MS_MAX:
             text += f"; {outage.explain(list(outage.stopped))}"
         else:
             text += ": wait, and keep the other nodes running"
-        yield AlarmStatus("healing", text, self._recovering_since_ms)
+        yield self._onsets.alarm("healing", text)
 
     def _corruption_alarms(self) -> Iterator[AlarmStatus]:
         """One alarm for corrupt messages whose repair is overdue, and one for those that are lost."""
@@ -219,9 +206,7 @@ class Alarms:
         peers, contacts = self._core.host.peers, self._core.host.health.detector.contacts
         by_absent: dict[str, list[int]] = {}
         for gid, group in self._core.host.handles.items():
-            if group.leader:
-                self._leaderless.pop(gid, None)
-            elif now - self._leaderless.setdefault(gid, now) > LEADERLESS_MS_MAX:
+            if not group.leader and now - self._onsets.note("no leader", gid) > LEADERLESS_MS_MAX:
                 voters = group.configuration.voters
                 down = [self._names[voter] for voter in voters if voter in peers and voter not in contacts]
                 by_absent.setdefault(", ".join(down) or "none", []).append(gid)
@@ -230,4 +215,4 @@ class Alarms:
             is_stopped = any(gid in outage.stopped for gid in gids)
             advice = outage.remedy() if is_stopped else "a majority runs: check its network and its disks"
             text = f"{lacking(gids, 'leader')}; voters that cannot be reached: {absent}; {advice}"
-            yield AlarmStatus("no_leader", text, min([self._leaderless[gid] for gid in gids]))
+            yield AlarmStatus("no_leader", text, min([self._onsets.note("no leader", gid) for gid in gids]))

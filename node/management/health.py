@@ -11,6 +11,7 @@ from cluster.replication.group import Handle
 from cluster.roster import State, node_name_of
 from node.control.alarms import blocking_shortages
 from node.management.interfaces import AlarmStatus
+from node.management.onsets import Onsets
 from node.management.stall_alarms import StallAlarms
 
 LINKING_MS_MAX = 30_000
@@ -44,8 +45,10 @@ class ClusterHealth:
         self._membership = membership
         self._handles = handles
         self._names = names
-        self.stalls = StallAlarms(health, names, can_drain=lambda nodes: self.outage().can_drain(nodes))
-        self._short_since_ms: dict[Health, int] = {}
+        self.onsets = Onsets(health.clock)
+        self.stalls = StallAlarms(
+            health, names, self.onsets, can_drain=lambda nodes: self.outage().can_drain(nodes)
+        )
 
     @property
     def is_established(self) -> bool:
@@ -117,9 +120,9 @@ class ClusterHealth:
             text = f"nodes are alive but do not reach each other: {links}; check the network and DNS"
             yield AlarmStatus("partition", text, min(broken.values()))
         if short := self._peers_low_on(Health.LOW_ON_DISK, "disk space"):
-            yield AlarmStatus("peer_disk", *short)
+            yield self.onsets.alarm("peer_disk", short)
         if short := self._peers_low_on(Health.LOW_ON_MEMORY, "memory"):
-            yield AlarmStatus("peer_memory", *short)
+            yield self.onsets.alarm("peer_memory", short)
 
     def _readiness_alarms(self) -> Iterator[AlarmStatus]:
         availability = self._health.availability
@@ -140,12 +143,11 @@ class ClusterHealth:
             return "make room on its disk"
         return "wait until it has caught up"
 
-    def _peers_low_on(self, resource: Health, name: str) -> tuple[str, int] | None:
-        """Text and start time of the alarm, if it is active."""
+    def _peers_low_on(self, resource: Health, name: str) -> str | None:
+        """The text of the alarm, if it is active."""
         shortages = self._health.detector.shortages()
         nodes = [node for node, shortage in shortages.items() if shortage & resource]
         if not nodes:
-            self._short_since_ms.pop(resource, None)
             return None
         blocking = blocking_shortages(self._health, self._membership)
         if needed := [node for node in nodes if resource in blocking.get(node, Health(0))]:
@@ -157,7 +159,7 @@ class ClusterHealth:
             text = (
                 f"{name} is low on {self._join_names(nodes)}, and the shards do without it: add {name} there"
             )
-        return text, self._short_since_ms.setdefault(resource, self._health.clock.now_ms)
+        return text
 
     def _unreachable(self) -> list[int]:
         contacts = self._health.detector.contacts

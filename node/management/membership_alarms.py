@@ -22,11 +22,10 @@ DOMAINS_MIN = {"host": 2, "zone": 3}
 
 _NOUNS = {"join": "join", "drain": "drain", "replace": "replacement", "rebalance": "rebalance"}
 _SLOW_COPY = "look for the cause in the logs of the nodes that copy"
-_MoveKey = tuple[str, str | None]
 
 
 class MembershipAlarms:
-    """Poll `active`: an alarm dates from the first call that sees its condition."""
+    """Poll `active`, once in each round of the `Onsets`."""
 
     def __init__(
         self, membership: MembershipManager, monitor: HealthMonitor, members: Members, health: ClusterHealth
@@ -35,22 +34,17 @@ class MembershipAlarms:
         self._membership = membership
         self._monitor = monitor
         self._members = members
-        self._progress: dict[_MoveKey, tuple[object, int]] = {}  # of each move, and since when it is that
-        self._few_since_ms = 0
-        self._crowded_since_ms = 0
+        self._onsets = health.onsets
 
     def active(self) -> Iterator[AlarmStatus]:
-        moves, now_ms = self._members.moves(), self._monitor.clock.now_ms
+        moves = self._members.moves()
         yield from self._nodes_down()
         yield from self._stuck_moves(moves)
         # A move may be the remedy.
-        few, crowded = ("", "") if moves else (self._few_replicas(), self._crowding())
-        self._few_since_ms = (self._few_since_ms or now_ms) if few else 0
-        self._crowded_since_ms = (self._crowded_since_ms or now_ms) if crowded else 0
-        if few:
-            yield AlarmStatus("few_replicas", few, self._few_since_ms)
-        if crowded:
-            yield AlarmStatus("placement", crowded, self._crowded_since_ms)
+        if not moves and (text := self._few_replicas()):
+            yield self._onsets.alarm("few_replicas", text)
+        if not moves and (text := self._crowding()):
+            yield self._onsets.alarm("placement", text)
 
     def _active_members(self) -> list[Member]:
         return [member for member in self._membership.roster.members.values() if member.state is State.ACTIVE]
@@ -80,13 +74,10 @@ class MembershipAlarms:
         )
 
     def _stuck_moves(self, moves: list[MoveStatus]) -> Iterator[AlarmStatus]:
-        now_ms, previous, self._progress = self._monitor.clock.now_ms, self._progress, {}
+        now_ms = self._monitor.clock.now_ms
         for move in moves:
-            key = (move.kind, move.node)
             progress = (move.groups_done, bool(move.waits_for), None if move.waits_for else move.copied_bytes)
-            before, since_ms = previous.get(key, (progress, now_ms))
-            since_ms = since_ms if before == progress else now_ms
-            self._progress[key] = (progress, since_ms)
+            since_ms = self._onsets.note("move", move.kind, move.node, progress)
             name = f"the {_NOUNS[move.kind]}" + (f" of {move.node}" if move.node else "")
             if move.waits_for and now_ms - since_ms > WAITING_MS_MAX:
                 yield AlarmStatus(

@@ -7,6 +7,7 @@ from cluster.multiraft.health_monitor import HealthMonitor
 from cluster.replication.envelope import Health, HealthReport
 from cluster.roster import node_name_of
 from node.management.interfaces import AlarmStatus
+from node.management.onsets import Onsets
 
 REPORT_MS_MAX = 60_000
 """A starved node is seldom in contact, so its last report counts for so long."""
@@ -16,15 +17,20 @@ _PROCESSOR_ADVICE = "raise its limit of CPU, or take load off its machine and ke
 
 
 class StallAlarms:
-    """Poll `active`: an alarm dates from the first call that sees it. `names`: of all nodes, by id."""
+    """`names`: of all nodes, by id."""
 
     def __init__(
-        self, health: HealthMonitor, names: Mapping[int, str], *, can_drain: Callable[[list[str]], bool]
+        self,
+        health: HealthMonitor,
+        names: Mapping[int, str],
+        onsets: Onsets,
+        *,
+        can_drain: Callable[[list[str]], bool],
     ) -> None:
         self._can_drain = can_drain
         self._health = health
         self._names = names
-        self._since_ms: dict[tuple[int, Health], int] = {}
+        self._onsets = onsets
 
     @property
     def explains_isolation(self) -> bool:
@@ -53,15 +59,13 @@ class StallAlarms:
         return "is starved of processor time" if Health.STARVED in detector.health else "has a stalled disk"
 
     def active(self) -> Iterator[AlarmStatus]:
-        before, self._since_ms = self._since_ms, {}
         for node, report in self._reports().items():
             for cause in (Health.SLOW_DISK, Health.STARVED):
                 if cause in report.health:
-                    self._since_ms[node, cause] = before.get((node, cause), self._health.clock.now_ms)
                     yield self._alarm(node, cause, report)
 
     def _alarm(self, node: int, cause: Health, report: HealthReport) -> AlarmStatus:
-        is_own, since_ms = node == self._health.detector.node, self._since_ms[node, cause]
+        is_own, since_ms = node == self._health.detector.node, self._onsets.note("stall", node, cause)
         name = f"this node ({self._names[node]})" if is_own else self._names[node]
         effect, drain = "no majority of the nodes would do better, so it stays in service", ""
         if Health.DEGRADED in report.health:

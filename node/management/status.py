@@ -185,6 +185,7 @@ class CoreStatus:
         return ReplicaStatus(name, "voter" if is_voter else "learner", lag, is_up)
 
     def alarms(self) -> list[AlarmStatus]:
+        self._health.onsets.begin_round()
         return [*self._alarms.active(), *self._membership_alarms.active()]
 
     def format_divergence(self, divergence: Divergence) -> str:
