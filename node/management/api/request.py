@@ -26,6 +26,7 @@ from node.management.api.binding_keys import KeyStyle
 from node.management.api.internal_client import InternalClient
 from node.management.api.parsing.models import Model
 from node.management.api.queue_client import QueueClient
+from node.management.awaiting import NO_QUORUM
 from node.management.backups import Backups
 from node.management.interfaces import Caller, StatusSource, UnansweredError
 from node.management.queries import Queries
@@ -231,6 +232,6 @@ async def logged_in(client: InternalClient, login: object) -> AsyncIterator[None
                 await client.ask(login)
             yield
     except TimeoutError:
-        raise UnansweredError("no quorum responded; the change may still be applied") from None
+        raise UnansweredError(NO_QUORUM) from None
     finally:
         client.abort()

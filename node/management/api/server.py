@@ -12,6 +12,9 @@ from weakref import WeakValueDictionary
 from aiohttp import web
 
 import node.management.api.resources  # noqa: F401  # they register
+from cluster.backup.manager import BackupBusy
+from cluster.backup.stream import BackupFailed
+from cluster.membership.roster_changes import ChangeRefused
 from node.auth.failed_logins import FailedLoginLog
 from node.auth.http_login import address_of, is_from_other_site, parse_login
 from node.errors import AccessRefused, AmqpError, ConnectionForced, NotAllowed, NotFound, ResourceError
@@ -34,6 +37,7 @@ from node.management.api.responses.csv_export import make_csv
 from node.management.api.responses.json_writer import encode_json, stream_json
 from node.management.api.responses.pagination import Listing, columns_of
 from node.management.api.responses.server_sent_events import stream_events
+from node.management.definitions.section import InvalidDefinitions
 from node.management.interfaces import UnansweredError
 from node.session.access.remote_grant import UNANSWERED
 from node.session.access.token_scopes import TryLater
@@ -42,6 +46,15 @@ from node.session.interfaces import NOT_LOOPBACK
 REALM: Final = {"WWW-Authenticate": 'Basic realm="RabbitMQ Management"'}
 UNTIMED: Final = web.AppKey[Callable[[web.Request], None]]("untimed")
 """Lifts the time limit of a connection: a large export or import takes minutes."""
+
+REFUSALS: Final[dict[type[Exception], tuple[int, str]]] = {
+    NotFound: (404, "not_found"),
+    BackupBusy: (409, "conflict"),
+    **dict.fromkeys((UnansweredError, ResourceError, ConnectionForced, BackupFailed), (503, "unanswered")),
+    **dict.fromkeys((AmqpError, ChangeRefused, InvalidDefinitions), (400, "bad_request")),
+}
+"""The status and the `error` for what the node's parts raise. The first class that fits counts."""
+_CAUGHT: Final[tuple[type[Exception], ...]] = (errors.ApiError, *REFUSALS)
 
 
 class Api:
@@ -55,7 +68,7 @@ class Api:
     async def answer(self, http: web.Request) -> web.StreamResponse:
         try:
             return _finalize(await self._authorize(http))
-        except errors.ApiError as error:
+        except _CAUGHT as error:
             return _finalize(_error_response(error))
 
     async def _authorize(self, http: web.Request) -> web.StreamResponse:
@@ -102,7 +115,7 @@ class Api:
         lock = self._locks.setdefault(request.caller.name, asyncio.Lock()) if is_large else nullcontext()
         async with lock:
             request = replace(request, content=await read_content(http, resource, request))
-            result = await _call_handler(resource, request.method, request)
+            result = await _call_handler(resource, request)
             if isinstance(result, EventStream):
                 poll = partial(self._poll, http, request, result.paths)
                 return await stream_events(http, poll, self._health)
@@ -149,11 +162,11 @@ async def _get_watched(request: ApiRequest, target: str) -> web.Response:
             raise errors.bad_request("this resource cannot be watched")
         request = replace(request, path=names, query=query)
         request.require_tag(resource.read_tag)
-        result = await _call_handler(resource, "GET", request)
+        result = await _call_handler(resource, request)
         if isinstance(result, EventStream):
             raise errors.bad_request("this is a stream itself")
         return await _to_response(result, query)
-    except errors.ApiError as error:
+    except _CAUGHT as error:
         return _error_response(error)
 
 
@@ -185,22 +198,9 @@ def _segments(raw_path: str, query: Mapping[str, str]) -> list[str]:
     return parts[:-1] if len(parts) > 1 and not parts[-1] else parts
 
 
-async def _call_handler(resource: Resource, method: str, request: ApiRequest) -> Result:
+async def _call_handler(resource: Resource, request: ApiRequest) -> Result:
     await request.decide_vhosts()
-    try:
-        result: Result = await getattr(resource, method.lower())(request)
-    except (AccessRefused, NotAllowed) as error:
-        if error.text.endswith(UNANSWERED):  # of an internal client
-            raise errors.undecided() from None
-        raise errors.not_allowed("Access refused.") from None
-    except NotFound as error:
-        raise errors.ApiError(404, "not_found", error.text) from None
-    except (ResourceError, ConnectionForced) as error:
-        raise errors.ApiError(503, "unanswered", error.text) from None
-    except AmqpError as error:
-        raise errors.bad_request(error.text) from None
-    except UnansweredError as error:
-        raise errors.ApiError(503, "unanswered", str(error)) from None
+    result: Result = await getattr(resource, request.method.lower())(request)
     return result
 
 
@@ -218,10 +218,7 @@ async def _to_response(result: Result, query: Mapping[str, str]) -> web.Response
         return web.json_response(result.body, status=503)
     value: object = result
     if isinstance(result, Listing):
-        try:
-            value = await result.answer(query)
-        except UnansweredError as error:
-            raise errors.ApiError(503, "unanswered", str(error)) from None
+        value = await result.answer(query)
         if query.get("format") == "csv" and isinstance(value, Iterator):
             body = await make_csv(value, query.get("columns", ""))
             return web.Response(body=body, content_type="text/csv", charset="utf-8")
@@ -230,7 +227,16 @@ async def _to_response(result: Result, query: Mapping[str, str]) -> web.Response
     return web.Response(body=await encode_json(value), content_type="application/json")
 
 
-def _error_response(error: errors.ApiError) -> web.Response:
+def _api_error(error: Exception) -> errors.ApiError:
+    if isinstance(error, AccessRefused | NotAllowed):
+        is_undecided = error.text.endswith(UNANSWERED)  # of an internal client
+        return errors.undecided() if is_undecided else errors.not_allowed("Access refused.")
+    status, name = next(answer for kind, answer in REFUSALS.items() if isinstance(error, kind))
+    return errors.ApiError(status, name, error.text if isinstance(error, AmqpError) else str(error))
+
+
+def _error_response(raised: Exception) -> web.Response:
+    error = raised if isinstance(raised, errors.ApiError) else _api_error(raised)
     # Challenge only a failed login: a browser would prompt an unauthorized user in vain.
     headers = REALM if error.error == "not_authorized" else {}
     body: dict[str, Any] = {"error": error.error, "reason": error.reason}

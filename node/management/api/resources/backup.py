@@ -4,9 +4,8 @@ from typing import Any
 
 from pydantic import Field
 
-from cluster.backup.manager import STALLED_MS_MAX, BackupBusy
+from cluster.backup.manager import STALLED_MS_MAX
 from cluster.backup.merge import Base
-from cluster.backup.stream import BackupFailed
 from cluster.cluster_time import CLOSE_MS
 from node.broker.metadata.ancestors import ancestors_of
 from node.broker.metadata.last_backup import last_backup_ms, set_last_backup
@@ -50,12 +49,7 @@ class Backup(Resource, path="backup", write_tag=ADMINISTRATOR):
         base = _base(request.body(BackupBody))
         await request.require(Behaviour.RELEASE_0_4)
         frames = request.node.backups.stream(request.caller.name, base, ancestors_of(request.metadata))
-        try:
-            return ByteStream(await anext(frames), frames, STALLED_MS_MAX / 1000)
-        except BackupBusy as error:
-            raise errors.ApiError(409, "conflict", str(error)) from None
-        except BackupFailed as error:
-            raise errors.ApiError(503, "unanswered", str(error)) from None
+        return ByteStream(await anext(frames), frames, STALLED_MS_MAX / 1000)
 
 
 class LastBackup(Resource, path="backup/last", read_tag=Tag.MONITORING, write_tag=ADMINISTRATOR):

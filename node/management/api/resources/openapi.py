@@ -1,6 +1,6 @@
 """`/api/openapi.json`, generated from the resources: their paths, docstrings, return types and request models."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from functools import cache
 from types import NoneType, UnionType
 from typing import Any, Final, Union, get_args, get_origin, get_type_hints
@@ -140,7 +140,7 @@ def _operation(resource: Resource, method: str) -> Operation:
         "tags": [resource.parts[0]],
         "description": f"{_docstring(function)}\n\n{_required_tags(tag)}",
         "parameters": [{"name": name, "in": "query", "schema": schema} for name, schema in query.items()],
-        "responses": dict(_responses(kinds)) | _error_responses(kinds),
+        "responses": _responses(kinds),
     }
     if resource.is_deprecated:
         operation["deprecated"] = True
@@ -180,33 +180,26 @@ def _return_types(function: Any) -> list[Any]:
     return [get_origin(member) or member for member in members]
 
 
-def _responses(kinds: list[Any]) -> Iterator[tuple[str, Any]]:
-    for kind in kinds:
-        if kind is Listing:
-            response = _json("A list, or a page of it.", LIST)
-            yield "200", response | {"content": response["content"] | {"text/csv": {"schema": STRING}}}
-        elif kind is dict:
-            yield "200", _json("An object.", OBJECT)
-        elif kind in (list, LargeRows):
-            yield "200", _json("A list.", OBJECTS)
-        elif kind in (Payload, ByteStream):
-            yield "200", {"description": "Bytes.", "content": {"application/octet-stream": {}}}
-        elif kind is EventStream:
-            yield ("200", {"description": "Server-sent events.", "content": {"text/event-stream": {}}})
-        elif kind is Created:
-            yield "201", {"description": "Created."}
-        elif kind is NoneType:
-            yield "204", {"description": "No content."}
-
-
-def _error_responses(kinds: list[Any]) -> dict[str, Any]:
-    responses: dict[str, Any] = {
-        status: {"$ref": f"#/components/responses/{status}"} for status in ("401", *ERRORS)
-    }
-    if Failed in kinds:
-        responses["503"] = _json("The check failed.", OBJECT)
-    return responses
+def _responses(kinds: list[Any]) -> dict[str, Any]:
+    errors = {status: {"$ref": f"#/components/responses/{status}"} for status in ("401", *ERRORS)}
+    succeeded = dict(_SUCCESSES[kind] for kind in kinds if kind is not Failed)
+    return succeeded | errors | ({"503": _json("The check failed.", OBJECT)} if Failed in kinds else {})
 
 
 def _json(text: str, schema: Schema) -> dict[str, Any]:
     return {"description": text, "content": {"application/json": {"schema": schema}}}
+
+
+_LISTED: Final = {"application/json": {"schema": LIST}, "text/csv": {"schema": STRING}}
+_SUCCESSES: Final[dict[object, tuple[str, Schema]]] = {
+    Listing: ("200", {"description": "A list, or a page of it.", "content": _LISTED}),
+    dict: ("200", _json("An object.", OBJECT)),
+    **dict.fromkeys((list, LargeRows), ("200", _json("A list.", OBJECTS))),
+    **dict.fromkeys(
+        (Payload, ByteStream), ("200", {"description": "Bytes.", "content": {"application/octet-stream": {}}})
+    ),
+    EventStream: ("200", {"description": "Server-sent events.", "content": {"text/event-stream": {}}}),
+    Created: ("201", {"description": "Created."}),
+    NoneType: ("204", {"description": "No content."}),
+}
+"""The status and the response, by the type that a handler returns."""

@@ -3,10 +3,7 @@
 import logging
 from typing import Any
 
-from cluster.membership.roster_changes import ChangeRefused
 from cluster.recovery import coordinator
-from cluster.recovery.coordinator import Procedure
-from cluster.recovery.plan import Plan
 from node.control.recovery import repairs
 from node.management import recovery
 from node.management.api import errors
@@ -31,9 +28,9 @@ class RecoveryPlan(Resource, path="cluster/recovery/plan", write_tag=Tag.ADMINIS
     @takes(LostBody)
     async def post(self, request: ApiRequest) -> dict[str, Any]:
         """Make the plan, and change nothing. 400 with the reason if a recovery is not possible or not needed."""
-        core = request.node.core
-        plan = await _run(request, coordinator.survey(core.survivor, _names(request.body(LostBody))))
-        reported = await request.node.queries.ask_all(recovery.QueuesIn(list(plan.losses)))
+        core, queries = request.node.core, request.node.queries
+        plan = await recovery.run(coordinator.survey(core.survivor, _names(request.body(LostBody))), queries)
+        reported = await queries.ask_all(recovery.QueuesIn(list(plan.losses)))
         return recovery.describe_plan(core, plan, reported.rows)
 
 
@@ -51,7 +48,9 @@ class Recovery(
     async def post(self, request: ApiRequest) -> None:
         """Carry out the plan with the id `plan`. Confirmed messages may be lost. 400 if the plan is out of date."""
         body, core = request.body(RecoveryBody), request.node.core
-        plan = await _run(request, coordinator.recover(core.survivor, _names(body), body.plan, repairs))
+        plan = await recovery.run(
+            coordinator.recover(core.survivor, _names(body), body.plan, repairs), request.node.queries
+        )
         for group, source, (_, index), _, loss in plan.restarts:
             logger.warning(
                 "user %r has recovered group %d without %s: it goes on from entry %d of %s (possible loss: %s)",
@@ -63,10 +62,3 @@ def _names(body: LostBody) -> list[str]:
     if not body.lost:
         raise errors.bad_request("lost must name at least one node")
     return body.lost
-
-
-async def _run(request: ApiRequest, procedure: Procedure) -> Plan:
-    try:
-        return await recovery.run(procedure, request.node.queries)
-    except ChangeRefused as refusal:
-        raise errors.bad_request(str(refusal)) from None

@@ -14,7 +14,6 @@ from node.management.api.warnings import add_warnings
 from node.management.definitions.definitions import Definitions
 from node.management.definitions.importer import run_import
 from node.management.definitions.plan import ImportPlan, Remark
-from node.management.definitions.section import InvalidDefinitions
 from node.system.cooperative import clear_cooperatively
 
 ADMIN = Tag.ADMINISTRATOR
@@ -84,14 +83,10 @@ async def _import(request: ApiRequest, vhost: str | None) -> dict[str, Any] | No
         raise errors.bad_request(NOT_JSON, {"file": cause})
     # A caller with a token gets permissions only from the token.
     owner = request.caller.name if request.caller.grant is None else None
-    pauses_links = request.params(ImportParams).links == "paused"
-    try:
-        plan = await Definitions(request.node.core, request.caller, pauses_links=pauses_links).plan(
-            request.content, vhost, owner, request.node.stats
-        )
-    except InvalidDefinitions as error:
-        raise errors.bad_request(str(error)) from None
-    if request.params(ImportParams).dry_run:
+    params = request.params(ImportParams)
+    definitions = Definitions(request.node.core, request.caller, pauses_links=params.links == "paused")
+    plan = await definitions.plan(request.content, vhost, owner, request.node.stats)
+    if params.dry_run:
         return plan.show()
     is_growth = any(step.section.name in GROWING for step in plan.steps)
     await request.require(await plan.version())

@@ -10,7 +10,7 @@ from pydantic import Field, PlainValidator, WithJsonSchema
 from cluster.membership import roster_changes
 from cluster.membership.moves import MoveKind
 from cluster.membership.outage import Outage
-from cluster.membership.roster_changes import ChangeRefused, UnknownMember
+from cluster.membership.roster_changes import UnknownMember
 from cluster.membership.roster_requests import Change
 from cluster.roster import Roster, node_name_of
 from node.management.api import errors
@@ -171,8 +171,6 @@ async def _change(request: ApiRequest, text: str, change: Change) -> Roster:
         return await request.node.changes.change_roster(request.caller, text, change)
     except UnknownMember as refusal:
         raise errors.ApiError(404, "not_found", str(refusal)) from None
-    except ChangeRefused as refusal:
-        raise errors.bad_request(str(refusal)) from None
 
 
 async def _describe(request: ApiRequest, draining: Sequence[int] = ()) -> dict[str, Any]:

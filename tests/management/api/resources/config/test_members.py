@@ -78,3 +78,7 @@ def test_last_backup_shows_with_its_age_and_as_a_metric(api: ApiDriver) -> None:
     metrics = dict(line.rsplit(" ", 1) for line in asyncio.run(api.read("/metrics")).splitlines())
     assert float(metrics["warren_last_backup_timestamp_seconds"]) == time_ms / 1000
     assert metrics['warren_members{state="active"}'] == "1.0"
+
+
+def test_recovery_without_an_unknown_node_is_a_bad_request() -> None:
+    assert ApiDriver()("POST", "cluster/recovery/plan", {"lost": ["nobody"]}).status == 400
