@@ -27,7 +27,7 @@ from node.errors import AmqpError, PreconditionFailed, ResourceError
 from node.limits import REQUEST_TIMEOUT_MS
 from node.management.awaiting import NO_QUORUM, run_script
 from node.management.drain_watch import DrainWatch
-from node.management.interfaces import Caller, UnansweredError
+from node.management.interfaces import Caller, Command, UnansweredError
 from node.management.links import await_stopped
 from node.management.queries import Queries
 from node.session.access.token_scopes import Identity
@@ -116,7 +116,7 @@ class Administration:
                 )
             await asyncio.sleep(POLL_S)
 
-    async def change(self, caller: Caller, text: str, command: Callable[[int], commands.Parts]) -> Any:
+    async def change(self, caller: Caller, text: str, command: Command) -> Any:
         """Commit a metadata command and return its reply. By then it has reached the queues and links that it concerns.
 
         Args:
@@ -134,17 +134,14 @@ class Administration:
         value = await self.submit(caller, text, METADATA_GROUP, command)
         if isinstance(value, AmqpError):
             raise value
-        if isinstance(value, PolicyChanged):
-            await self._apply_policies(value.policies)
-        if had_links:
-            await self._await_links()
+        await self._spread([value], had_links=had_links)
         return value
 
     async def change_all(
         self,
         caller: Caller,
         text: str,
-        batch: Sequence[Callable[[int], commands.Parts]],
+        batch: Sequence[Command],
         *,
         is_growth: bool = False,
     ) -> list[Any]:
@@ -167,16 +164,18 @@ class Administration:
                 pending.append(self._request(METADATA_GROUP, command, caller.name))
                 await yield_if_due()  # a command with large arguments takes milliseconds
             replies += await asyncio.gather(*pending)
+        await self._spread(replies, had_links=had_links)
+        return replies
+
+    async def _spread(self, replies: Sequence[object], *, had_links: bool) -> None:
+        """Wait until committed changes have reached the queues and the links.
+
+        Parameters, policies, rights and vhosts all decide which links run, so any change may have stopped one.
+        """
         await self._apply_policies(
             [policy for reply in replies if isinstance(reply, PolicyChanged) for policy in reply.policies]
         )
-        if had_links:
-            await self._await_links()
-        return replies
-
-    async def _await_links(self) -> None:
-        """Parameters, policies, rights and vhosts all decide which links run, so any change may have stopped one."""
-        if self._queries is not None:
+        if had_links and self._queries is not None:
             await await_stopped(self._queries, self._core.host.groups[METADATA_GROUP].applied)
 
     async def _admit(self, charge: charges.Charge, note: str = "") -> None:
@@ -239,16 +238,14 @@ class Administration:
                 group, lambda request_id: (*parts, *arguments_command(metadata, last, request_id))
             )
 
-    async def submit(
-        self, caller: Caller, change: str, group: int, command: Callable[[int], commands.Parts]
-    ) -> object:
+    async def submit(self, caller: Caller, change: str, group: int, command: Command) -> object:
         """Commit a command in any group and return its reply. `change` describes it for the log."""
         logger.info("user %r requested a change: %s", caller.name, change[:LOGGED_MAX])
         await self._confirm_rights(caller)
         return await self._request(group, command, caller.name)
 
     async def submit_to_queue(
-        self, caller: Caller, change: str, record: QueueRecord, command: Callable[[int], commands.Parts]
+        self, caller: Caller, change: str, record: QueueRecord, command: Command
     ) -> object:
         """Like `submit`. A shard learns of a queue on its first use, so the queue may have to be created there."""
         core = self._core
@@ -259,7 +256,7 @@ class Administration:
             caller, change, record.group, lambda request_id: before + command(request_id)
         )
 
-    async def read(self, group: int, command: Callable[[int], commands.Parts]) -> object:
+    async def read(self, group: int, command: Command) -> object:
         """Like `submit`, for a command that changes nothing, and so is not logged."""
         return await self._request(group, command)
 
@@ -351,9 +348,7 @@ class Administration:
         """Wait until this node has applied all earlier operations on a queue; returns the queue's state."""
         return await self._ask(record.group, partial(self._core.query_queue, record.group, record.uid))
 
-    def _request(
-        self, group: int, command: Callable[[int], commands.Parts], user: str = INTERNAL_USER
-    ) -> asyncio.Future[object]:
+    def _request(self, group: int, command: Command, user: str = INTERNAL_USER) -> asyncio.Future[object]:
         return self._ask(group, lambda request_id: self._core.submit(group, command(request_id)), user)
 
     def _ask(

@@ -4,11 +4,12 @@ The dataclasses are the JSON of `/status`, field by field: adding a field is fre
 All calls come from the event loop and must not block.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal, NamedTuple, Protocol
 
 from cluster.replication.histogram import Histogram
+from node.broker.metadata.changes import Parts
 from node.session.access.remote_grant import RemoteGrant
 from node.session.access.token_scopes import Grant, Identity
 
@@ -255,6 +256,10 @@ class Caller(NamedTuple):
     tags: tuple[str, ...]
     grant: Grant | RemoteGrant | None = None
     stale_accounts: object = None
+
+
+Command = Callable[[int], Parts]
+"""Builds a command for a request id."""
 
 
 class UnansweredError(Exception):

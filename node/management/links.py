@@ -1,7 +1,7 @@
 """Links, for the HTTP API and the definitions: their rows in the whole cluster, and the commands of a caller."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final
@@ -21,11 +21,9 @@ from node.links.link import STOP_MS
 from node.links.manager import TICK_MS, LinkManager
 from node.links.rights import check_creator
 from node.management.awaiting import run_script
-from node.management.interfaces import Caller
-from node.management.queries import RETRY_TIMEOUT_S, Queries, Reported
+from node.management.interfaces import Caller, Command
+from node.management.queries import RETRY_TIMEOUT_S, Queries
 from node.system.cooperative import map_cooperatively
-
-Command = Callable[[int], changes.Parts]
 
 STOP_S_MAX: Final = (STOP_MS + 4 * TICK_MS) / 1000
 """By then an owner has aborted a link that does not stop."""
@@ -63,14 +61,13 @@ async def answer_behind(
         yield [True] if links.is_behind(query.index) else []
 
 
-async def cluster_links(queries: Queries, manager: LinkManager | None) -> Reported:
+async def cluster_links(queries: Queries, manager: LinkManager | None) -> list[dict[str, Any]]:
     """One row for each link, also for one that has no owner now."""
     if manager is None:
-        return Reported([], [])
+        return []
     reported = await queries.ask_all(ListLinks())
     rows = {LinkId(*[row[name] for name in LinkId._fields]): row for row in reported.rows}
-    others = await map_cooperatively(lambda row: row, manager.other_rows(rows))
-    return Reported([*rows.values(), *others], reported.unreachable)
+    return [*rows.values(), *await map_cooperatively(lambda row: row, manager.other_rows(rows))]
 
 
 def check_value(names: Names, value: Any) -> None:

@@ -13,7 +13,6 @@ from typing import Any, NamedTuple, TypeVar
 from node.auth.remote.backend import Unavailable
 from node.auth.remote.server import decided
 from node.broker.metadata.accounts.permissions import vhost_access_error
-from node.broker.metadata.changes import Parts
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.version import Behaviour
 from node.connection.lifecycle import Login
@@ -28,7 +27,7 @@ from node.management.api.parsing.models import Model
 from node.management.api.queue_client import QueueClient
 from node.management.awaiting import NO_QUORUM
 from node.management.backups import Backups
-from node.management.interfaces import Caller, StatusSource, UnansweredError
+from node.management.interfaces import Caller, Command, StatusSource, UnansweredError
 from node.management.queries import Queries
 from node.management.stats.cluster import ClusterStats
 from node.protocols.amqp091.connection.handshake import AmqpOptions
@@ -127,6 +126,11 @@ class ApiRequest:
         return self.path[name]
 
     @property
+    def identity(self) -> Identity:
+        """The caller, as the checks of permissions take it."""
+        return Identity(self.caller.name, self.caller.grant)
+
+    @property
     def metadata(self) -> MetadataMachine:
         return self.node.core.metadata
 
@@ -144,6 +148,10 @@ class ApiRequest:
 
     def has_tag(self, tag: Tag) -> bool:
         return not tag.holders.isdisjoint(self.caller.tags)
+
+    def may_act_for(self, user: str, tag: Tag) -> bool:
+        """Users have access to what is their own. That of others takes the tag."""
+        return user == self.caller.name or self.has_tag(tag)
 
     def require_tag(self, tag: Tag) -> None:
         """Raises 401."""
@@ -179,8 +187,7 @@ class ApiRequest:
 
     async def require_access(self, action: str, kind: str, name: str) -> None:
         """Raise AccessRefused or NotAllowed unless the caller may do that in the vhost of the path."""
-        identity = Identity(self.caller.name, self.caller.grant)
-        grant = identity.grant
+        identity, grant = self.identity, self.caller.grant
         # Other users have no permissions in a vhost that is closed to them. The tag administrator does not open it.
         if isinstance(grant, RemoteGrant) and not await self.decided(partial(grant.may_enter, self.vhost)):
             raise vhost_access_error(self.vhost, identity.user)
@@ -219,7 +226,7 @@ class ApiRequest:
         """See `Administration.require`."""
         await self.node.changes.require(version)
 
-    async def change(self, text: str, command: Callable[[int], Parts]) -> Any:
+    async def change(self, text: str, command: Command) -> Any:
         return await self.node.changes.change(self.caller, text, command)
 
 

@@ -1,7 +1,7 @@
 """Vhosts, users and permissions in the definitions."""
 
 from collections.abc import Iterable, Iterator
-from typing import Any
+from typing import Any, ClassVar
 
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.limits import LIMIT_NAMES
@@ -9,12 +9,11 @@ from node.broker.metadata.accounts.passwords import import_hash, version_of
 from node.broker.metadata.accounts.permissions import needs_new_syntax
 from node.broker.metadata.accounts.topic_patterns import version_of_topic_pattern
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.records import Scope, VhostMetadata
+from node.broker.metadata.records import Permission, Scope, TopicPermission, VhostMetadata
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 from node.management.definitions.passwords import hash_of, portable
 from node.management.definitions.section import (
-    Command,
     Entity,
     EntityKey,
     InvalidDefinitions,
@@ -24,6 +23,10 @@ from node.management.definitions.section import (
     get_object,
     get_string,
 )
+from node.management.interfaces import Command
+
+PermissionRow = tuple[str, str, Permission] | tuple[str, str, str, TopicPermission]
+"""A user, a vhost, for a topic permission also an exchange, and the patterns."""
 
 
 class VhostSection(Section):
@@ -117,44 +120,42 @@ class UserSection(Section):
 class PermissionSection(Section):
     name = "permissions"
     title = "permission"
-    fields = frozenset({"user", "vhost", "configure", "write", "read"})
-    identity = ("vhost", "user")
+    fields: ClassVar[tuple[str, ...]] = ("user", "vhost", "configure", "write", "read")
+    identity: ClassVar[tuple[str, ...]] = ("vhost", "user")
     is_in_vhost = False
 
     def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
-        for user, vhost, permission in metadata.accounts.permissions():
-            yield {"user": user, "vhost": vhost, **permission._asdict()}
+        return map(show_permission, metadata.accounts.permissions())
 
     def parse(self, raw: Entity) -> Entity:
-        return {key: get_string(raw, key) for key in ("user", "vhost", "configure", "write", "read")}
+        return {key: get_string(raw, key) for key in self.fields}
 
     def commands(self, entity: Entity) -> list[Command]:
-        values = [entity[key] for key in ("user", "vhost", "configure", "write", "read")]
+        values = [entity[key] for key in self.fields]
         return [lambda request_id: changes.set_permissions(request_id, *values)]
 
     def min_version(self, entity: Entity) -> Behaviour:
-        return _version_of(entity["configure"], entity["write"], entity["read"])
+        """Older nodes do not understand all patterns."""
+        is_new = needs_new_syntax(entity["configure"], entity["write"], entity["read"])
+        return Behaviour.RELEASE_0_4 if is_new else Behaviour.RELEASE_0_3
 
     def dependencies(self, entity: Entity) -> list[EntityKey]:
         return [*super().dependencies(entity), EntityKey("users", (entity["user"],))]
 
 
-class TopicPermissionSection(Section):
+class TopicPermissionSection(PermissionSection):
+    """The exchange need not exist yet."""
+
     name = "topic_permissions"
     title = "topic permission"
-    fields = frozenset({"user", "vhost", "exchange", "write", "read"})
+    fields = ("user", "vhost", "exchange", "write", "read")
     identity = ("vhost", "user", "exchange")
-    is_in_vhost = False
 
     def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
-        for user, vhost, exchange, permission in metadata.accounts.topic_permissions():
-            yield {"user": user, "vhost": vhost, "exchange": exchange, **permission._asdict()}
-
-    def parse(self, raw: Entity) -> Entity:
-        return {key: get_string(raw, key) for key in ("user", "vhost", "exchange", "write", "read")}
+        return map(show_permission, metadata.accounts.topic_permissions())
 
     def commands(self, entity: Entity) -> list[Command]:
-        values = [entity[key] for key in ("user", "vhost", "exchange", "write", "read")]
+        values = [entity[key] for key in self.fields]
 
         def command(request_id: int) -> changes.Parts:
             return changes.set_topic_permission(request_id, *values)
@@ -172,14 +173,10 @@ class TopicPermissionSection(Section):
             for key in ("write", "read")
         )
 
-    def dependencies(self, entity: Entity) -> list[EntityKey]:
-        """The exchange need not exist yet."""
-        return [*super().dependencies(entity), EntityKey("users", (entity["user"],))]
 
-
-def _version_of(*patterns: str) -> Behaviour:
-    """Older nodes do not understand all patterns."""
-    return Behaviour.RELEASE_0_4 if needs_new_syntax(*patterns) else Behaviour.RELEASE_0_3
+def show_permission(row: PermissionRow) -> Entity:
+    """In the definitions, and in the HTTP API."""
+    return dict(zip(("user", "vhost", "exchange"), row[:-1], strict=False)) | row[-1]._asdict()
 
 
 def _hash_error(raw: Entity) -> str:

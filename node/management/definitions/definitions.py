@@ -31,7 +31,7 @@ from node.system.cooperative import map_cooperatively
 PRODUCT = "Warren"
 FOR_RABBITMQ = "RabbitMQ cannot check passwords that were set in Warren. After an import there, set those of"
 PROTECTION = "protected_from_deletion"
-"""In the metadata of a vhost. Warren keeps it as the global parameter `protected_from_deletion:NAME`."""
+"""In the metadata of a vhost. Warren keeps it as a global parameter, so that definitions include it."""
 
 
 class Definitions:
@@ -134,10 +134,15 @@ def unnest(definitions: Mapping[str, Any], vhost: str | None) -> dict[str, Any]:
         if isinstance(name, str) and name in with_limits:
             each.pop("limits", None)
         if isinstance(metadata, dict) and metadata.get(PROTECTION) is True:
-            protections.append({"name": f"{PROTECTION}:{name}", "value": True})
+            protections.append({"name": protection_of(name), "value": True})
     _prepend(result, "permissions", permissions)
     _prepend(result, "global_parameters", protections)
     return result
+
+
+def protection_of(vhost: object) -> str:
+    """The name of the global parameter that protects a vhost."""
+    return f"{PROTECTION}:{vhost}"
 
 
 def with_owner(definitions: Mapping[str, Any], user: str, vhosts: Collection[str]) -> dict[str, Any]:

@@ -6,7 +6,7 @@ from typing import Any
 
 from node.errors import AmqpError
 from node.management.definitions.plan import ImportPlan, Remark
-from node.management.definitions.section import Command
+from node.management.interfaces import Command
 from node.system.cooperative import yield_if_due
 
 ChangeAll = Callable[[Sequence[Command]], Awaitable[list[Any]]]

@@ -17,7 +17,6 @@ from node.limits import NAME_BYTES_MAX
 from node.management.consequences import Consequence, show_consequences
 from node.management.definitions.files import REPEATED
 from node.management.definitions.section import (
-    Command,
     Entity,
     EntityKey,
     InvalidDefinitions,
@@ -27,6 +26,7 @@ from node.management.definitions.section import (
     is_empty,
     without_exact,
 )
+from node.management.interfaces import Command
 from node.system.cooperative import clear_cooperatively, map_cooperatively, yield_if_due
 
 HEADER = frozenset(

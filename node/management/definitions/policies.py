@@ -16,7 +16,6 @@ from node.links.kinds import COMPANIONS, KINDS
 from node.management.definitions.field_tables import exact_table, read_table, write_table
 from node.management.definitions.section import (
     EXACT_KEYS,
-    Command,
     Entity,
     InvalidDefinitions,
     Section,
@@ -25,6 +24,7 @@ from node.management.definitions.section import (
     get_string,
 )
 from node.management.definitions.unsupported import ignored_policy_keys, unsupported_reason
+from node.management.interfaces import Command
 from node.management.links import LinkChanges, check_value
 
 OPERATOR_POLICY = "operator_policy"
@@ -189,12 +189,15 @@ def _set_policy_command(vhost: str, name: str, entity: Entity, *, is_operator: b
     if isinstance(entity["priority"], float):
         raise PreconditionFailed("its priority must be a whole number")
     return lambda request_id: changes.set_policy(
-        request_id,
-        vhost,
-        name,
-        pattern=entity["pattern"],
-        definition=exact_table(entity, "definition"),
-        apply_to=entity["apply-to"],
-        priority=entity["priority"],
-        is_operator=is_operator,
+        request_id, vhost, name, **policy_arguments(entity), is_operator=is_operator
     )
+
+
+def policy_arguments(policy: Entity) -> dict[str, Any]:
+    """As the command takes them, and a `Proposal`."""
+    return {
+        "pattern": policy["pattern"],
+        "definition": exact_table(policy, "definition"),
+        "apply_to": policy["apply-to"],
+        "priority": policy["priority"],
+    }

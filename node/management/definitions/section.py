@@ -4,17 +4,15 @@ An entity is a dict with the same keys as in the JSON. Two entities are the same
 """
 
 import json
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import Any, ClassVar, NamedTuple
 
-from node.broker.metadata.changes import Parts
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.version import Behaviour
 from node.limits import NAME_BYTES_MAX
+from node.management.interfaces import Command
 
 Entity = dict[str, Any]
-Command = Callable[[int], Parts]
-"""Builds a metadata command for a request id."""
 EXACT_KEYS = {"arguments": "warren_arguments", "definition": "warren_definition"}
 """For each field that holds a table as JSON, the field that holds its exact encoding; see field_tables.py."""
 
@@ -46,7 +44,7 @@ class Section:
     title: ClassVar[str]
     identity: ClassVar[tuple[str, ...]] = ("vhost", "name")
     is_in_vhost: ClassVar[bool] = True
-    fields: ClassVar[frozenset[str]]
+    fields: ClassVar[Collection[str]]
     is_updatable: ClassVar[bool] = True
 
     def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:

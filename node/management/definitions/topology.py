@@ -27,7 +27,6 @@ from node.management.definitions.field_tables import exact_table, read_table, wr
 from node.management.definitions.files import ONLINE_ARGUMENTS
 from node.management.definitions.section import (
     EXACT_KEYS,
-    Command,
     Entity,
     EntityKey,
     InvalidDefinitions,
@@ -42,6 +41,7 @@ from node.management.definitions.unsupported import (
     ignored_exchange_arguments,
     ignored_queue_arguments,
 )
+from node.management.interfaces import Command
 
 TYPE = "x-queue-type"
 _TABLES = ("arguments", EXACT_KEYS["arguments"])

@@ -7,9 +7,13 @@ from typing import Any
 from node.core import NodeCore
 from node.links.federation.upstreams import UPSTREAM_SET
 from node.management.consequences import Consequence, Effect, Proposal, federation_ends, find_consequences
-from node.management.definitions.field_tables import exact_table
 from node.management.definitions.plan import ImportPlan, ImportStep
-from node.management.definitions.policies import OPERATOR_POLICY, ParameterSection, PolicySection
+from node.management.definitions.policies import (
+    OPERATOR_POLICY,
+    ParameterSection,
+    PolicySection,
+    policy_arguments,
+)
 from node.management.definitions.rabbitmq_policies import DELIVERY_LIMIT, ONLY, major_of, skipped_kinds
 from node.management.definitions.section import Entity
 from node.management.definitions.topology import QueueSection
@@ -28,13 +32,7 @@ async def find_warnings(
         if (policy := _policy_of(step)) is not None:
             is_operator = policy is not entity
             proposal.set_policy(
-                entity["vhost"],
-                entity["name"],
-                pattern=policy["pattern"],
-                definition=exact_table(policy, "definition"),
-                apply_to=policy["apply-to"],
-                priority=policy["priority"],
-                is_operator=is_operator,
+                entity["vhost"], entity["name"], **policy_arguments(policy), is_operator=is_operator
             )
             if product != "Warren":
                 found += _skipped(entity, policy, major, is_operator=is_operator)

@@ -11,7 +11,7 @@ from cluster.types import METADATA_GROUP
 from node.core import NodeCore
 from node.links.manager import LinkManager, ManagerOptions, Report
 from node.links.rows import Row
-from node.management.links import Command
+from node.management.interfaces import Command
 from node.session.interfaces import Abort, QueueMoved
 from tests.sim.checks.history import History, Violation
 from tests.sim.cluster import SimCluster

@@ -100,6 +100,11 @@ def check_unicode(name: str, text: str) -> bytes:
         raise errors.bad_request(f"{name} is not valid Unicode") from None
 
 
+def is_number(text: str, digits_max: int = 9) -> bool:
+    """Decimal digits only. `int` would also take signs, blanks and the digits of other scripts."""
+    return text.isascii() and text.isdigit() and len(text) <= digits_max
+
+
 def _flag(value: Any) -> bool:
     if value not in (True, "true", False, "false", "", None):
         raise ValueError(f"true or false, not {value!r}")
@@ -107,7 +112,7 @@ def _flag(value: Any) -> bool:
 
 
 def _count(value: Any) -> int:
-    if isinstance(value, str) and value.isascii() and value.isdigit() and len(value) < 10:
+    if isinstance(value, str) and is_number(value):
         return int(value)
     if type(value) is not int or value < 0:
         raise ValueError("a non-negative integer")
@@ -115,7 +120,7 @@ def _count(value: Any) -> int:
 
 
 def _long_count(value: Any) -> int:
-    if isinstance(value, str) and value.isascii() and value.isdigit() and len(value) <= LONG_DIGITS_MAX:
+    if isinstance(value, str) and is_number(value, LONG_DIGITS_MAX):
         return int(value)
     if type(value) is not int or not 0 <= value < 10**LONG_DIGITS_MAX:
         raise ValueError(f"a non-negative integer of at most {LONG_DIGITS_MAX} digits")

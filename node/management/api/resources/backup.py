@@ -11,7 +11,7 @@ from node.broker.metadata.ancestors import ancestors_of
 from node.broker.metadata.last_backup import last_backup_ms, set_last_backup
 from node.broker.version import Behaviour
 from node.management.api import errors
-from node.management.api.parsing.models import Count, Model, Object, takes
+from node.management.api.parsing.models import Count, Model, Object, is_number, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.responses.byte_stream import ByteStream
@@ -76,16 +76,12 @@ class LastBackup(Resource, path="backup/last", read_tag=Tag.MONITORING, write_ta
 
 
 def _base(body: BackupBody) -> Base | None:
-    if not all(_is_group(group) and type(index) is int and index >= 0 for group, index in body.since.items()):
+    if not all(is_number(group) and type(index) is int and index >= 0 for group, index in body.since.items()):
         raise errors.bad_request("since must be an object of group numbers and log indexes")
-    if not all(_is_group(group) and len(cut) == 2 for group, cut in body.cuts.items()):
+    if not all(is_number(group) and len(cut) == 2 for group, cut in body.cuts.items()):
         raise errors.bad_request(
             "cuts must be an object of group numbers, each with an index and an incarnation"
         )
     indexes = {int(group): index for group, index in body.since.items()}
     cuts = {int(group): (cut[0], cut[1]) for group, cut in body.cuts.items()}
     return Base(body.lineage, body.time_ms, indexes, cuts) if indexes else None
-
-
-def _is_group(text: str) -> bool:
-    return text.isascii() and text.isdigit() and len(text) < 10

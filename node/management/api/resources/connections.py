@@ -31,7 +31,7 @@ class AllConnections(Resource, path="connections"):
             return Listing(await _rows(request, "connections"))
         user = None if request.has_tag(Tag.MONITORING) else request.caller.name
         rows, omitted = await request.node.stats.first_connections(count, request.query.get("name", ""), user)
-        visible = await filter_cooperatively(lambda row: _may_access(request, row, is_change=False), rows)
+        visible = await filter_cooperatively(partial(_may_access, request), rows)
         return Listing(visible, omitted=omitted)
 
 
@@ -40,18 +40,15 @@ class ConnectionsOfUser(Resource, path="connections/username/{user}"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them; empty for an unknown user."""
-        user = request["user"]
-        return Listing(
-            await filter_cooperatively(lambda row: row["user"] == user, await _rows(request, "connections"))
-        )
+        return Listing(await _rows(request, "connections", lambda row: row["user"] == request["user"]))
 
     async def delete(self, request: ApiRequest) -> None:
         """Close them all."""
         user, caller = request["user"], request.caller.name
-        if not _may_access(request, {"user": user}, is_change=True):
+        if not request.may_act_for(user, Tag.ADMINISTRATOR):
             return
         closed = set(await request.node.stats.close_all(user, request.headers.get("X-Reason", ""), caller))
-        for row in await _rows(request, "connections", is_change=True):  # those of older releases remain
+        for row in await _rows(request, "connections"):  # those of older releases remain
             if row["user"] == user and row["name"] not in closed:
                 await _close(request, row["name"])
 
@@ -65,7 +62,7 @@ class OneConnection(Resource, path="connections/{connection}"):
 
     async def delete(self, request: ApiRequest) -> None:
         """Close it with reply code 320 and the text of the header X-Reason."""
-        await _connection(request, is_change=True)
+        await _connection(request, Tag.ADMINISTRATOR)
         if not await _close(request, request["connection"]):
             raise errors.not_found()
 
@@ -75,12 +72,11 @@ class ChannelsOfConnection(Resource, path="connections/{connection}/channels"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them."""
-        await _connection(request)
-        name = request["connection"]
-        rows = await _rows(request, "channels", connection=name)
-        return Listing(
-            await filter_cooperatively(lambda row: row["connection_details"]["name"] == name, rows), _shown
+        name = (await _connection(request))["name"]
+        rows = await _rows(
+            request, "channels", lambda row: row["connection_details"]["name"] == name, connection=name
         )
+        return Listing(rows, _shown)
 
 
 class SessionsOfConnection(Resource, path="connections/{connection}/sessions"):
@@ -99,10 +95,10 @@ class ConsumersOfConnection(Resource, path="connections/{connection}/consumers")
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them. `held_since_ms` is the delivery time of a consumer's oldest unacked message."""
-        await _connection(request)
-        name = request["connection"]
-        rows = await _rows(request, "consumers", connection=name)
-        return await _consumers(request, rows, lambda row: row["channel_details"]["connection_name"] == name)
+        name = (await _connection(request))["name"]
+        return await _consumers(
+            request, lambda row: row["channel_details"]["connection_name"] == name, connection=name
+        )
 
 
 class ConnectionsOfVhost(Resource, path="vhosts/{vhost}/connections"):
@@ -128,8 +124,10 @@ class OneChannel(Resource, path="channels/{channel}"):
         """Get its counters and consumers."""
         name = request["channel"]
         channel = await _find(request, "channels", name)
-        rows = await _rows(request, "consumers", connection=channel["connection_details"]["name"])
-        consumers = await _consumers(request, rows, lambda row: row["channel_details"]["name"] == name)
+        connection = channel["connection_details"]["name"]
+        consumers = await _consumers(
+            request, lambda row: row["channel_details"]["name"] == name, connection=connection
+        )
         return {**channel, "consumer_details": await consumers.answer({})}
 
 
@@ -146,8 +144,7 @@ class AllConsumers(Resource, path="consumers"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those that the caller may see."""
-        rows = await _rows(request, "consumers")
-        return await _consumers(request, rows, lambda row: request.may_enter(_vhost_of(row)))
+        return await _consumers(request, lambda row: request.may_enter(_vhost_of(row)))
 
 
 class ConsumersOfVhost(Resource, path="consumers/{vhost}"):
@@ -156,17 +153,13 @@ class ConsumersOfVhost(Resource, path="consumers/{vhost}"):
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those that the caller may see."""
         vhost = request.vhost
-        rows = await _rows(request, "consumers")
-        return await _consumers(request, rows, lambda row: _vhost_of(row) == vhost)
+        return await _consumers(request, lambda row: _vhost_of(row) == vhost)
 
 
 async def consumers_of(request: ApiRequest, queue: QueueRecord) -> Listing[Row]:
     """The consumers of a queue that the caller may see. It costs the nodes less than a list of all consumers."""
     name = {"vhost": queue.vhost, "name": queue.name}
-    rows = (await request.node.queries.ask_all(Clients("consumers", queue=(queue.vhost, queue.name)))).rows
-    return await _consumers(
-        request, rows, lambda row: row["queue"] == name and _may_access(request, row, is_change=False)
-    )
+    return await _consumers(request, lambda row: row["queue"] == name, queue=(queue.vhost, queue.name))
 
 
 async def visible_consumers(request: ApiRequest) -> dict[tuple[str, int], Row]:
@@ -182,8 +175,8 @@ async def visible_consumers(request: ApiRequest) -> dict[tuple[str, int], Row]:
     }
 
 
-async def _consumers(request: ApiRequest, rows: list[Row], matches: Callable[[Row], bool]) -> Listing[Row]:
-    rows = await filter_cooperatively(matches, rows)
+async def _consumers(request: ApiRequest, matches: Callable[[Row], bool], **narrowing: Any) -> Listing[Row]:
+    rows = await _rows(request, "consumers", matches, **narrowing)
     single_active: dict[int, QueueRecord] = {}
     streams: dict[int, QueueRecord] = {}
 
@@ -258,41 +251,41 @@ def _vhost_of(consumer: Row) -> str:
 
 async def _rows_in_vhost(request: ApiRequest, kind: Kind) -> list[Row]:
     vhost = request.vhost
-    return await filter_cooperatively(lambda row: row["vhost"] == vhost, await _rows(request, kind))
+    return await _rows(request, kind, lambda row: row["vhost"] == vhost)
 
 
 async def _rows(
-    request: ApiRequest, kind: Kind, *, connection: str | None = None, is_change: bool = False
+    request: ApiRequest, kind: Kind, matches: Callable[[Row], bool] = lambda _: True, **narrowing: Any
 ) -> list[Row]:
-    """The rows that the caller may see, or change. Unreachable nodes are left out."""
-    reported = await request.node.queries.ask_all(Clients(kind, connection))
-    return await filter_cooperatively(
-        lambda row: _may_access(request, row, is_change=is_change), reported.rows
-    )
+    """Those that match, and that the caller may see. Unreachable nodes are left out.
+
+    `narrowing`: fields of `Clients`, which spare the nodes work.
+    """
+    reported = await request.node.queries.ask_all(Clients(kind, **narrowing))
+    return await filter_cooperatively(lambda row: _may_access(request, row) and matches(row), reported.rows)
 
 
-async def _connection(request: ApiRequest, *, is_change: bool = False) -> Row:
+async def _connection(request: ApiRequest, tag: Tag = Tag.MONITORING) -> Row:
     """The connection of the path. Raises as `_find`."""
     name = request["connection"]
-    return await _find(request, "connections", name, connection=name, is_change=is_change)
+    return await _find(request, "connections", name, connection=name, tag=tag)
 
 
 async def _find(
-    request: ApiRequest, kind: Kind, name: str, *, connection: str | None = None, is_change: bool = False
+    request: ApiRequest, kind: Kind, name: str, *, connection: str | None = None, tag: Tag = Tag.MONITORING
 ) -> Row:
     """The row with this name. Raises 404, or 401 if the caller may not access it."""
     for row in (await request.node.queries.ask_all(Clients(kind, connection))).rows:
         if row["name"] == name:
-            if not _may_access(request, row, is_change=is_change):
+            if not _may_access(request, row, tag):
                 raise errors.not_allowed(NO_ACCESS)
             return _shown(row)
     raise errors.not_found()
 
 
-def _may_access(request: ApiRequest, row: Row, *, is_change: bool) -> bool:
+def _may_access(request: ApiRequest, row: Row, tag: Tag = Tag.MONITORING) -> bool:
     """Users may see and close their own connections. Monitoring sees all; only administrators close all."""
-    user = row["user"] if "user" in row else row["channel_details"]["user"]
-    return user == request.caller.name or request.has_tag(Tag.ADMINISTRATOR if is_change else Tag.MONITORING)
+    return request.may_act_for(row["user"] if "user" in row else row["channel_details"]["user"], tag)
 
 
 def _shown(row: Row) -> Row:

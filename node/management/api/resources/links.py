@@ -53,7 +53,7 @@ async def link_rows(request: ApiRequest, component: str | None = None) -> list[d
     )
     if "vhost" in request.path:
         vhosts = vhosts & {request["vhost"]} or {request.vhost}  # the latter raises 401 or 404
-    rows = (await cluster_links(request.node.queries, request.node.links)).rows
+    rows = await cluster_links(request.node.queries, request.node.links)
     return [row for row in rows if row["vhost"] in vhosts and component in (None, row["component"])]
 
 

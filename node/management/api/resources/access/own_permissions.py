@@ -9,7 +9,7 @@ from node.management.api.resource import Resource
 from node.management.api.responses.pagination import Listing
 from node.session.access.access_control import access_error
 from node.session.access.remote_grant import RemoteGrant
-from node.session.access.token_scopes import ACTIONS, Identity
+from node.session.access.token_scopes import ACTIONS
 from node.system.cooperative import map_cooperatively
 
 NAMES_MAX = 500
@@ -42,8 +42,7 @@ class OwnPermissionsCheck(Resource, path="whoami/permissions/{vhost}"):
         vhost, names = request.vhost, request.body(NamesBody).names
         if len(names) > NAMES_MAX or any(len(name) > NAME_CHARS_MAX for name in names):
             raise errors.bad_request(f"names must be a list of at most {NAMES_MAX} queue or exchange names")
-        identity = Identity(request.caller.name, request.caller.grant)
-        core = request.node.core
+        core, identity = request.node.core, request.identity
 
         def actions_for(name: str) -> list[str]:
             return [

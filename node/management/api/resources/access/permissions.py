@@ -14,9 +14,9 @@ from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.resources.access.users import find_user
 from node.management.api.responses.pagination import Listing
+from node.management.definitions.accounts import PermissionRow, show_permission
 
 ADMIN = Tag.ADMINISTRATOR
-Row = tuple[str, str, Permission]
 
 
 class PermissionBody(Model):
@@ -30,7 +30,7 @@ class Permissions(Resource, path="permissions", read_tag=ADMIN):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those of all users in all virtual hosts."""
-        return _list(request.metadata.accounts.permissions())
+        return list_permissions(request, request.metadata.accounts.permissions())
 
 
 class PermissionsOfUser(Resource, path="users/{user}/permissions", read_tag=ADMIN):
@@ -38,8 +38,7 @@ class PermissionsOfUser(Resource, path="users/{user}/permissions", read_tag=ADMI
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them for all virtual hosts."""
-        name = find_user(request).name
-        return _list(row for row in request.metadata.accounts.permissions() if row[0] == name)
+        return list_permissions(request, request.metadata.accounts.permissions())
 
 
 class PermissionsOfVhost(Resource, path="vhosts/{vhost}/permissions", read_tag=ADMIN):
@@ -47,8 +46,7 @@ class PermissionsOfVhost(Resource, path="vhosts/{vhost}/permissions", read_tag=A
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them for all users."""
-        vhost = request.vhost
-        return _list(row for row in request.metadata.accounts.permissions() if row[1] == vhost)
+        return list_permissions(request, request.metadata.accounts.permissions())
 
 
 class OnePermission(Resource, path="permissions/{vhost}/{user}", read_tag=ADMIN, write_tag=ADMIN):
@@ -56,7 +54,7 @@ class OnePermission(Resource, path="permissions/{vhost}/{user}", read_tag=ADMIN,
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get the configure, write and read patterns."""
-        return _show((request["user"], request["vhost"], _find(request)))
+        return show_permission((request["user"], request["vhost"], _find(request)))
 
     @takes(PermissionBody)
     async def put(self, request: ApiRequest) -> Created | None:
@@ -102,10 +100,12 @@ def _find(request: ApiRequest) -> Permission:
     return errors.found(request.metadata.accounts.permission(request["user"], request["vhost"]))
 
 
-def _list(rows: Iterable[Row]) -> Listing[Row]:
-    return Listing(rows, _show, lambda row: (row[1], row[0]))
-
-
-def _show(row: Row) -> dict[str, Any]:
-    user, vhost, permission = row
-    return {"user": user, "vhost": vhost, **permission._asdict()}
+def list_permissions(request: ApiRequest, rows: Iterable[PermissionRow]) -> Listing[PermissionRow]:
+    """Those of the user and of the vhost, if the path names them. Raises 404 if there is no such user or vhost."""
+    user = find_user(request).name if "user" in request.path else None
+    vhost = request.vhost if "vhost" in request.path else None
+    return Listing(
+        (row for row in rows if user in (None, row[0]) and vhost in (None, row[1])),
+        show_permission,
+        lambda row: (row[1], "\0".join((row[0], *row[2:-1]))),
+    )

@@ -1,7 +1,6 @@
 """`/api/topic-permissions`: the routing keys that users may use at topic exchanges."""
 
 import asyncio
-from collections.abc import Callable
 from typing import Any
 
 from node.broker.metadata import changes
@@ -13,9 +12,9 @@ from node.management.api import errors
 from node.management.api.parsing.models import Model, check_unicode, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Created, Resource
-from node.management.api.resources.access.permissions import user_and_vhost
-from node.management.api.resources.access.users import find_user
+from node.management.api.resources.access.permissions import list_permissions, user_and_vhost
 from node.management.api.responses.pagination import Listing
+from node.management.definitions.accounts import show_permission
 
 ADMIN = Tag.ADMINISTRATOR
 Row = tuple[str, str, str, TopicPermission]
@@ -32,7 +31,7 @@ class TopicPermissions(Resource, path="topic-permissions", read_tag=ADMIN):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those of all users in all virtual hosts."""
-        return _list(_rows(request, lambda _: True))
+        return list_permissions(request, request.metadata.accounts.topic_permissions())
 
 
 class TopicPermissionsOfUser(Resource, path="users/{user}/topic-permissions", read_tag=ADMIN):
@@ -40,8 +39,7 @@ class TopicPermissionsOfUser(Resource, path="users/{user}/topic-permissions", re
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them for all virtual hosts."""
-        name = find_user(request).name
-        return _list(_rows(request, lambda row: row[0] == name))
+        return list_permissions(request, request.metadata.accounts.topic_permissions())
 
 
 class TopicPermissionsOfVhost(Resource, path="vhosts/{vhost}/topic-permissions", read_tag=ADMIN):
@@ -49,8 +47,7 @@ class TopicPermissionsOfVhost(Resource, path="vhosts/{vhost}/topic-permissions",
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them for all users."""
-        vhost = request.vhost
-        return _list(_rows(request, lambda row: row[1] == vhost))
+        return list_permissions(request, request.metadata.accounts.topic_permissions())
 
 
 class TopicPermissionsOfUserInVhost(
@@ -64,7 +61,7 @@ class TopicPermissionsOfUserInVhost(
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them, one per exchange."""
-        return _list(_find(request))
+        return list_permissions(request, _find(request))
 
     @takes(TopicPermissionBody)
     async def put(self, request: ApiRequest) -> Created | None:
@@ -102,7 +99,7 @@ class OneTopicPermission(
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get the write and read patterns."""
-        return _show(_find(request, request["exchange"])[0])
+        return show_permission(_find(request, request["exchange"])[0])
 
     async def delete(self, request: ApiRequest) -> None:
         """Clear them."""
@@ -110,19 +107,13 @@ class OneTopicPermission(
         await _clear(request, request["exchange"])
 
 
-def _rows(request: ApiRequest, matches: Callable[[Row], bool]) -> list[Row]:
-    return [row for row in request.metadata.accounts.topic_permissions() if matches(row)]
-
-
 def _of_user_in_vhost(request: ApiRequest) -> list[Row]:
-    return _rows(request, lambda row: row[:2] == (request["user"], request["vhost"]))
+    names = request["user"], request["vhost"]
+    return [row for row in request.metadata.accounts.topic_permissions() if row[:2] == names]
 
 
 def _find(request: ApiRequest, exchange: str = "") -> list[Row]:
-    rows = [row for row in _of_user_in_vhost(request) if exchange in {"", row[2]}]
-    if not rows:
-        raise errors.not_found()
-    return rows
+    return errors.found([row for row in _of_user_in_vhost(request) if exchange in {"", row[2]}] or None)
 
 
 async def _clear(request: ApiRequest, exchange: str) -> None:
@@ -131,12 +122,3 @@ async def _clear(request: ApiRequest, exchange: str) -> None:
         f"user {user!r} at exchange {exchange or 'any'!r} in vhost {vhost!r}: no topic permission",
         lambda request_id: changes.clear_topic_permissions(request_id, user, vhost, exchange),
     )
-
-
-def _list(rows: list[Row]) -> Listing[Row]:
-    return Listing(rows, _show, lambda row: (row[1], f"{row[0]}\0{row[2]}"))
-
-
-def _show(row: Row) -> dict[str, Any]:
-    user, vhost, exchange, permission = row
-    return {"user": user, "vhost": vhost, "exchange": exchange, **permission._asdict()}

@@ -17,14 +17,11 @@ from node.management.api.request import ApiRequest, ManagedNode, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.resources.topology.queues import RANGES, count_vhost, lengths_keys, show_unreachable
 from node.management.api.responses.pagination import Listing
+from node.management.definitions.definitions import PROTECTION, protection_of
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import message_stats
 from node.management.stats.queue_reader import ShardTotals, count_shards
 from node.system.cooperative import yield_if_due
-
-PROTECTION = "protected_from_deletion"
-"""The global parameter `protected_from_deletion:NAME` protects a vhost, so definitions include it."""
-
 
 _NULL_AS_EMPTY = BeforeValidator(lambda value: "" if value is None else value)
 
@@ -108,7 +105,7 @@ class VhostProtection(Resource, path="vhosts/{vhost}/deletion/protection", write
         vhost = request.vhost
         await request.change(
             f"vhost {vhost!r}: protected from deletion",
-            lambda request_id: changes.set_parameter(request_id, "", "", _protection_of(vhost), value=True),
+            lambda request_id: changes.set_parameter(request_id, "", "", protection_of(vhost), value=True),
         )
 
     async def delete(self, request: ApiRequest) -> None:
@@ -117,7 +114,7 @@ class VhostProtection(Resource, path="vhosts/{vhost}/deletion/protection", write
         if _is_protected(request.node, vhost):
             await request.change(
                 f"vhost {vhost!r}: no longer protected from deletion",
-                lambda request_id: changes.clear_parameter(request_id, "", "", _protection_of(vhost)),
+                lambda request_id: changes.clear_parameter(request_id, "", "", protection_of(vhost)),
             )
 
 
@@ -162,10 +159,6 @@ async def show_vhost(
     }
 
 
-def _protection_of(vhost: str) -> str:
-    return f"{PROTECTION}:{vhost}"
-
-
 def _is_protected(node: ManagedNode, vhost: str) -> bool:
-    parameter = node.core.metadata.parameters.get("", "", _protection_of(vhost))
+    parameter = node.core.metadata.parameters.get("", "", protection_of(vhost))
     return parameter is not None and parameter.value is True

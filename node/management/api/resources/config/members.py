@@ -14,7 +14,7 @@ from cluster.membership.roster_changes import UnknownMember
 from cluster.membership.roster_requests import Change
 from cluster.roster import Roster, node_name_of
 from node.management.api import errors
-from node.management.api.parsing.models import Model, takes
+from node.management.api.parsing.models import Model, is_number, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.responses.pagination import Listing
@@ -40,7 +40,7 @@ class NamesBody(Model):
 
 def _ids(value: str) -> list[int]:
     words = value.split(",") if value else []
-    if not all(word.isascii() and word.isdigit() and len(word) < 6 for word in words):
+    if not all(is_number(word, 5) for word in words):
         raise ValueError("ids of members, separated by commas")
     return list(map(int, words))
 

@@ -187,9 +187,13 @@ def show_payload(payload: bytes, *, is_whole: bool) -> dict[str, str]:
         text = payload.decode()
     except UnicodeDecodeError as error:
         if is_whole or error.end < len(payload):
-            return {"payload": b64encode(payload).decode(), "payload_encoding": "base64"}
+            return show_base64(payload)
         text = payload[: error.start].decode()  # the last character was cut
     return {"payload": text, "payload_encoding": "string"}
+
+
+def show_base64(payload: bytes) -> dict[str, str]:
+    return {"payload": b64encode(payload).decode(), "payload_encoding": "base64"}
 
 
 async def name_holders(request: ApiRequest, messages: list[dict[str, Any]]) -> None:

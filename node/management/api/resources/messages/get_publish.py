@@ -1,6 +1,6 @@
 """`.../get` and `.../publish`: RabbitMQ's endpoints for getting and publishing messages by hand."""
 
-from base64 import b64decode, b64encode
+from base64 import b64decode
 from typing import Any, Literal
 
 from node.errors import AccessRefused, SoftError
@@ -9,7 +9,7 @@ from node.management.api.parsing.models import Count, Model, Properties, takes
 from node.management.api.queue_client import Fetched
 from node.management.api.request import ApiRequest
 from node.management.api.resource import LargeRows, Resource
-from node.management.api.resources.messages.browse import shown_properties
+from node.management.api.resources.messages.browse import show_base64, show_payload, shown_properties
 from node.management.api.resources.topology.exchanges import exchange_name
 from node.management.api.resources.topology.queues import find_queue, refuse_stream
 from node.management.api.resources.topology.route_trace import BINDINGS_MAX, trace_route
@@ -90,7 +90,6 @@ class ExchangePublish(Resource, path="exchanges/{vhost}/{exchange}/publish"):
 def _show(delivery: Fetched, encoding: str, truncate: int | None) -> dict[str, Any]:
     record = delivery.record
     payload = record.body[:truncate]
-    text = _as_text(payload) if encoding == "auto" else None
     return {
         "payload_bytes": len(record.body),
         "redelivered": delivery.is_redelivered,
@@ -98,16 +97,8 @@ def _show(delivery: Fetched, encoding: str, truncate: int | None) -> dict[str, A
         "routing_key": shown_text(record.routing_key),
         "message_count": delivery.remaining,
         "properties": shown_properties(record.properties),
-        "payload": b64encode(payload).decode() if text is None else text,
-        "payload_encoding": "base64" if text is None else "string",
+        **(show_payload(payload, is_whole=True) if encoding == "auto" else show_base64(payload)),
     }
-
-
-def _as_text(payload: bytes) -> str | None:
-    try:
-        return payload.decode()
-    except UnicodeDecodeError:
-        return None
 
 
 def read_payload(payload: str, encoding: str) -> bytes:

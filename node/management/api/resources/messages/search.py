@@ -20,7 +20,7 @@ from node.broker.queues import commands
 from node.broker.queues.browse import START, BrowsedRun, MessageState, Position, cursor_after
 from node.core import NodeCore
 from node.management.api import errors
-from node.management.api.parsing.models import CommaStrings, Count, LongCount, Model, check_unicode
+from node.management.api.parsing.models import CommaStrings, Count, LongCount, Model, check_unicode, is_number
 from node.management.awaiting import await_readable
 from node.message.properties import BasicProperties
 from node.message.records import Record, read_record
@@ -40,6 +40,7 @@ STATES = {
 }
 """By the `state` parameter. Messages in a consumer's read-ahead buffer count as unacked."""
 NUMBER_END = 1 << 64
+NUMBER_DIGITS_MAX = len(str(NUMBER_END))
 MessageName = tuple[int, int, int]
 """Log index, command offset and record of a message."""
 
@@ -85,7 +86,7 @@ class Cursor(NamedTuple):
     def parse(cls, text: str) -> "Cursor":
         """Read what `str` wrote. Raises 400."""
         parts = text.split(".")
-        numbers = [int(part) for part in parts if part.isascii() and part.isdigit() and len(part) <= 20]
+        numbers = [int(part) for part in parts if is_number(part, NUMBER_DIGITS_MAX)]
         if (
             len(numbers) != len(parts)
             or len(parts) != 8
@@ -190,9 +191,7 @@ def _read_ids(ids: list[str]) -> dict[tuple[int, int], frozenset[int]]:
 
 def _read_id(text: str, numbers: int) -> list[int]:
     parts = text.split("-")
-    if len(parts) != numbers or not all(
-        part.isascii() and part.isdigit() and len(part) <= 20 for part in parts
-    ):
+    if len(parts) != numbers or not all(is_number(part, NUMBER_DIGITS_MAX) for part in parts):
         raise errors.bad_request("ids must be message ids from an earlier response")
     return list(map(int, parts))
 

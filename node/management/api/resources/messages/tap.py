@@ -25,7 +25,7 @@ from node.message.field_types import shown
 from node.message.records import Record
 from node.session.access.access_control import access_error, permission_error, topic_error
 from node.session.access.remote_grant import RemoteGrant
-from node.session.access.token_scopes import Grant, Identity
+from node.session.access.token_scopes import Grant
 from node.session.clients.client import Row
 from node.session.interfaces import NodeInterface
 from node.session.monitoring.taps import Copy
@@ -97,8 +97,7 @@ async def require_queue(request: ApiRequest, subscription: str = "") -> None:
 
     The permission to read an exchange shows no message by itself. A server is not asked about every queue.
     """
-    core, vhost = request.node.core, request.vhost
-    identity = Identity(request.caller.name, request.caller.grant)
+    core, vhost, identity = request.node.core, request.vhost, request.identity
 
     def may(check: Callable[..., object], name: str, *actions: str) -> bool:
         return not any(check(core, identity, vhost, action, kind="queue", name=name) for action in actions)

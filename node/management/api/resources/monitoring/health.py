@@ -10,6 +10,7 @@ from cluster.roster import State, node_name_of
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.accounts.permissions import read_pattern
 from node.management.api import errors
+from node.management.api.parsing.models import is_number
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Failed, Resource
 from node.management.health import own_processes
@@ -177,7 +178,7 @@ class PortListener(Resource, path="health/checks/port-listener/{port}"):
     async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
         """Passes if this node listens on the port."""
         port = request["port"]
-        if not (port.isascii() and port.isdigit() and len(port) < 6):
+        if not is_number(port, 5):
             raise errors.bad_request("Invalid port")
         ports = [each.port for each in request.node.ports]
         if int(port) in ports:
@@ -214,7 +215,7 @@ class CertificateExpiration(Resource, path="health/checks/certificate-expiration
     async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
         """Passes if none expires within the given number of days, weeks, months or years."""
         within, days = request["within"], UNIT_DAYS.get(request["unit"])
-        if days is None or not (within.isascii() and within.isdigit() and len(within) < 5):
+        if days is None or not is_number(within, 4):
             raise errors.bad_request("Invalid expiration: write it as in certificate-expiration/1/months")
         limit = dt.datetime.now(dt.UTC) + int(within) * dt.timedelta(days=days)
         node = request.node.status.status().node

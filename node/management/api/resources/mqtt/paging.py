@@ -1,17 +1,16 @@
 """Lists that shards hold, and that are too long to count or sort. A client reads them with a cursor."""
 
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import Any, Final
 
 from pydantic import Field
 
-from node.broker.queues.commands import Parts
 from node.management.api import errors
 from node.management.api.parsing.models import Count, Model
 from node.management.api.request import ApiRequest
 from node.management.api.responses.pagination import PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX
-from node.management.interfaces import UnansweredError
+from node.management.interfaces import Command, UnansweredError
 from node.protocols.mqtt.session.service import MqttService
 from node.session.clients.client import Row
 from node.system.cooperative import yield_to_loop
@@ -54,7 +53,7 @@ def check_text(name: str, text: str) -> str:
     return text
 
 
-async def read_page(request: ApiRequest, shard: int, command: Callable[[int], Parts]) -> bytes:
+async def read_page(request: ApiRequest, shard: int, command: Command) -> bytes:
     """Raises UnansweredError."""
     if not request.node.core.service(MqttService).is_ready(shard):
         raise UnansweredError(f"shard {shard} is not ready for MQTT: see `warren status`")

@@ -25,7 +25,6 @@ from node.protocols.mqtt.session.retained import store_command
 from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.wire import properties
 from node.session.access.access_control import topic_rights
-from node.session.access.token_scopes import Identity
 from node.session.clients.client import Row
 from node.system.cooperative import yield_if_due
 
@@ -115,14 +114,13 @@ class Topics:
 
     def __init__(self, request: ApiRequest, action: str) -> None:
         self.request, self.node, self.vhost = request, request.node.core, request.vhost
-        identity = Identity(request.caller.name, request.caller.grant)
         self.uid = request.metadata.vhosts.uid_of(self.vhost)
         self.shard = (
             self.node.service(MqttService).shard_of(self.vhost)
             if request.metadata.subscribers.shard_count
             else 0
         )
-        self._rights = topic_rights(self.node, identity, self.vhost, action, None)
+        self._rights = topic_rights(self.node, request.identity, self.vhost, action, None)
         self.is_by_filter = self._rights is not None and self._rights.is_by_filter
 
     def shows(self, topic: str) -> bool:

@@ -100,13 +100,9 @@ async def _session(request: ApiRequest, tag: Tag) -> SessionInfo:
     found = await _find(request, request.vhost, check_text("the client id", request["client_id"]))
     if not found:
         raise errors.not_found()
-    if not _may_access(request, tag, found[0]):
+    if not request.may_act_for(found[0].user, tag):
         raise errors.not_allowed(NO_ACCESS)
     return found[0]
-
-
-def _may_access(request: ApiRequest, tag: Tag, session: SessionInfo) -> bool:
-    return session.user == request.caller.name or request.has_tag(tag)
 
 
 async def _find(request: ApiRequest, vhost: str, client_id: str) -> list[SessionInfo]:
@@ -133,7 +129,7 @@ async def _read(request: ApiRequest, query: ShardSessions) -> bytes:
 
 async def _batches(request: ApiRequest, vhost: str, after: str) -> AsyncGenerator[list[SessionInfo], None]:
     """The sessions that the caller may see, merged from all home shards in the order of their client ids."""
-    uid, is_visible = request.metadata.vhosts.uid_of(vhost), partial(_may_access, request, Tag.MONITORING)
+    uid = request.metadata.vhosts.uid_of(vhost)
     reached = dict.fromkeys(
         range(1, request.metadata.subscribers.shard_count + 1), after
     )  # by the shards with more
@@ -143,7 +139,7 @@ async def _batches(request: ApiRequest, vhost: str, after: str) -> AsyncGenerato
         count = FIRST_ROWS if reached[shard] == after else SHARD_ROWS_MAX
         page = await _read(request, ShardSessions([shard], uid, reached[shard], count, False))
         sessions = decode_sessions(page)
-        waiting.extend(filter(is_visible, sessions))
+        waiting.extend([each for each in sessions if request.may_act_for(each.user, Tag.MONITORING)])
         reached[shard] = sessions[-1].client_id if sessions else ""
         if len(sessions) < count and len(page) < PAGE_BYTES_MAX:
             del reached[shard]
@@ -173,7 +169,7 @@ async def _session_rows(request: ApiRequest, vhost: str, after: str) -> Rows:
 async def _subscription_rows(request: ApiRequest, vhost: str, cursor: str) -> Rows:
     client_id, _, after = cursor.partition(SEPARATOR)
     begun = await _find(request, vhost, client_id) if client_id else []
-    sessions = [each for each in begun if _may_access(request, Tag.MONITORING, each)]
+    sessions = [each for each in begun if request.may_act_for(each.user, Tag.MONITORING)]
     async with aclosing(_batches(request, vhost, client_id)) as batches:
         while sessions or (sessions := await anext(batches, [])):
             found = await _filters(request, sessions)

@@ -1,13 +1,11 @@
 """`.../readers` and `.../truncate`: what only a stream has. Changes need the permission to read, as a purge does."""
 
-from collections.abc import Callable
 from typing import Annotated, Any, Final
 
 from pydantic import Field, PlainValidator, WithJsonSchema
 
 from node.broker.effects import Rejection
 from node.broker.metadata.records import QueueRecord
-from node.broker.queues.commands import Parts
 from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams.commands import NAME_BYTES_MAX, SEEK_VALUE_MAX, Seek, Whence
 from node.broker.queues.streams.readers import NAMES_MAX
@@ -18,6 +16,7 @@ from node.management.api.resource import Resource
 from node.management.api.resources.messages.browse import open_queue
 from node.management.api.resources.topology.queues import find_queue
 from node.management.api.responses.pagination import Listing
+from node.management.interfaces import Command
 from node.management.partial_results import require_shards
 from node.management.stats.queue_reader import QueueReader
 from node.management.stats.replicas import IDLE, ShardReaders
@@ -171,9 +170,7 @@ def _describe(place: Seek) -> str:
     return word if word in PLACES else f"{word} {place.value}"
 
 
-async def _submit(
-    request: ApiRequest, record: QueueRecord, text: str, command: Callable[[int], Parts]
-) -> object:
+async def _submit(request: ApiRequest, record: QueueRecord, text: str, command: Command) -> object:
     text = f"stream {record.name!r} in vhost {record.vhost!r}: {text}"
     reply = await request.node.changes.submit_to_queue(request.caller, text, record, command)
     if reply is Rejection.IN_USE:
