@@ -10,7 +10,6 @@ from enum import StrEnum
 from itertools import chain
 from typing import Any, Final, NamedTuple
 
-from cluster.types import owner_of
 from node.broker.argument_tables import Arguments, encode_table
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.policies.definition import FEDERATION_KEYS
@@ -23,8 +22,9 @@ from node.broker.regex.compiler import compile_pattern
 from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.links.federation.upstreams import UPSTREAM, selections
+from node.management.queries import read_row
 from node.management.stats.cluster import ClusterStats
-from node.management.stats.queue_reader import QueueReader
+from node.management.stats.queue_reader import read_queues
 from node.management.stats.replicas import QueueStats
 from node.system.cooperative import clear_cooperatively, yield_if_due
 
@@ -101,12 +101,9 @@ async def find_consequences(
                 changed.append((before, after))
         elif isinstance(before, ExchangeRecord) and isinstance(after, ExchangeRecord):
             found += _named(before, after, _of_exchange(before, after))
-    reader = None if stats is None else QueueReader(stats)
-    if reader is not None:
-        await reader.load([before for before, _ in changed])
+    reader = None if stats is None else await read_queues(stats, [before for before, _ in changed])
     for before, after in changed:
-        is_known = reader is not None and (reader.is_local(before) or not owner_of(before.group))
-        held = reader.queue_stats(before) if reader is not None and is_known else None
+        held = reader.queue_stats(before) if reader is not None and reader.is_known(before) else None
         found += _named(before, after, _of_queue(core, before, after, held))
         await yield_if_due()
     await clear_cooperatively(changed)
@@ -214,7 +211,7 @@ def _of_queue(
 def _of_length(old: Settings, new: Settings, held: QueueStats | None, fate: str) -> Iterator[str]:
     if new.rejects_publish:
         return
-    if old.rejects_publish and _has_limit(new):
+    if old.rejects_publish and has_limit(new):
         yield f"overflow {old.overflow} ends: when it is full, its oldest messages are {fate}"
     if _is_lower(-1 if old.rejects_publish else old.length_max, new.length_max):
         if held is None:
@@ -283,12 +280,12 @@ def _is_lower(old: int, new: int) -> bool:
     return new >= 0 and (old < 0 or new < old)
 
 
-def _has_limit(settings: Settings) -> bool:
+def has_limit(settings: Settings) -> bool:
     return settings.length_max >= 0 or 0 <= settings.bytes_max < NEVER_REACHED_BYTES
 
 
 def _history_count(held: QueueStats) -> int:
-    return HistorySummary(*(held.retained or ())[:1]).messages
+    return read_row(HistorySummary, held.retained).messages
 
 
 def _has(held: QueueStats | None) -> str:

@@ -6,7 +6,7 @@ with no rows, and it ignores a field that it does not know.
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
 from cluster.roster import node_name_of
@@ -22,6 +22,7 @@ ROWS_MAX: Final = 100
 """Rows per batch. Encoding one as JSON takes less than a millisecond."""
 
 Q = TypeVar("Q", bound=Query)
+N = TypeVar("N", bound=NamedTuple)
 Rows = Iterable[Any] | AsyncIterator[list[Any]]
 """What a handler returns: its rows, with None wherever it has worked without a result; or batches of its own size."""
 Parts = list[bytes] | None
@@ -127,6 +128,12 @@ class Queries:
             return pending.result()
         self._is_late[node] = True
         return None
+
+
+def read_row(kind: type[N], row: Sequence[Any] | None) -> N:
+    """A named tuple that may have come as JSON. A later release sends more values, and an earlier one fewer or none."""
+    make: Callable[..., N] = kind
+    return make(*(row or ())[: len(kind._fields)])
 
 
 def _encode(query: Query) -> bytes:

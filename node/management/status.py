@@ -37,7 +37,7 @@ from node.management.membership_alarms import MembershipAlarms
 from node.management.metrics.core import CoreMetrics
 from node.management.processes import fold_replicas
 from node.management.stats.cluster import ClusterStats
-from node.management.stats.queue_reader import QueueReader
+from node.management.stats.queue_reader import read_queues
 from node.management.stats.replicas import QueueStats
 from node.session.access.token_scopes import Identity
 from node.session.interfaces import NOT_LOOPBACK
@@ -216,8 +216,7 @@ class CoreStatus:
         all_queues = list(self._core.metadata.topology.queues())
         window = slice(start, start + count)
         records = await sorted_cooperatively(all_queues, lambda record: (record.vhost, record.name), window)
-        reader = QueueReader(self._stats)
-        await reader.load(records)
+        reader = await read_queues(self._stats, records)
         return await map_cooperatively(
             lambda record: self._queue(record, reader.queue_stats(record)), records
         )

@@ -5,6 +5,7 @@ import logging
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
+from node.management.partial_results import require_shards
 from node.management.queries import ROWS_MAX, Queries
 from node.management.stats.local import (
     CLOSED,
@@ -175,6 +176,12 @@ class ClusterStats:
     ) -> ShardRows:
         """See shard_queries.py."""
         return await query_shards(self.local.core, self.queries, gids, query_for)
+
+    async def query_shard(self, query: ShardQuery) -> list[Any]:
+        """The rows of a query about one shard. Raises UnansweredError if no replica is in reach."""
+        rows, unreachable = await self.query_shards(query.shards, lambda _: query)
+        require_shards(unreachable)
+        return rows
 
     async def _query_traffic(self, query: Traffic) -> ClusterTraffic:
         reported = await self.queries.ask_all(query)

@@ -8,7 +8,7 @@ from typing import Any, Final
 from cluster.roster import node_name_of
 from cluster.types import Query, transient_group_of
 from node.core import NodeCore
-from node.management.queries import Queries
+from node.management.queries import Queries, read_row
 from node.management.stats import replicas
 from node.management.stats.history import History
 from node.management.stats.message_stats import churn_rates
@@ -147,7 +147,7 @@ class LocalStats:
     def _log_lines(self, query: LogLines) -> list[Row]:
         if query.node not in ("", self.name, node_name_of(self.name)):
             return []
-        return [{"node": self.name, **line} for line in self.lines.find(LogQuery(*query.wanted))]
+        return [{"node": self.name, **line} for line in self.lines.find(read_row(LogQuery, query.wanted))]
 
     def _node(self) -> Row:
         rates = self.samples.rates(("node", self.name))

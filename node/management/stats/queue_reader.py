@@ -4,18 +4,22 @@ from collections.abc import Iterable, Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
+from cluster.types import owner_of
 from node.broker.metadata.records import QueueRecord
-from node.management.stats.cluster import ClusterStats
+from node.management.queries import read_row
+from node.management.stats.cluster import ClusterStats, ClusterTraffic
 from node.management.stats.replicas import (
     IDLE,
     QueueStats,
     ShardQueues,
     ShardVhosts,
+    length_rates,
     read_growth,
     read_oldest_s,
     read_queue_stats,
 )
 from node.management.stats.shard_queries import ShardRows
+from node.management.stats.time_series import Key
 from node.system.cooperative import filter_cooperatively, yield_if_due
 
 QUEUES_MAX: Final = 2_000
@@ -29,10 +33,11 @@ class QueueReader:
     """Reads local replicas on demand. Other shards need `load` first.
 
     A method returns None if no replica of the queue's shard is in reach; `unreachable` has these shards.
-    Another node's exclusive queues seem idle.
+    Only its node knows an exclusive queue, and reports it in the `traffic`. One that is missing there seems idle.
     """
 
-    def __init__(self, stats: ClusterStats) -> None:
+    def __init__(self, stats: ClusterStats, traffic: ClusterTraffic | None = None) -> None:
+        self.traffic = traffic or ClusterTraffic()
         self._stats = stats
         self._core = core = stats.local.core
         self._machines = dict(core.queues)  # a replica may leave during the request
@@ -56,17 +61,27 @@ class QueueReader:
         )
         self.unreachable.update(unreachable)
         for uid, *values in rows:
-            self._loaded[uid] = QueueStats(*values[: len(IDLE)])  # a later release may send more
+            self._loaded[uid] = read_row(QueueStats, values)
             await yield_if_due()
 
-    def is_local(self, record: QueueRecord) -> bool:
-        return record.group in self._machines
+    def is_known(self, record: QueueRecord) -> bool:
+        """Whether its numbers come from a replica."""
+        if owner_of(record.group) and record.group not in self._machines:
+            return record.uid in self.traffic.held
+        return record.group not in self.unreachable
 
     def queue_stats(self, record: QueueRecord) -> QueueStats | None:
-        machine = self._machines.get(record.group)
-        if machine is not None:
-            return read_queue_stats(self._core, self._stats.local.samples, machine, record.group, record.uid)
-        return None if record.group in self.unreachable else self._loaded.get(record.uid, IDLE)
+        group, uid = record.group, record.uid
+        if (machine := self._machines.get(group)) is not None:
+            found = read_queue_stats(self._core, self._stats.local.samples, machine, group, uid)
+        elif owner_of(group):
+            found = QueueStats(*self.traffic.held.get(uid, (0, 0, 0)), size_bytes=None)
+        else:
+            return None if group in self.unreachable else self._loaded.get(uid, IDLE)
+        if not owner_of(group):
+            return found
+        ready_rate, unacked_rate = length_rates(self.traffic.growth(lengths_key(record)))
+        return found._replace(ready_rate=ready_rate, unacked_rate=unacked_rate)
 
     # These are much cheaper than `queue_stats`, which matters when all queues are sorted.
 
@@ -75,6 +90,8 @@ class QueueReader:
         machine = self._machines.get(record.group)
         if machine is not None:
             return machine.counts(record.uid)
+        if owner_of(record.group):
+            return self.traffic.held.get(record.uid, (0, 0, 0))
         queue_stats = self.queue_stats(record)
         return None if queue_stats is None else queue_stats[:3]
 
@@ -85,7 +102,9 @@ class QueueReader:
         return self._loaded.get(record.uid, IDLE).oldest_s
 
     def growth(self, record: QueueRecord) -> int:
-        """Of a replicated queue; 0 if it is out of reach."""
+        """0 if it is out of reach."""
+        if owner_of(record.group):
+            return self.traffic.grown.get(record.uid, 0)
         machine = self._machines.get(record.group)
         if machine is not None:
             return read_growth(self._stats.local.samples, machine, record.uid)
@@ -97,6 +116,20 @@ class QueueReader:
             return machine.sole_consumer(record.uid)
         key = self._loaded.get(record.uid, IDLE).sole_consumer
         return None if key is None else (key[0], key[1])
+
+
+async def read_queues(
+    stats: ClusterStats, records: Iterable[QueueRecord], traffic: ClusterTraffic | None = None
+) -> QueueReader:
+    """A reader that has loaded these queues."""
+    reader = QueueReader(stats, traffic)
+    await reader.load(records)
+    return reader
+
+
+def lengths_key(record: QueueRecord) -> Key:
+    """The time series of its numbers of messages."""
+    return "exclusive queue" if owner_of(record.group) else "replicated queue", record.uid
 
 
 class Lengths(NamedTuple):
@@ -132,7 +165,7 @@ async def count_shards(stats: ClusterStats) -> ShardTotals:
         vhost = place if record is None else record.vhost
         # A queue without a vhost is deleted, and its shard has yet to learn of it.
         if isinstance(vhost, str) and gid in totals.by_shard:
-            lengths = Lengths(*values[: len(Lengths._fields)])
+            lengths = read_row(Lengths, values)
             totals.by_vhost[vhost] = add_lengths([lengths, totals.by_vhost.get(vhost, Lengths())])
             totals.by_shard[gid] = add_lengths([lengths, totals.by_shard[gid]])
         await yield_if_due()

@@ -1,7 +1,7 @@
 """What a replica knows of a stream and of its readers."""
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import NamedTuple
 
 from node.broker.queues.machine import QueueMachine
@@ -23,11 +23,6 @@ class StreamStats(NamedTuple):
     names: int = 0
     lag_max: int = 0
     consumer_lag_max: int = 0
-
-    @classmethod
-    def of(cls, row: Sequence[int] | None) -> "StreamStats":
-        """From `QueueStats.stream`. None: its shard has yet to learn of the stream."""
-        return cls(*(row or ())[: len(cls._fields)])
 
 
 class ReaderStats(NamedTuple):

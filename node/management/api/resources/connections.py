@@ -9,9 +9,10 @@ from node.management.api import errors
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.responses.pagination import Listing, rows_needed
+from node.management.queries import read_row
 from node.management.stats.local import Clients, SessionsOf
 from node.management.stats.message_stats import message_stats
-from node.management.stats.queue_reader import QueueReader
+from node.management.stats.queue_reader import read_queues
 from node.management.stats.replicas import ShardCursors
 from node.management.stats.sole_clients import SoleClients, find_sole_clients
 from node.management.stats.streams import Cursor
@@ -187,8 +188,7 @@ async def _consumers(request: ApiRequest, matches: Callable[[Row], bool], **narr
             streams[queue.uid] = queue
 
     await map_cooperatively(note, rows)
-    reader = QueueReader(request.node.stats)
-    await reader.load(single_active.values())
+    reader = await read_queues(request.node.stats, single_active.values())
     clients = await find_sole_clients(request.node.queries, reader, single_active.values())
     cursors = await _cursors(request, streams)
     return Listing(
@@ -206,7 +206,7 @@ async def _cursors(
         {each.group for each in streams.values()},
         lambda gids: ShardCursors(gids, [uid for uid, each in streams.items() if each.group in gids]),
     )
-    cursors = await map_cooperatively(lambda row: Cursor(*row[: len(Cursor._fields)]), found.rows)
+    cursors = await map_cooperatively(partial(read_row, Cursor), found.rows)
     return {(request.node.names.get(each.node), each.consumer_id): each for each in cursors}
 
 

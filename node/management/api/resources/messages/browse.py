@@ -22,6 +22,7 @@ from node.management.api.resources.messages.amqp10 import show_amqp10
 from node.management.api.resources.messages.history_search import local_search
 from node.management.api.resources.messages.remote_search import RemoteSearch
 from node.management.api.resources.messages.search import Cursor, Filters, FoundMessage, Search, SearchParams
+from node.management.interfaces import Command
 from node.message.field_types import shown
 from node.message.properties import BasicProperties
 from node.system.cooperative import yield_if_due
@@ -106,6 +107,12 @@ async def open_queue(request: ApiRequest, *, action: str = "read", name: str | N
         raise ResourceLocked(f"queue '{name}' is exclusive: only its own connection can use its messages")
     await request.node.changes.query_queue(record)
     return record
+
+
+async def change_messages(request: ApiRequest, record: QueueRecord, text: str, command: Command) -> object:
+    """Commit a command in the shard of a queue that `open_queue` has returned. `text` describes it for the log."""
+    text = f"queue {record.name!r} in vhost {record.vhost!r}: {text}"
+    return await request.node.changes.submit(request.caller, text, record.group, command)
 
 
 def search_in(

@@ -16,7 +16,6 @@ from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.browse import COUNT_DEFAULT, COUNT_MAX, name_holders, open_queue
 from node.management.awaiting import await_readable
-from node.management.partial_results import require_shards
 from node.management.stats.shard_queries import ShardQuery
 from node.system.cooperative import yield_if_due
 
@@ -39,10 +38,7 @@ class QueueKeys(Resource, path="queues/{vhost}/{queue}/keys"):
             raise errors.bad_request(f"queue '{record.name}' has no x-order-by")
         await request.require(Behaviour.RELEASE_0_5)
         count = min(request.params(KeysParams).count, COUNT_MAX)
-        rows, unreachable = await request.node.stats.query_shards(
-            [record.group], lambda gids: ShardKeys(gids, record.uid, count)
-        )
-        require_shards(unreachable)
+        rows = await request.node.stats.query_shard(ShardKeys([record.group], record.uid, count))
         await name_holders(request, rows)
         return rows
 

@@ -19,7 +19,7 @@ from node.management.api import errors
 from node.management.api.parsing.models import Count, Flag, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
-from node.management.api.resources.messages.browse import continuation, open_queue, search_in
+from node.management.api.resources.messages.browse import change_messages, continuation, open_queue, search_in
 from node.management.api.resources.messages.search import FoundMessage, Search, SearchParams
 from node.management.api.resources.topology.queues import refuse_stream
 from node.session.publishing.directives import DELIVER_AT_MS_MAX
@@ -163,14 +163,9 @@ async def _submit(
     if not matches:
         return 0
     ranges = _ranges(matches)
-    text = (
-        f"queue {record.name!r} in vhost {record.vhost!r}: {action.name.lower()} {len(matches)} messages{to}"
-    )
-    reply: Any = await request.node.changes.submit(
-        request.caller,
-        text,
-        record.group,
-        lambda request_id: message_op(request_id, record.uid, action, value, ranges),
+    text = f"{action.name.lower()} {len(matches)} messages{to}"
+    reply: Any = await change_messages(
+        request, record, text, lambda request_id: message_op(request_id, record.uid, action, value, ranges)
     )
     return 0 if isinstance(reply, Rejection) else reply  # refused: the queue has just been deleted
 

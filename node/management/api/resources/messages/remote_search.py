@@ -12,7 +12,7 @@ from node.broker.queues.browse import BrowsedRun, MessageState
 from node.core import NodeCore
 from node.management.api.resources.messages.history_search import local_search
 from node.management.api.resources.messages.search import Cursor, Filters, FoundMessage, Search
-from node.management.partial_results import require_shards
+from node.management.queries import read_row
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.shard_queries import ShardQuery
 from node.message.records import Record
@@ -98,8 +98,7 @@ class RemoteSearch(Search):
         query = MessageSearch(
             [self._group], self._uid, _pack_filters(filters), str(cursor), budget, matches, part
         )
-        rows, unreachable = await self._stats.query_shards([self._group], lambda _: query)
-        require_shards(unreachable)
+        rows = await self._stats.query_shard(query)
         found: list[tuple[Any, list[bytes]]] = []
         for row in rows[:-1]:
             if isinstance(row, str):
@@ -159,7 +158,7 @@ def _unpack_found(row: Any, body: bytes) -> FoundMessage:
     cursor, (position, state, *run), ts, is_dead_letter, (exchange, routing_key, header), size_bytes = row
     return FoundMessage(
         Cursor.parse(cursor),
-        BrowsedRun(tuple(position), MessageState(state), *run),
+        read_row(BrowsedRun, (tuple(position), MessageState(state), *run)),
         ts,
         is_dead_letter,
         Record(exchange, routing_key, b64decode(header), body),

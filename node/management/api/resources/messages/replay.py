@@ -15,10 +15,10 @@ from node.management.api import errors
 from node.management.api.parsing.models import Flag, LongCount, Model, check_unicode, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
-from node.management.api.resources.messages.browse import open_queue
+from node.management.api.resources.messages.browse import change_messages, open_queue
 from node.management.api.resources.topology.queues import refuse_stream, show_retained
 from node.management.interfaces import UnansweredError
-from node.management.stats.queue_reader import QueueReader
+from node.management.stats.queue_reader import read_queues
 from node.session.publishing.directives import DELIVER_AT_MS_MAX
 
 
@@ -40,9 +40,8 @@ class QueueReplay(Resource, path="queues/{vhost}/{queue}/replay"):
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Their number, the time of the oldest, and the progress of the last replay."""
-        record, reader = await open_queue(request), QueueReader(request.node.stats)
-        await reader.load([record])
-        queue_stats = reader.queue_stats(record)
+        record = await open_queue(request)
+        queue_stats = (await read_queues(request.node.stats, [record])).queue_stats(record)
         if queue_stats is None:
             raise UnansweredError("no replica of the queue is in reach")
         return show_retained(queue_stats)
@@ -60,19 +59,18 @@ class QueueReplay(Resource, path="queues/{vhost}/{queue}/replay"):
                 f"queue '{record.name}' keeps no acknowledged messages: it needs x-retain-acked, or a policy with"
                 " retain-acked, before they are consumed"
             )
-        command, changes = partial(start_replay, uid=record.uid, period=period), request.node.changes
+        command = partial(start_replay, uid=record.uid, period=period)
         if body.dry_run:
-            return _answer(await changes.read(record.group, partial(command, is_dry_run=True)))
+            return _answer(await request.node.changes.read(record.group, partial(command, is_dry_run=True)))
         until = "now" if body.until_ms is None else _format(body.until_ms)
-        text = f"{_name(record)}: replay what was acknowledged from {_format(body.since_ms)} to {until}"
+        text = f"replay what was acknowledged from {_format(body.since_ms)} to {until}"
         command = partial(command, token=_token(body.id), by=request.caller.name)
-        return _answer(await changes.submit(request.caller, text, record.group, command))
+        return _answer(await change_messages(request, record, text, command))
 
     async def delete(self, request: ApiRequest) -> None:
         """Cancel the replay, if one runs. What it has not delivered stays retained."""
         record = await _open(request, is_change=True)
-        text, command = f"{_name(record)}: cancel the replay", partial(cancel_replay, uid=record.uid)
-        await request.node.changes.submit(request.caller, text, record.group, command)
+        await change_messages(request, record, "cancel the replay", partial(cancel_replay, uid=record.uid))
 
 
 class QueueRetained(Resource, path="queues/{vhost}/{queue}/retained"):
@@ -87,11 +85,8 @@ class QueueRetained(Resource, path="queues/{vhost}/{queue}/retained"):
         await request.require(Behaviour.RELEASE_1_0)
         period = _period(ReplayBody(since_ms=0, until_ms=until_ms))
         until = "now" if until_ms is None else _format(until_ms)
-        text, command = (
-            f"{_name(record)}: drop what was retained until {until}",
-            partial(drop_history, uid=record.uid, period=period),
-        )
-        reply = await request.node.changes.submit(request.caller, text, record.group, command)
+        command = partial(drop_history, uid=record.uid, period=period)
+        reply = await change_messages(request, record, f"drop what was retained until {until}", command)
         return {"deleted": _answer(reply)["messages"]}
 
 
@@ -131,10 +126,6 @@ def _answer(reply: object) -> dict[str, Any]:
     if reply is Rejection.IN_USE:
         raise errors.ApiError(409, "conflict", "a replay of this queue is running: wait for it, or cancel it")
     return {"messages": 0 if isinstance(reply, Rejection) else reply}  # its shard has no such queue yet
-
-
-def _name(record: QueueRecord) -> str:
-    return f"queue {record.name!r} in vhost {record.vhost!r}"
 
 
 def _format(ms: int) -> str:

@@ -33,7 +33,7 @@ from node.management.mqtt.queries import (
     SessionQuery,
     ShardSessions,
 )
-from node.management.stats.queue_reader import QueueReader
+from node.management.stats.queue_reader import read_queues
 from node.protocols.mqtt.session.service import MqttService
 from node.session.clients.client import Row
 from node.system.cooperative import map_cooperatively, yield_if_due, yield_to_loop
@@ -192,8 +192,7 @@ async def _subscription_rows(request: ApiRequest, vhost: str, cursor: str) -> Ro
 async def _show(request: ApiRequest, sessions: Sequence[SessionInfo]) -> list[Row]:
     connections = dict(await _query_owners(request, SessionConnections, sessions))
     queues = {each.client_id: request.metadata.topology.queue_by_uid(each.queue_uid) for each in sessions}
-    reader = QueueReader(request.node.stats)
-    await reader.load([queue for queue in queues.values() if queue is not None])
+    reader = await read_queues(request.node.stats, [queue for queue in queues.values() if queue is not None])
 
     def show(session: SessionInfo) -> Row:
         connection, queue = connections.get(session.client_id, {}), queues[session.client_id]

@@ -5,15 +5,14 @@ from typing import Any, Final
 
 from pydantic import Field
 
-from cluster.types import owner_of
 from node.broker.metadata.records import QueueRecord
-from node.broker.queue_arguments import NEVER_REACHED_BYTES, Settings
+from node.broker.queue_arguments import Settings
 from node.management.api import errors
 from node.management.api.parsing.models import Model
 from node.management.api.request import ApiRequest
+from node.management.consequences import has_limit
 from node.management.partial_results import check_shards_reachable
-from node.management.stats.cluster import ClusterTraffic
-from node.management.stats.queue_reader import QueueReader
+from node.management.stats.queue_reader import QueueReader, read_queues
 from node.system.cooperative import filter_cooperatively
 
 FILTERS: Final = ("mqtt", "not_mqtt", "no_consumer", "growing", "stream")
@@ -23,7 +22,7 @@ FEATURES: Final[dict[str, Callable[[Settings], object]]] = {
     "ordered": lambda settings: settings.order_by,
     "ttl": lambda settings: settings.ttl_ms >= 0,
     "expires": lambda settings: settings.expires_ms,
-    "limit": lambda settings: settings.length_max >= 0 or 0 <= settings.bytes_max < NEVER_REACHED_BYTES,
+    "limit": has_limit,
     "dead_letters": lambda settings: settings.dead_letters,
     "priority": lambda settings: settings.priority_max,
     "single_active": lambda settings: settings.single_active,
@@ -35,13 +34,11 @@ class QueueFilterParams(Model):
     only: str = Field("", description=f"Conditions that must all hold, with commas: {', '.join(FILTERS)}.")
 
 
-def show_marks(
-    request: ApiRequest, record: QueueRecord, reader: QueueReader, traffic: ClusterTraffic
-) -> dict[str, Any]:
+def show_marks(request: ApiRequest, record: QueueRecord, reader: QueueReader) -> dict[str, Any]:
     features = [name for name, has in FEATURES.items() if has(record.settings)]
     return {
         "features": ["mqtt", *features] if _is_mqtt(request, record) else features,
-        "messages_growth": _growth(record, reader, traffic),
+        "messages_growth": reader.growth(record),
     }
 
 
@@ -59,13 +56,12 @@ async def filter_queues(request: ApiRequest, records: list[QueueRecord]) -> list
         records = await filter_cooperatively(lambda record: record.settings.is_stream, records)
     if "no_consumer" not in wanted and "growing" not in wanted:
         return records
-    reader, traffic = QueueReader(request.node.stats), await request.node.stats.traffic([])
-    await reader.load(records)
+    reader = await read_queues(request.node.stats, records, await request.node.stats.traffic([]))
     check_shards_reachable(reader.unreachable, request.headers)
     if "no_consumer" in wanted:
-        records = await filter_cooperatively(lambda record: _is_unused(record, reader, traffic), records)
+        records = await filter_cooperatively(lambda record: _is_unused(record, reader), records)
     if "growing" in wanted:
-        records = await filter_cooperatively(lambda record: _growth(record, reader, traffic) > 0, records)
+        records = await filter_cooperatively(lambda record: reader.growth(record) > 0, records)
     return records
 
 
@@ -82,11 +78,6 @@ def _is_mqtt(request: ApiRequest, record: QueueRecord) -> bool:
     return request.metadata.subscribers.queue(record.uid) is not None
 
 
-def _is_unused(record: QueueRecord, reader: QueueReader, traffic: ClusterTraffic) -> bool:
-    is_remote = owner_of(record.group) and not reader.is_local(record)
-    counts = traffic.held.get(record.uid) if is_remote else reader.counts(record)
+def _is_unused(record: QueueRecord, reader: QueueReader) -> bool:
+    counts = reader.counts(record) if reader.is_known(record) else None
     return counts is not None and not counts[2] and not record.settings.is_stream
-
-
-def _growth(record: QueueRecord, reader: QueueReader, traffic: ClusterTraffic) -> int:
-    return traffic.grown.get(record.uid, 0) if owner_of(record.group) else reader.growth(record)

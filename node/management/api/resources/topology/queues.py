@@ -31,9 +31,17 @@ from node.management.api.responses.pagination import PAGE_SIZE_MAX, Listing, col
 from node.management.api.warnings import preview, warning_of
 from node.management.consequences import Proposal
 from node.management.partial_results import check_shards_reachable
+from node.management.queries import read_row
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import counter, message_stats
-from node.management.stats.queue_reader import Lengths, QueueReader, ShardTotals, add_lengths
+from node.management.stats.queue_reader import (
+    Lengths,
+    QueueReader,
+    ShardTotals,
+    add_lengths,
+    lengths_key,
+    read_queues,
+)
 from node.management.stats.replicas import QueueStats, length_rates
 from node.management.stats.sole_clients import SoleClients, find_sole_clients
 from node.management.stats.streams import StreamStats
@@ -112,16 +120,14 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
         """Get its counts, rates and consumers. `settings` gives the source of each effective setting."""
         record = find_queue(request)
         await request.node.changes.queue_barrier(record)
-        traffic = await request.node.stats.traffic([record.uid])
-        reader = QueueReader(request.node.stats)
-        await reader.load([record])
+        reader = await read_queues(
+            request.node.stats, [record], await request.node.stats.traffic([record.uid])
+        )
         check_shards_reachable(reader.unreachable, request.headers)
         clients = await find_sole_clients(request.node.queries, reader, [record])
-        queue_stats, placement = _queue_stats(reader, record, traffic), _placement(request.node, record.group)
-        shown = _show(record, queue_stats, traffic, placement, clients)
-        shown |= show_marks(request, record, reader, traffic) | _show_stream(record, queue_stats)
-        shown |= _show_retention(record, queue_stats) | _show_order(record, queue_stats)
-        await SampleRange(request, "lengths", ends_ahead=True).fill(shown, [_lengths_key(record)])
+        shown = _show(request, record, reader, _placement(request.node, record.group), clients)
+        shown |= _show_order(record, reader.queue_stats(record))
+        await SampleRange(request, "lengths", ends_ahead=True).fill(shown, [lengths_key(record)])
         await SampleRange(request, "msg_rates").fill(shown["message_stats"], [("queue", record.uid)])
         consumers = await (await consumers_of(request, record)).answer({})
         return {**shown, "consumer_details": consumers, "settings": effective_settings(record)}
@@ -213,7 +219,7 @@ async def _list(request: ApiRequest, records: Iterable[QueueRecord]) -> Listing[
     placement = cache(partial(_placement, request.node))
     # The counters of 10,000 queues are expensive: fetch all of them only to show all, or to sort by them.
     traffic = await stats.traffic(None if request.query.get("sort", "").startswith(STATS) else [])
-    reader, is_loaded = QueueReader(stats), False
+    reader, is_loaded = QueueReader(stats, traffic), False
     clients: dict[int, SoleClients] = {}
     has_settings = request.params(ListParams).settings
 
@@ -223,23 +229,21 @@ async def _list(request: ApiRequest, records: Iterable[QueueRecord]) -> Listing[
             await reader.load(rows)
 
     async def prepare(rows: Sequence[QueueRecord]) -> None:
-        nonlocal traffic
         await reader.load(() if is_loaded else rows)
         check_shards_reachable(reader.unreachable, request.headers)
         clients.update(await find_sole_clients(request.node.queries, reader, rows))
-        traffic = await stats.traffic([row.uid for row in rows] if len(rows) <= PAGE_SIZE_MAX else None)
-        await lengths.load(map(_lengths_key, rows), rows=len(rows))
+        reader.traffic = await stats.traffic(
+            [row.uid for row in rows] if len(rows) <= PAGE_SIZE_MAX else None
+        )
+        await lengths.load(map(lengths_key, rows), rows=len(rows))
         await counters.load((("queue", row.uid) for row in rows), rows=len(rows))
 
     def show(record: QueueRecord) -> dict[str, Any]:
-        queue_stats = _queue_stats(reader, record, traffic)
-        shown = _show(record, queue_stats, traffic, placement(record.group), clients)
-        shown |= show_marks(request, record, reader, traffic) | _show_stream(record, queue_stats)
-        shown |= _show_retention(record, queue_stats)
+        shown = _show(request, record, reader, placement(record.group), clients)
         if has_settings:
             shown["settings"] = effective_settings(record)
         counters.add_to(shown["message_stats"], [("queue", record.uid)])
-        return lengths.add_to(shown, [_lengths_key(record)])
+        return lengths.add_to(shown, [lengths_key(record)])
 
     # Sorted by the age of their head message, empty queues come last in both directions.
     never_s = -math.inf if request.query.get("sort_reverse") == "true" else math.inf
@@ -248,9 +252,9 @@ async def _list(request: ApiRequest, records: Iterable[QueueRecord]) -> Listing[
         if column == OLDEST:
             return lambda record: reader.oldest_s(record) or never_s
         if column in COUNTS:
-            return partial(_count, COUNTS[column], reader, traffic)
+            return lambda record: (counts := reader.counts(record)) and COUNTS[column](counts)
         if column in RATES:
-            return lambda record: column_value(_show_stats(_queue_stats(reader, record, traffic)), column)
+            return lambda record: column_value(_show_stats(reader.queue_stats(record)), column)
         if column in PLACEMENT_COLUMNS:
             return lambda record: placement(record.group)[column]
         count = counter(column.removeprefix(STATS)) if column.startswith(STATS) else None
@@ -268,13 +272,14 @@ async def _list(request: ApiRequest, records: Iterable[QueueRecord]) -> Listing[
 
 
 def _show(
+    request: ApiRequest,
     record: QueueRecord,
-    queue_stats: QueueStats | None,
-    traffic: ClusterTraffic,
+    reader: QueueReader,
     placement: dict[str, Any],
     clients: dict[int, SoleClients],
 ) -> dict[str, Any]:
     """New fields go to the end: scripts count the columns of CSV."""
+    queue_stats = reader.queue_stats(record)
     return {
         "name": record.name,
         "vhost": record.vhost,
@@ -285,19 +290,27 @@ def _show(
         "internal": False,
         "arguments": dict(record.arguments),
         **_show_stats(queue_stats),
-        "message_stats": message_stats(traffic.queue(record.uid)),
+        "message_stats": message_stats(reader.traffic.queue(record.uid)),
         **queue_policy_fields(record),
         **placement,
         **({} if queue_stats is None else _show_derived(record, queue_stats)),
         **_show_clients(record, clients.get(record.uid, NO_CLIENTS)),
         **({} if queue_stats is None else _show_waiting(queue_stats)),
+        **show_marks(request, record, reader),
+        **_show_stream(record, queue_stats),
+        **_show_retention(record, queue_stats),
     }
+
+
+def _show_waiting(queue_stats: QueueStats) -> dict[str, int]:
+    """Those that `messages` leaves out."""
+    return {"messages_delayed": queue_stats.delayed, "messages_dlx": queue_stats.dead_letters}
 
 
 def _show_stream(record: QueueRecord, queue_stats: QueueStats | None) -> dict[str, Any]:
     if queue_stats is None or not record.settings.is_stream:
         return {}
-    stream = StreamStats.of(queue_stats.stream)
+    stream = read_row(StreamStats, queue_stats.stream)
     is_empty = stream.start == stream.end
     shown = {
         "first_offset": None if is_empty else stream.start,
@@ -319,20 +332,17 @@ def _show_retention(record: QueueRecord, queue_stats: QueueStats | None) -> dict
 
 
 def show_retained(queue_stats: QueueStats) -> dict[str, Any]:
-    retained = HistorySummary(*queue_stats.retained or ())
-    return retained._asdict() | {"replay": retained.replay and ReplayProgress(*retained.replay)._asdict()}
+    retained = read_row(HistorySummary, queue_stats.retained)
+    return retained._asdict() | {
+        "replay": retained.replay and read_row(ReplayProgress, retained.replay)._asdict()
+    }
 
 
 def _show_order(record: QueueRecord, queue_stats: QueueStats | None) -> dict[str, Any]:
     if queue_stats is None or not record.settings.order_by:
         return {}
-    summary = dict(zip(OrderSummary._fields, queue_stats.order or OrderSummary(), strict=False))
+    summary = read_row(OrderSummary, queue_stats.order)._asdict()
     return {"order": {"by": record.settings.order_by, **summary}}
-
-
-def _show_waiting(queue_stats: QueueStats) -> dict[str, int]:
-    """Those that `messages` leaves out."""
-    return {"messages_delayed": queue_stats.delayed, "messages_dlx": queue_stats.dead_letters}
 
 
 def _show_derived(record: QueueRecord, queue_stats: QueueStats) -> dict[str, Any]:
@@ -373,36 +383,6 @@ def _show_stats(queue_stats: QueueStats | None) -> dict[str, Any]:
     return shown | {OLDEST: queue_stats.oldest_s, "consumers": queue_stats.consumers}
 
 
-def _queue_stats(reader: QueueReader, record: QueueRecord, traffic: ClusterTraffic) -> QueueStats | None:
-    queue_stats = reader.queue_stats(record)
-    if queue_stats is None or not owner_of(record.group):
-        return queue_stats
-    if not reader.is_local(record):
-        queue_stats = QueueStats(*traffic.held.get(record.uid, (0, 0, 0)), size_bytes=None)
-    ready_rate, unacked_rate = length_rates(traffic.growth(_lengths_key(record)))
-    return queue_stats._replace(ready_rate=ready_rate, unacked_rate=unacked_rate)
-
-
-def _count(
-    read: Callable[[tuple[int, int, int]], int],
-    reader: QueueReader,
-    traffic: ClusterTraffic,
-    record: QueueRecord,
-) -> int | None:
-    counts = _counts(reader, record, traffic)
-    return None if counts is None else read(counts)
-
-
-def _counts(reader: QueueReader, record: QueueRecord, traffic: ClusterTraffic) -> tuple[int, int, int] | None:
-    if owner_of(record.group) and not reader.is_local(record):
-        return traffic.held.get(record.uid, (0, 0, 0))
-    return reader.counts(record)
-
-
-def _lengths_key(record: QueueRecord) -> Key:
-    return "exclusive queue" if owner_of(record.group) else "replicated queue", record.uid
-
-
 def lengths_keys(vhosts: Iterable[str]) -> list[Key]:
     """The series that add up to the numbers of messages in these virtual hosts."""
     return [(kind, vhost) for vhost in vhosts for kind in ("replicated vhost", "exclusive vhost")]
@@ -419,11 +399,11 @@ class VhostTotals(NamedTuple):
 async def count_vhost(
     node: ManagedNode, vhost: str, traffic: ClusterTraffic, shards: ShardTotals
 ) -> VhostTotals:
-    reader, exclusive = QueueReader(node.stats), []
+    reader, exclusive = QueueReader(node.stats, traffic), []
 
     def note(record: QueueRecord) -> int:
         if owner_of(record.group):
-            exclusive.append(_counts(reader, record, traffic) or (0, 0, 0))
+            exclusive.append(reader.counts(record) or (0, 0, 0))
         return record.group
 
     groups = await map_cooperatively(note, node.core.metadata.topology.queues(vhost))

@@ -18,7 +18,8 @@ from node.management.api.resources.topology.queues import find_queue
 from node.management.api.responses.pagination import Listing
 from node.management.interfaces import Command
 from node.management.partial_results import require_shards
-from node.management.stats.queue_reader import QueueReader
+from node.management.queries import read_row
+from node.management.stats.queue_reader import read_queues
 from node.management.stats.replicas import IDLE, ShardReaders
 from node.management.stats.streams import ReaderStats, StreamStats
 from node.message.field_types import shown_text
@@ -125,15 +126,11 @@ def _stream(record: QueueRecord) -> QueueRecord:
 async def _readers(request: ApiRequest, name: str | None = None) -> list[Any]:
     record = _stream(find_queue(request))
     await request.node.changes.queue_barrier(record)
-    rows, unreachable = await request.node.stats.query_shards(
-        [record.group], lambda gids: ShardReaders(gids, record.uid, name)
-    )
-    require_shards(unreachable)
-    return rows
+    return await request.node.stats.query_shard(ShardReaders([record.group], record.uid, name))
 
 
 def _show(row: Any) -> dict[str, Any]:
-    reader = ReaderStats(*row[: len(ReaderStats._fields)])  # a later release may send more
+    reader = read_row(ReaderStats, row)
     return reader._asdict() | {"name": shown_text(reader.name), "attached": reader.consumers > 0}
 
 
@@ -157,10 +154,9 @@ def _either(place: Seek | None, at_ms: int | None, fields: str) -> Seek:
 async def _check_reached(request: ApiRequest, record: QueueRecord, place: Seek) -> None:
     """A mistyped offset would delete all messages, or make a reader skip those to come."""
     if place.whence == Whence.OFFSET:
-        reader = QueueReader(request.node.stats)
-        await reader.load([record])
+        reader = await read_queues(request.node.stats, [record])
         require_shards(reader.unreachable)
-        end = StreamStats.of((reader.queue_stats(record) or IDLE).stream).end
+        end = read_row(StreamStats, (reader.queue_stats(record) or IDLE).stream).end
         if place.value > end:
             raise errors.bad_request(f"offset {place.value} is beyond the stream, whose next offset is {end}")
 

@@ -153,3 +153,20 @@ def test_operator_policy_caps_the_retained_bytes(api: ApiDriver) -> None:
     api.alone.wait(1000)
     api("POST", REPLAY, ALL)
     assert get(api) == [("milk", True)]
+
+
+def test_values_that_a_later_release_appends_are_ignored(
+    api: ApiDriver, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The replica that answers may be on a node that is upgraded already."""
+    api("POST", REPLAY, ALL)
+    expected, summarize = api("GET", REPLAY).json, QueueMachine.history_summary
+
+    def longer(machine: QueueMachine, uid: int) -> list[object]:
+        summary = summarize(machine, uid)
+        assert summary is not None
+        assert summary.replay is not None
+        return [*summary[:-1], [*summary.replay, "new"], "new"]
+
+    monkeypatch.setattr(QueueMachine, "history_summary", longer)
+    assert api("GET", REPLAY).json == expected
