@@ -12,7 +12,7 @@ from node.management.api import rate_details
 from node.management.api.responses.pagination import column_value
 from node.management.queries import Queries
 from node.management.stats.cluster import ClusterStats
-from node.management.stats.sampler import sample
+from node.management.stats.recorder import sample
 from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import ApiDriver
 

@@ -13,7 +13,7 @@ from cluster.membership import roster_changes
 from node.broker.metadata import changes
 from node.management.api.resources.messages import remote_search, search
 from node.management.stats import queue_reader
-from node.management.stats.sampler import sample
+from node.management.stats.recorder import sample
 from node.system import cooperative
 from tests.management.api.simulated import SimulatedApi, apis_of
 from tests.sim.cluster import SimClient, SimCluster

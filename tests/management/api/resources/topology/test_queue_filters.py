@@ -2,7 +2,7 @@
 
 import asyncio
 
-from node.management.stats.sampler import sample
+from node.management.stats.recorder import sample
 from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import ApiDriver
 from tests.management.api.test_without_replica import LENIENT, Cluster

@@ -10,7 +10,7 @@ from node.broker.queues.streams import merging, readers
 from node.management.api.resources.messages import search
 from node.management.api.resources.messages.history_search import HistorySearch
 from node.management.metrics import streams as stream_metrics
-from node.management.stats.sampler import sample
+from node.management.stats.recorder import sample
 from node.protocols.amqp091.wire import methods
 from tests.management.api.client import ApiDriver
 from tests.session.client import Client
