@@ -17,6 +17,9 @@ beyond it their messages are refused.
 
 A client that publishes by credit gets no more of it. If it also consumes, it is read on while it uses up the rest,
 because its acks may end the block. That takes from the first half of the same allowance.
+
+A client of the HTTP API publishes one message, so to block it would only keep its answer back. During an alarm its
+message takes from the allowance too.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -93,12 +96,10 @@ class BackPressure:
         False: the messages are refused, nothing is charged, and the session has ended.
         """
         block = self._block_of(session) if published and self._blocks else None
-        is_spared = False
+        is_spared = session.kind is HTTP_API
         if block is not None and session.publishes_by_credit:
             is_spared = 2 * (block.late_bytes + size_bytes) <= LATE_BYTES_MAX and session.consumes
-        if block is not None and (
-            is_spared or (session.conn > block.last_conn and session.kind is not HTTP_API)
-        ):
+        if block is not None and (is_spared or session.conn > block.last_conn):
             if size_bytes and block.late_bytes >= LATE_BYTES_MAX:
                 session.fail(
                     ResourceError(f"{block.reason}: new connections may publish nothing until that ends")
@@ -183,8 +184,8 @@ class BackPressure:
             self.resume(session)
 
     def has_alarm(self, session: ClientConnection) -> bool:
-        """Whether this client may not publish now."""
-        return self._block_of(session) is not None if self._blocks else False
+        """Whether this client must wait before it publishes more."""
+        return bool(self._blocks) and session.kind is not HTTP_API and self._block_of(session) is not None
 
     def _block_of(self, session: ClientConnection) -> _Block | None:
         return self._blocks.get(None) or (
