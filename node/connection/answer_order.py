@@ -28,9 +28,7 @@ class AnswerOrder(Generic[Id, Outcome]):
     def __init__(self, send: Callable[[int, list[Id], Outcome], None]) -> None:
         self._send = send
         self.next_seq = self.oldest_seq = 1
-        self._waiting: deque[tuple[int, int, list[Id]]] = (
-            deque()
-        )  # runs: the first number, the kind and the ids
+        self._waiting: deque[tuple[int, int, list[Id]]] = deque()  # runs: first number, kind, ids
         self._done: dict[int, tuple[int, Outcome]] = {}  # the last number of a range, by its first
 
     def close(self) -> None:

@@ -15,9 +15,7 @@ class InternalTransport(Socketless):
 
     def __init__(self, peer: asyncio.Protocol, host: str, kind: ClientKind) -> None:
         super().__init__(peer, {"peername": (host, 0), "client_kind": kind})
-
         self._unsent = ByteQueue()
-
         peer.connection_made(self)
 
     def _send(self, *parts: bytes | memoryview) -> None:

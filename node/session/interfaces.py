@@ -188,9 +188,7 @@ class ClientKind(Enum):
 
     NETWORK = auto()
     LINK = auto()  # the local end of a link
-    HTTP_API = (
-        auto()
-    )  # operators must get through where quotas, rate limits and a lack of memory hold back others
+    HTTP_API = auto()  # operators must get through quotas, rate limits and a lack of memory
 
 
 NETWORK, LINK, HTTP_API = ClientKind  # enum attribute access is slow

@@ -8,15 +8,7 @@ like that of any other.
 import asyncio
 from typing import Any, Final
 
-from node.connection.lifecycle import (
-    CLOSED,
-    LEAVING,
-    LOGGING_IN,
-    OPEN,
-    ConnectionClosing,
-    Events,
-    ProtocolConnection,
-)
+from node.connection.lifecycle import CLOSED, LOGGING_IN, OPEN, ConnectionClosing, Events, ProtocolConnection
 from node.errors import AmqpError, ConnectionForced, InternalError
 from node.net.internal_transport import InternalTransport
 from node.session.interfaces import HTTP_API
@@ -29,13 +21,13 @@ class Wireless(ProtocolConnection):
 
     Attributes:
         requests: events for the session, which gets them at the next bell.
-        reply: the last answer. An AmqpError has ended the connection.
+        replies: for the client, which takes them at the next bell. An AmqpError is a refusal.
     """
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
         self.requests: Events = []
-        self.reply: object = None
+        self.replies: list[object] = []
 
     def accept(self, **_details: object) -> None:
         """The client has logged in."""
@@ -45,7 +37,7 @@ class Wireless(ProtocolConnection):
 
     def answer(self, reply: object) -> None:
         if self.state is not CLOSED:
-            self.reply = reply
+            self.replies.append(reply)
             self._chunks.append(BELL)
 
     def _shake_hands(self, data: bytes, offset: int, events: Events) -> int:
@@ -55,10 +47,15 @@ class Wireless(ProtocolConnection):
 
     def _read(self, data: bytes, events: Events) -> None:
         if data:
-            events += self.requests
-            self.requests = []
-            if isinstance(events[-1], ConnectionClosing):
-                self._enter(LEAVING)
+            requests, self.requests = self.requests, []
+            for request in requests:
+                if isinstance(request, ConnectionClosing):
+                    self._leave(None, events)
+                else:
+                    events.append(request)
+
+    def _release(self) -> None:
+        self.requests = []  # they name this object as their channel
 
     def _say_farewell(self, error: AmqpError | None) -> int:
         self.answer(error and self._error_for_caller(error))
@@ -80,14 +77,17 @@ class InternalClient(InternalTransport):
 
     async def ask(self, *events: object) -> Any:
         """Give the session events, of which one gets an answer, and return that. Raises AmqpError."""
-        self._core.requests += events
-        self._send(BELL)
+        if not (self._is_closed or self._core.closing):
+            self._core.requests += events
+            self._send(BELL)
         if isinstance(reply := await self._replies.get(), AmqpError):
-            raise reply
+            raise type(reply)(reply.text)  # `reply` itself would form a cycle with this frame
         return reply
 
     def writelines(self, _bells: object) -> None:
-        self._replies.put_nowait(self._core.reply)
+        for reply in self._core.replies:
+            self._replies.put_nowait(reply)
+        self._core.replies.clear()
 
     def _on_abort(self) -> None:
         super()._on_abort()

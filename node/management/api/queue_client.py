@@ -67,9 +67,8 @@ class QueueClient(InternalClient):
     async def run(self, script: AnyScript, kind: str, name: str, *arguments: Any, **flags: Any) -> Any:
         """Return the result of `script(channel, name, ...)`. It concerns a "queue" or an "exchange", as `kind` says."""
         name, *carried = self._carry(name, *arguments)
-        if (
-            carried and flags.get("change") is not declare.unbind
-        ):  # that must name any binding of an earlier release
+        # An unbind must be able to name any binding that an earlier release has stored.
+        if carried and flags.get("change") is not declare.unbind:
             check_size_and_depth(carried[-1])
         name = strip_name(name)
         call = _Call(kind, name, lambda channel: script(channel, name, *carried, **flags))
@@ -95,10 +94,8 @@ class QueueClient(InternalClient):
     async def change_binding(self, change: AnyScript, binding: BindingRecord) -> None:
         """`change` is `declare.bind` or `declare.unbind`."""
         _, source, destination, to_exchange, routing_key, arguments = binding
-        kind, fields = (
-            "exchange" if to_exchange else "queue",
-            (destination, source, routing_key, dict(arguments)),
-        )
+        kind = "exchange" if to_exchange else "queue"
+        fields = (destination, source, routing_key, dict(arguments))
         await self.run(_change_binding, kind, *fields, change=change, to_exchange=to_exchange)
 
     async def publish(

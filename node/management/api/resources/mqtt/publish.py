@@ -1,4 +1,4 @@
-"""`/api/mqtt/publish`: publish to a topic as an MQTT client does."""
+"""`/api/mqtt/publish`: publish to a topic as an MQTT client does. The node needs no port for MQTT."""
 
 from functools import partial
 from typing import Any, Final, Literal
@@ -59,9 +59,7 @@ class MqttPublish(Resource, path="mqtt/publish/{vhost}"):
         await request.require(Behaviour.RELEASE_0_4)
         service = request.node.core.service(MqttService)
         core = _Core(service.options, request.node.core.now_ms())
-        peer = request.node.accept(
-            partial(MqttSession, service=service, core=core)
-        )  # it needs no listener for MQTT
+        peer = request.node.accept(partial(MqttSession, service=service, core=core))
         client = InternalClient(peer, request.host, core)
         async with logged_in(client, _connect(request, vhost)):
             _check_size(header, payload, service.options.packet_bytes_max)

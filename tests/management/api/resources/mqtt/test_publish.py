@@ -1,4 +1,4 @@
-"""Publishing through the internal MQTT client, and what the API refuses."""
+"""Publishing to an MQTT topic over HTTP, and what the API refuses."""
 
 from typing import Any
 
