@@ -17,6 +17,7 @@ from node.management.api.parsing.models import Model, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.responses.pagination import Listing
+from node.management.definitions.definitions import protection_of
 from node.management.links import LinkChanges
 from node.system import logs
 
@@ -102,14 +103,21 @@ class OneGlobalParameter(
     @takes(ParameterBody)
     async def put(self, request: ApiRequest) -> Created | None:
         """Set it to `value`."""
+        _guard_global(request)
         if request["name"] == logs.PARAMETER:
-            request.require_tag(Tag.ADMINISTRATOR)
             logs.check_levels(request.body(ParameterBody).value)
         return await _set(request, "", "")
 
     async def delete(self, request: ApiRequest) -> None:
         """Delete it."""
+        _guard_global(request)
         await clear_parameter(request, find_parameter(request, "", ""))
+
+
+def _guard_global(request: ApiRequest) -> None:
+    """The levels of the logs and the protection of a vhost are an administrator's, although they are stored here."""
+    if request["name"] == logs.PARAMETER or request["name"].startswith(protection_of("")):
+        request.require_tag(Tag.ADMINISTRATOR)
 
 
 def _of_component(request: ApiRequest, vhost: str) -> list[Parameter]:

@@ -192,3 +192,16 @@ def test_log_levels_are_validated(api: ApiDriver) -> None:
     assert (refused.status, refused.json["error"]) == (400, "bad_request")
     assert refused.json["reason"].startswith("the level of logins must be one of debug, ")
     assert api("PUT", path, {"value": {"logins": "debug"}}).status == 201
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "statuses"),
+    [("log_levels", {}, [401, 401]), ("protected_from_deletion:%2F", True, [401, 401]), ("a", 1, [204, 204])],
+)
+def test_policymaker_changes_no_global_parameter_of_an_administrator(
+    api: ApiDriver, name, value, statuses
+) -> None:
+    api.add_user("mia", "policymaker", vhost="/")
+    path, body = f"global-parameters/{name}", {"value": value}
+    assert api("PUT", path, body).status == 201
+    assert [api("PUT", path, body, user="mia").status, api("DELETE", path, user="mia").status] == statuses
