@@ -49,10 +49,8 @@ class MetadataSync:
         self._awaits_barrier = False
         self._became_current = Signal()
         self._is_sharing = False  # a barrier of `await_latest` is in flight
-        self._passed, self._next_passed = (
-            Signal(),
-            Signal(),
-        )  # of that barrier and of the next; they take turns
+        # Of that barrier and of the next. They take turns.
+        self._passed, self._next_passed = Signal(), Signal()
 
     def await_current(self, script: AnyRunner) -> Script:
         if not self.need():
