@@ -74,7 +74,7 @@ def test_each_fixed_bug_keeps_more_than_its_seed() -> None:
     assert [bug for *_, bug, keeper in FOUND if keeper not in known and not bug.startswith("sim: ")] == []
 
 
-@pytest.mark.parametrize("seed", sweep([7, 8, 13], sample=[13]))
+@pytest.mark.parametrize("seed", sweep([7, 8, 13, 35], sample=[35]))
 def test_a_seed_always_gives_the_same_trace(seed: int) -> None:
     """Twice here, and once each under two orders of hashes."""
     digests = {digest(Case("swarm", "safety", seed).run(keep_trace=True).trace) for _ in range(2)}
