@@ -144,9 +144,8 @@ class LogTime:
     def now(self) -> int:
         """The time that a new entry would get. Call it now and then, to notice early that the log is ahead."""
         clock = self._clock
-        if (
-            self.last_ts and not clock.is_verified
-        ):  # the only voter of a shard leads it without hearing anybody
+        # The only voter of a shard leads it without hearing anybody.
+        if self.last_ts and not clock.is_verified:
             return self.last_ts
         ts = clock.ts
         if self.lead_ms:

@@ -28,11 +28,12 @@ Outcome = Roster | ChangeRefused
 class RosterRequest:
     change: Change
     on_done: Callable[[Outcome], None]
+    # The revision that it was last based on, to which leader, and when.
     sent: tuple[int, int, int] = (
         -1,
         0,
         0,
-    )  # the revision that it was last based on, to which leader, and when
+    )
     reached: Roster | None = None  # the first roster that had the change
 
 

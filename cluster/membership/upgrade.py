@@ -30,9 +30,8 @@ class Upgrade:
         common = self._newest
         for peer in self._peers.values():
             common = min(common, peer.version if peer.up else 0)
-        common = max(
-            common, self._groups[METADATA_GROUP].version
-        )  # a new shard need not wait for a node that is down
+        # A new shard need not wait for a node that is down.
+        common = max(common, self._groups[METADATA_GROUP].version)
         if is_dropped(common, self._newest):
             return  # a peer runs an unreleased build, and this node could not follow its version
         for group in self._groups.values():

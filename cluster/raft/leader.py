@@ -394,9 +394,8 @@ def step_heartbeat_reply(raft: RaftState, message: HeartbeatReply) -> None:
         progress.wants_echo = True
         lead.wants_broadcast = True
     if lead.transferee == progress.id:
-        _send_timeout_now(
-            raft, progress
-        )  # it ignores one that comes before it has applied a membership change
+        # The follower ignores a TimeoutNow that comes before it has applied a membership change.
+        _send_timeout_now(raft, progress)
     if lead.reads.acknowledged(message.source, message.token):
         _answer_reads(raft, lead)
 

@@ -84,10 +84,11 @@ class Group:
         self.is_relayed = False  # the shard has reached `version.RELEASE_0_4`
         self.has_new_status = False  # the relay has to tell the gateways, and clears this
         self._status_index = 0  # once this is applied, the relay sends another status
+        # The first batch that is formed during the life of this replica.
         self._first_batch = (
             pipeline.epoch,
             pipeline.next_seq,
-        )  # that is formed during the life of this replica
+        )
         self._proposed_roster = (0, 0)  # term and index of the last ROSTER entry that this node has proposed
         self._unapplied: list[Entry] = []  # committed entries that a later turn applies
         self._apply_at = 0  # the tick from which they are due

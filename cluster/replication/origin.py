@@ -82,9 +82,8 @@ class CommandPipeline:
     expected: tuple[int, int, int, int] = (0, 0, 0, 0)
     pending: deque[PendingBatch] = field(default_factory=deque)
     unapplied_bytes: int = 0  # of `pending`
-    admits: Callable[[], bool] = lambda: (
-        True
-    )  # a batch beyond `OWN_BYTES`; if not, its group is touched later
+    # Whether a batch may go beyond `OWN_BYTES`; if not, its group is touched later.
+    admits: Callable[[], bool] = lambda: True
     _parts: list[bytes] = field(default_factory=list)
     _ends: list[tuple[int, int]] = field(default_factory=list)  # (parts, bytes) after each gathered command
     _bytes: int = 0

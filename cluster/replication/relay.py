@@ -102,9 +102,8 @@ class Relay:
         if is_voter(group.configuration, node):
             return
         subscribers = self.subscribers(group)
-        if (
-            node in subscribers
-        ):  # it keeps the cursor of an idle gateway within reach of a replica that restarts
+        # This keeps the cursor of an idle gateway within reach of a replica that restarts.
+        if node in subscribers:
             self._send_frame(group, node, subscribers[node], with_data=True)
         subscription = subscribers.get(node) or _Subscription(0, 0)
         meta = SnapshotMeta(group.applied, group.term, group.last_ts, group.configuration, group.version)

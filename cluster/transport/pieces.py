@@ -108,7 +108,7 @@ class Reassembly:
                 raise ValueError(f"a piece of a payload of {piece.size} bytes")
             if not self._payloads:
                 await self._admission.admit(self)
-            # It is filled in place, and `getvalue` copies nothing.
+            # The buffer is filled in place, and `getvalue` copies nothing.
             self._payloads[piece.item] = BytesIO(bytes(piece.size)), piece.size
             self.size_bytes += piece.size
         payload, size_bytes = self._payloads[piece.item]

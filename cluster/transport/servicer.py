@@ -121,9 +121,8 @@ class PeerServicer:
 
     async def _serve_peer(self, hello: pb.Hello, context: Context) -> None:
         if hello.node not in self._peers and is_of_own_cluster(self._identity, hello):
-            self._identity.on_address(
-                hello.node, hello.address
-            )  # it may be a member whose address is unknown
+            # The caller may be a member whose address is unknown.
+            self._identity.on_address(hello.node, hello.address)
         reply = reply_to_hello(self._identity, self._peers, hello)
         if reply.rejection or hello.lane == DISCOVERY or not reply.cluster_id:
             self._on_peer_activity(hello.node, _ip_address(context.peer()))

@@ -70,9 +70,8 @@ class Instance:
         self._saved = LinkProgress()  # what the metadata has of `status`
         self._is_saving = False
         self._ticked_ms = node.core.now_ms()
-        self._samples = deque(
-            [(self._ticked_ms, 0)], RATE_SAMPLES
-        )  # times, with the messages forwarded by then
+        # Times, with the messages forwarded by then.
+        self._samples = deque([(self._ticked_ms, 0)], RATE_SAMPLES)
         self._reported = (State.STARTING, "")
         self._reports = Backoff(*REPORT_BACKOFF_MS)
         self._guard.call(partial(self._build, is_cleanup=is_cleanup))

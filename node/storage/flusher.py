@@ -36,9 +36,8 @@ def replay_wal(environment: Environment) -> None:
         last = sequence
     try:
         writer = DeltaWriter(environment, journal.read)
-        if (
-            environment.free_bytes() < 2 * SEGMENTS * SEGMENT_BYTES
-        ):  # the records may need the pages of dead rows
+        # The records may need the pages of dead rows.
+        if environment.free_bytes() < 2 * SEGMENTS * SEGMENT_BYTES:
             writer.trim_early(unflushed.trims())
         writer.flush_all(unflushed)
         # Each start skips one sequence. A torn record may have had it, and must never count.

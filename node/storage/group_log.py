@@ -409,9 +409,8 @@ class GroupLog:
         if item.length <= PORTION_BYTES:
             return schema.decode_entry(self._group, index, [read(item)])
         head_bytes = schema.ENTRY_HEAD_BYTES
-        data = BytesIO(
-            bytes(item.length - head_bytes)
-        )  # it is filled in place, and `getvalue` copies nothing
+        # The buffer is filled in place, and `getvalue` copies nothing.
+        data = BytesIO(bytes(item.length - head_bytes))
         data.writelines(map(read, item.portions(head_bytes)))
         return schema.checked_entry(
             self._group, index, read(item._replace(length=head_bytes)), data.getvalue()

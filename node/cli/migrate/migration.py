@@ -132,9 +132,8 @@ class Migration:
                     print_note(f"{error}; trying again")
                 self._quiet.reset()
                 self._warren.api.target = next(nodes)
-            time.sleep(
-                min(ROUND_S + time.monotonic() - begun_s, REST_S_MAX)
-            )  # a slow broker is asked less often
+            # A slow broker is asked less often.
+            time.sleep(min(ROUND_S + time.monotonic() - begun_s, REST_S_MAX))
 
     def _round(self) -> bool:
         """Returns whether the migration is done."""

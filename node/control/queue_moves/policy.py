@@ -84,9 +84,8 @@ class MovePolicy:
         self._metadata = metadata
         self._shards = shards
         self._mover = mover
-        self._revisions: deque[int] = deque(
-            maxlen=STEADY_PASSES
-        )  # of the metadata, in the last steady passes
+        # The revisions of the metadata in the last steady passes.
+        self._revisions: deque[int] = deque(maxlen=STEADY_PASSES)
         self._rates: dict[int, _Rates] = {}
         self._watched: dict[int, Move] = {}
         self._backoffs: dict[int, Backoff] = {}  # by uid

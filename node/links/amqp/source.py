@@ -215,9 +215,8 @@ class AmqpSource(AmqpClient):
             self._search.peeked(message)
 
     def on_messages(self, messages: list[Message]) -> None:
-        if (
-            not self.is_numbered
-        ):  # another broker keeps an original also when a client has changed the message
+        # Another broker keeps an original also when a client has changed the message.
+        if not self.is_numbered:
             for message in messages:
                 if ORIGINAL in message.header:
                     message.header = without_original(message.header)

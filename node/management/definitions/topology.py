@@ -116,9 +116,8 @@ class QueueSection(Section):
             raise PreconditionFailed("a queue needs a name")
         _check_name(entity, "name")
         check_queue_arguments(vhost, name, arguments, durable=entity["durable"], exclusive=False)
-        is_generated = changes.strip_name(name).startswith(
-            RESERVED_PREFIX
-        )  # an export may have `amq.gen-` queues
+        # An export may have `amq.gen-` queues.
+        is_generated = changes.strip_name(name).startswith(RESERVED_PREFIX)
         check_stream_lifetime(
             vhost, name, arguments, auto_delete=entity["auto_delete"], server_named=is_generated
         )

@@ -101,9 +101,8 @@ class RemoteSocket(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         if not self._has_answered:
             self._has_answered = True
-            if (
-                not self._is_reading
-            ):  # not earlier: uvloop would ignore it, or hold back the end of the handshake
+            # Not earlier: uvloop would ignore it, or hold back the end of the handshake.
+            if not self._is_reading:
                 self._follow_reading()
         self._read_bytes += len(data)
         if self._read_bytes >= READ_BYTES_MAX and self._transport and not self._transport.is_closing():

@@ -128,9 +128,8 @@ class Supervisor:
         elif child.heard_s is not None and self._now_s - child.heard_s > UNREADY_S:
             child.report = Report("does not respond")
         elif is_surplus and child.heard_s is None and self._has_left(child):
-            child.send_signal(
-                signal.SIGTERM
-            )  # it has learned that at its start, and would wait to be let in again
+            # The process has learned that at its start, and would wait to be let in again.
+            child.send_signal(signal.SIGTERM)
 
     def _may_start(self, child: Child) -> bool:
         """A member may have votes that the first process needs. Any other joins through that one."""

@@ -77,9 +77,8 @@ class Timers:
             due += self._buckets.pop(heappop(times))
         for target in due:
             target.timer_due_ms = NEVER_MS
-        work_max = (
-            self._closes.work + closes.WORK_MAX
-        )  # after a network failure, all clients time out at once
+        # After a network failure, all clients time out at once.
+        work_max = self._closes.work + closes.WORK_MAX
         for target in due:
             if self._closes.work < work_max:
                 target.on_timer(now_ms)

@@ -262,9 +262,8 @@ def _special_parts(
                 options_for(session.node, plan.groups, MessageOptions(bcc=directives.bcc))
             )
         options = directives.header_options
-        if (
-            options and options.delay_ms and plan.groups
-        ):  # a returned message has not waited, and keeps its x-delay
+        # A returned message has not waited, and keeps its x-delay.
+        if options and options.delay_ms and plan.groups:
             header = with_negated_delay(header or messages.header(), options.delay_ms)
         messages.skip()
         record = messages.take()

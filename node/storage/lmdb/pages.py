@@ -23,9 +23,8 @@ ROW_WEIGHT = 256
 # mdb.c: MDB_db, the end of the header of MDB_page, and MDB_node.
 _TABLE = Struct("<6xH32xQ")  # depth, root
 _PAGE_TAIL = Struct("<HH2x")  # flags, end of the offsets of the nodes
-_NODE = Struct(
-    "<IHH"
-)  # bytes of the value, flags, bytes of the key; in a branch, the first two are the child
+# Bytes of the value, flags, bytes of the key; in a branch, the first two are the child.
+_NODE = Struct("<IHH")
 _BRANCH, _LEAF, _HAS_OVERFLOW = 1, 2, 1
 _HEADER_BYTES_0_9 = 16
 _DEPTH_MAX = 32

@@ -194,9 +194,8 @@ class Accounts(MetadataPart):
         self.require_user(user)
         self._context.require_vhost(vhost)
         version = self._context.version
-        has_lists = (
-            version >= Behaviour.RELEASE_0_5
-        )  # they may be longer, and the submitter has checked how long
+        # Lists may be longer, and the submitter has checked how long.
+        has_lists = version >= Behaviour.RELEASE_0_5
         check_sizes(*[each for each in patterns if not (has_lists and is_filter_list(each))], version=version)
         current = self._topic_permissions.get((user, vhost), {}).get(exchange)
         uid = current.uid if current is not None else self._context.new_uid(meta)

@@ -81,9 +81,8 @@ class FifoKind(ReplayableKind):
     ) -> None:
         if self.replay.remaining:
             more = feeding.feed_get(queue, self.replay, more)
-        if (
-            not queue.ready_count
-        ):  # the queue is empty only if the read-ahead of all others was sent, so recall it
+        # The queue is empty only if the read-ahead of all others was sent, so recall it.
+        if not queue.ready_count:
             basic_get.wait(queue, holder, request_id, engine)
             return
         first, ahead = basic_get.take(queue, holder, more, meta.ts)

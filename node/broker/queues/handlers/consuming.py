@@ -101,9 +101,8 @@ def set_read_ahead(engine: Engine, meta: Meta, data: bytes, body: int, end: int)
     consumer, queue = engine.consumers.by_key.get((meta.origin, number), (None, None))
     if consumer is not None and queue is not None and consumer.attached and not consumer.no_ack:
         consumer.read_ahead = min(count, read_ahead.READ_AHEAD_MAX)
-        if (
-            not count and engine.version >= Behaviour.RELEASE_1_0
-        ):  # or it stays in the rotation for read-ahead
+        # Otherwise the consumer would stay in the rotation for read-ahead.
+        if not count and engine.version >= Behaviour.RELEASE_1_0:
             queue.consumers.drop_read_ahead(consumer)
         queue.consumers.resize(consumer, consumer.window)
         engine.changed(queue)

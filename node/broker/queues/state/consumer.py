@@ -84,9 +84,8 @@ class Consumer:
         while start < len(runs):
             self.hold(runs[start])
             number = (self.next_id - 1) >> HELD_SHIFT
-            stop = (
-                bisect_right(ids, (number + 1) << HELD_SHIFT, start + 1) - 1
-            )  # the runs before it end in this chunk
+            # The runs before it end in this chunk.
+            stop = bisect_right(ids, (number + 1) << HELD_SHIFT, start + 1) - 1
             self.chunks[number] += zip(ids[start + 1 : stop], runs[start + 1 : stop], strict=True)
             self.unacked += ids[stop] - self.next_id
             self.next_id, start = ids[stop], stop

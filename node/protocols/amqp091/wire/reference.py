@@ -146,9 +146,8 @@ def content_frames(  # noqa: PLR0917 - the hot call of delivery; keywords cost a
         method = head + tag + flags + data[start:header_start] + tail
         parts.append(_frame(_FRAME_METHOD, channel, method))
         header = data[header_start:body_start]
-        if (
-            len(header) > body_max
-        ):  # the original repeats the others, and must not be why a frame is too large
+        # The original repeats the others, and must not be why a frame is too large.
+        if len(header) > body_max:
             header = without_original(header)
         parts.append(_frame(_FRAME_HEADER, channel, header))
         parts.extend(

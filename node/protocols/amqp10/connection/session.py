@@ -46,9 +46,8 @@ class Session:
         self.state = MAPPED
         self.windows = Windows(shared, channel, begin)
         self.links: dict[int, Link] = {}
-        self._detached: set[int] = (
-            set()
-        )  # by the server; frames for them are ignored until the client's detach
+        # The handles that the server has detached. Frames for them are ignored until the client's detach.
+        self._detached: set[int] = set()
         self.handle_max = min(begin.handle_max, AMQP10_LINKS_MAX - 1)
         self._error: p.Error | None = None
         self._on_end = on_end

@@ -99,9 +99,8 @@ class Requests:
             self._translate(frame, receipt)
         except FrameRefused as error:
             error.drop_traceback()
-            if (
-                frame.headers.get(b"transaction") in self._transactions
-            ):  # it must not commit without this frame
+            # The transaction must not commit without this frame.
+            if frame.headers.get(b"transaction") in self._transactions:
                 raise StompError(error.title, error.text) from None
             self.step(error, receipt)
 

@@ -73,9 +73,8 @@ class TopicPermissionsOfUserInVhost(
         user, vhost = user_and_vhost(request)
         await request.require(Behaviour.RELEASE_0_3)
         for pattern in (write, read):
-            await asyncio.to_thread(
-                check_topic_pattern, pattern, user, vhost
-            )  # caches the automaton for the command
+            # This caches the automaton for the command.
+            await asyncio.to_thread(check_topic_pattern, pattern, user, vhost)
         await request.require(
             max(version_of_topic_pattern(pattern, user, vhost) for pattern in (write, read))
         )

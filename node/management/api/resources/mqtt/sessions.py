@@ -130,9 +130,8 @@ async def _read(request: ApiRequest, query: ShardSessions) -> bytes:
 async def _batches(request: ApiRequest, vhost: str, after: str) -> AsyncGenerator[list[SessionInfo], None]:
     """The sessions that the caller may see, merged from all home shards in the order of their client ids."""
     uid = request.metadata.vhosts.uid_of(vhost)
-    reached = dict.fromkeys(
-        range(1, request.metadata.subscribers.shard_count + 1), after
-    )  # by the shards with more
+    # How far each shard that has more was read.
+    reached = dict.fromkeys(range(1, request.metadata.subscribers.shard_count + 1), after)
     waiting: list[SessionInfo] = []
 
     async def read(shard: int) -> None:
