@@ -30,6 +30,26 @@ def nothing_left_of(*modules: str) -> Iterator[None]:
     assert not left, f"left in memory: {dict(left)}"
 
 
+@contextmanager
+def no_cycles() -> Iterator[None]:
+    """None of the product's objects that are given up in the block may need the collector. Others may stay alive."""
+    gc.disable()
+    gc.freeze()
+    gc.set_debug(gc.DEBUG_SAVEALL)
+    try:
+        yield
+        gc.collect()
+        left = Counter(
+            type(each).__name__ for each in gc.garbage if type(each).__module__.startswith("node.")
+        )
+    finally:
+        gc.set_debug(0)
+        gc.garbage.clear()
+        gc.unfreeze()
+        gc.enable()
+    assert not left, f"in cycles: {dict(left)}"
+
+
 def held_by(*roots: object, beside: object = None) -> int:
     """How many references there are in all that can be reached from `roots`: each entry of a container is one.
 

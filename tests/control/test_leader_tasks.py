@@ -11,6 +11,7 @@ from node.broker.queues.streams import merging
 from node.control import merger
 from tests.amqp_client import Received
 from tests.broker.queues.driver import config
+from tests.leftovers import no_cycles
 from tests.protocols.mqtt.session.fleet import Fleet
 from tests.protocols.mqtt.session.test_succession import WILL
 
@@ -59,7 +60,8 @@ def send_a_will(fleet: Fleet, _patch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize("work", [forward_a_dead_letter, merge_a_stream, backfill_a_queue, send_a_will])
 def test_leader_rests_again(work: Callable[..., None], monkeypatch: pytest.MonkeyPatch) -> None:
     fleet = Fleet(1)
-    work(fleet, monkeypatch)
-    fleet.wait(3 * IDLE_AFTER_MS)
+    with no_cycles():
+        work(fleet, monkeypatch)
+        fleet.wait(3 * IDLE_AFTER_MS)
     core = fleet.cores[1]
     assert (core.host.rest.is_possible(), core.frontend.open_requests) == (True, 0)

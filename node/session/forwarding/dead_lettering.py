@@ -27,6 +27,7 @@ from node.message.properties import ORIGINAL_HEADER, BasicProperties
 from node.message.records import Record, joined_record, pack_record, parts_of, read_record
 from node.session.context import SessionContext
 from node.session.forwarding.outbox_sender import BatchScript, OutboxSender, Outcome, enqueue
+from node.session.interfaces import NodeInterface
 from node.session.pending_requests import Runner, Script
 from node.session.publishing.route_cache import NOWHERE, RoutePlan
 from node.session.publishing.router import NoPlanYet
@@ -114,14 +115,22 @@ class DeadLetterBatch:
         self.size_bytes += len(packed) + (PROPERTIES_WEIGHT - 1) * properties_bytes
 
 
+def _report(node: NodeInterface, group: int, uid: int, last: int) -> None:
+    """It needs no reply: the origin repeats it while this node leads, and the next leader sends all again."""
+    node.submit(group, commands.dead_letters_done(uid, last))
+
+
 class DeadLetterForwarder:
-    """Forwards the dead letters of one queue, whose group this node leads."""
+    """Forwards the dead letters of one queue, whose group this node leads.
+
+    There is a new one whenever the outbox has been empty, so it must be in no reference cycle (`tune_gc`).
+    """
 
     def __init__(self, context: SessionContext, group: int, uid: int) -> None:
         self._context = context
         self._group = group
         self._uid = uid
-        self._sender = OutboxSender(context, self._report, RETRY_MS)
+        self._sender = OutboxSender(context, partial(_report, context.node, group, uid), RETRY_MS)
         self._current = 0  # the metadata here is as new as the dead letters up to this number
         self._unroutable = 0  # the last of a run that has found no queue
         self._version = -1
@@ -352,10 +361,6 @@ class DeadLetterForwarder:
             is_refused = is_refused or isinstance(reply, Overflowed) or (batch.is_moved and bool(reply))
         is_kept = is_refused and (batch.is_moved or self._is_at_least_once())
         return Outcome.REFUSED if is_kept else Outcome.ARRIVED
-
-    def _report(self, last: int) -> None:
-        """It needs no reply: the origin repeats it while this node leads, and the next leader sends all again."""
-        self._context.node.submit(self._group, commands.dead_letters_done(self._uid, last))
 
     def _is_at_least_once(self) -> bool:
         record = self._record()

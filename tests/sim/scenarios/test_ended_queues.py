@@ -96,7 +96,7 @@ def test_new_leader_sends_the_outbox_of_a_deleted_queue_again_and_nothing_comes_
     cluster, client = with_rejected({}, {})
     group, target = record_of(cluster).group, record_of(cluster, "dead")
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(DeadLetterForwarder, "_report", lambda *_: None)
+        patch.setattr(commands, "dead_letters_done", lambda *_: commands.tick())
         client.amqp.delete(1, "q")
         client.flush()
         until(cluster, lambda: is_gone(cluster))

@@ -1,11 +1,9 @@
 """An MQTT session that has ended leaves nothing in memory, and does not wait for the collector of cycles."""
 
-import gc
-from collections import Counter
-
 import pytest
 
 from cluster.types import transient_group_of
+from tests.leftovers import no_cycles
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet
 
@@ -33,20 +31,8 @@ def play(fleet: Fleet, number: int) -> None:
 def test_ended_sessions_leave_no_cycles() -> None:
     fleet = Fleet()
     play(fleet, 0)
-    gc.collect()
-    gc.disable()
-    gc.set_debug(gc.DEBUG_SAVEALL)
-    try:
+    with no_cycles():
         play(fleet, 1)
-        gc.collect()
-        left = Counter(
-            type(each).__name__ for each in gc.garbage if type(each).__module__.startswith("node.")
-        )
-    finally:
-        gc.set_debug(0)
-        gc.garbage.clear()
-        gc.enable()
-    assert not left
 
 
 def test_inbox_forgets_the_numbers_of_an_ended_session() -> None:
