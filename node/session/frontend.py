@@ -470,7 +470,8 @@ class Frontend:
         idle = []  # only these can wait: they have nothing under way that would go on in the next epoch
         for session in self._sessions.values():
             if (group == METADATA_GROUP and session.may_own) or session.is_known_to(group):
-                if session.pending_bytes or session.id in affected:
+                has_request = session.id in self._context.requests.waits and session.waiting_login is None
+                if has_request or session.pending_bytes or session.id in affected:
                     affected[session.id] = session
                 else:
                     idle.append(session)

@@ -6,6 +6,7 @@ from node.protocols.amqp091.wire import methods as m
 from node.protocols.amqp091.wire.methods import method_frame
 from node.session.clients import closes
 from tests.session.client import Client
+from tests.session.delivery.test_repair_pending import damaged
 from tests.session.loopback import Loopback
 from tests.session.ready import publisher, ready_count
 
@@ -45,3 +46,18 @@ def test_reset_closes_at_once_each_client_with_messages_under_way() -> None:
     broker.frontend.on_group_reset(group)
     has_ended = {session.conn: session.ended for session in broker.frontend.sessions()}
     assert [has_ended[client.conn] for client in (*busy, *idle)] == [True] * 6 + [False] * 6
+
+
+def test_reset_lets_no_request_that_waits_for_a_signal_go_on_in_the_next_epoch() -> None:
+    """The group has taken back the message of this basic.get, and may give it to another client."""
+    broker = Loopback()
+    client = publisher(broker)
+    client.publish("q", b"x")
+    group = damaged(broker, client)
+    client.send(1, m.BasicGet(queue="q", no_ack=True))
+    broker.frontend.context.closes.work = closes.WORK_MAX
+    broker.frontend.on_group_reset(group)
+    del broker.damaged[group]
+    broker.frontend.on_records()
+    broker.run()
+    assert [type(method) for method in client.take_methods()] == [m.ConnectionClose]
