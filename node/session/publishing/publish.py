@@ -43,7 +43,7 @@ def publish(
     Returns:
         How many runs were submitted. The next one has a message that this node cannot route. But a binding made
         elsewhere may not have come here yet: publish the rest once the metadata is current. If it is, the next run
-        goes to a queue that moves: publish the rest after `MovingQueues.wait`. Before all that, a server may have to
+        goes to a queue that moves: publish the rest after `MovingQueues.ended`. Before all that, a server may have to
         decide its permissions.
 
     Raises:
