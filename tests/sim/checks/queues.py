@@ -101,10 +101,16 @@ class QueueChecks:
                 audit(f"n{sim.id} g{group.id}", machine)
 
     def _prefetch(self, who: str, machine: QueueMachine) -> None:
-        """Check that no consumer holds more than its window. During a cancel, the window before the cancel counts."""
+        """Check that no consumer holds more than its window. During a cancel, the window before the cancel counts.
+
+        A link inherits what its earlier consumers held, so the widest of their windows counts.
+        """
         for consumer, queue in machine._engine.consumers.by_key.values():
             key = (queue.uid, consumer.key, consumer.number)
-            if consumer.window:
+            if consumer.link:
+                key = (queue.uid, (0, consumer.link), 0)
+                self._open_windows[key] = max(self._open_windows.get(key, 0), consumer.window)
+            elif consumer.window:
                 self._open_windows[key] = consumer.window
             # Messages may still lie ahead that were assigned before fewer were to.
             if (

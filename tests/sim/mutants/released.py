@@ -69,4 +69,4 @@ MUTANTS = [
     (a_repeat_at_qos_2_follows_a_newer_message, 0),
     (a_repeat_at_qos_2_follows_a_newer_retained_value, 0),
 ]
-"""Each with a seed that notices it."""
+"""Each with a seed that notices it; 0: none is known, and the hunt must search."""
