@@ -27,7 +27,7 @@ HARMLESS: dict[str, Any] = {
     "message-ttl": 30 * 86_400_000,
     "delivery-limit": 1_000_000,
     "retain-acked": "1s",
-    "retain-acked-bytes": 2_000,
+    "retain-acked-bytes": 1 << 40,
 }
 """No run reaches these limits, so no client may notice them. But each changes how a queue keeps messages."""
 EAGER = (
