@@ -411,10 +411,10 @@ class NodeCore:
     def _dispatch(self, turn: Turn) -> None:
         frontend = self.frontend
         for group in turn.lost:
-            self._restart_link(group)
+            self._restart_proxy(group)
             frontend.on_group_lost(group)
         for group in turn.unreachable:
-            self._restart_link(group)
+            self._restart_proxy(group)
             frontend.on_group_unreachable(group)
         while turn.resets:
             self._reset(turn.resets.pop(0))
@@ -466,10 +466,10 @@ class NodeCore:
         for service in self._services:
             service.on_group_reset(group)
 
-    def _restart_link(self, group: int) -> None:
+    def _restart_proxy(self, group: int) -> None:
         self._forwarded.pop(group, None)
         for service in self._services:
-            service.on_link_restarted(group)
+            service.on_proxy_restarted(group)
 
     def _reply_to_forwarded(self) -> None:
         for group, forwarded in list(self._forwarded.items()):

@@ -30,5 +30,5 @@ class Service:
     def on_group_reset(self, group: int) -> None:
         """This node's epoch in a group has ended. The clients that had something there are closed already."""
 
-    def on_link_restarted(self, group: int) -> None:
+    def on_proxy_restarted(self, group: int) -> None:
         """Commands for the transient group of another node were given up."""

@@ -137,7 +137,7 @@ class MqttService(Service):
             self._is_joining = False
             self.interest.begin(0)
 
-    def on_link_restarted(self, group: int) -> None:
+    def on_proxy_restarted(self, group: int) -> None:
         self.interest.forget(owner_of(group))
 
     def _on_asked_to_leave(self, effect: AskedToLeave) -> None:
