@@ -65,7 +65,7 @@ def test_publishes_during_an_alarm_are_bounded(api: ApiDriver, monkeypatch: pyte
     assert (first.status, second.status, stored(api)) == (200, 503, 1)
     assert second.json["reason"].startswith("low on disk")
     third = api("POST", "mqtt/publish/%2F", {"topic": "a", "payload": "on"})
-    assert (third.status, third.json["reason"]) == (400, second.json["reason"])
+    assert (third.status, third.json["reason"]) == (503, second.json["reason"])
 
 
 def test_client_may_log_out_while_the_node_closes_it(api: ApiDriver) -> None:

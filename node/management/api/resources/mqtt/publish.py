@@ -7,7 +7,7 @@ from urllib.parse import quote
 from pydantic import Field
 
 from node.broker.version import Behaviour
-from node.errors import AccessRefused, AmqpError, ConnectionForced, PreconditionFailed
+from node.errors import AccessRefused, AmqpError, ConnectionForced, PreconditionFailed, ResourceError
 from node.management.api import errors
 from node.management.api.internal_client import InternalClient, Wireless
 from node.management.api.parsing.models import Count, Flag, Model, takes
@@ -18,6 +18,7 @@ from node.management.api.resources.mqtt.paging import check_text
 from node.protocols.mqtt.connection.connection import Connection
 from node.protocols.mqtt.connection.events import Connect, Publish, Unsubscribe
 from node.protocols.mqtt.message import Header
+from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.session import MqttSession
 from node.protocols.mqtt.wire.fields import STRING_BYTES_MAX, check_topic, decode_name, encode_varint
@@ -28,6 +29,7 @@ EXPIRY_S_MAX: Final = 0xFFFFFFFF
 _ERRORS: Final[dict[int, type[AmqpError]]] = {
     Reason.BAD_USER_NAME_OR_PASSWORD: AccessRefused,
     Reason.NOT_AUTHORIZED: AccessRefused,
+    Reason.SERVER_BUSY: ResourceError,
     Reason.SERVER_UNAVAILABLE: ConnectionForced,
     Reason.SERVER_SHUTTING_DOWN: ConnectionForced,
     Reason.ADMINISTRATIVE_ACTION: ConnectionForced,
@@ -59,7 +61,7 @@ class MqttPublish(Resource, path="mqtt/publish/{vhost}"):
         await request.require(Behaviour.RELEASE_0_4)
         service = request.node.core.service(MqttService)
         core = _Core(service.options, request.node.core.now_ms())
-        peer = request.node.accept(partial(MqttSession, service=service, core=core))
+        peer = request.node.accept(partial(_Session, service=service, core=core))
         client = InternalClient(peer, request.host, core)
         async with logged_in(client, _connect(request, vhost)):
             _check_size(header, payload, service.options.packet_bytes_max)
@@ -71,6 +73,14 @@ class MqttPublish(Resource, path="mqtt/publish/{vhost}"):
             # Requests are served in order, so the second is answered after the message is routed or refused.
             await client.ask(Publish(header, [payload], []), Unsubscribe(1, ["#"]))
             return {"routed": None}
+
+
+class _Session(MqttSession):
+    def refusal_for(self, error: AmqpError) -> Refusal:
+        """A shortage is no fault of the request, but MQTT's own code for it is also that of a full queue."""
+        if isinstance(error, ResourceError):
+            return Refusal(Reason.SERVER_BUSY, error.text)
+        return super().refusal_for(error)
 
 
 class _Core(Wireless, Connection):
