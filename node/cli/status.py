@@ -88,8 +88,16 @@ def _alarms(status: Json) -> list[str]:
         return down or ["no alarms"]
     mild = [each for each in alarms if ALARMS.get(str(each["name"]), Severity.CRITICAL) != Severity.CRITICAL]
     critical = [each for each in alarms if each not in mild]
-    lines = [f"  {alarm['name']}: {alarm['text']}" for alarm in critical + mild]
-    return [*([] if critical else down), "alarms", *lines]
+    return [*([] if critical else down), "alarms", *_alarm_lines(critical + mild)]
+
+
+def _alarm_lines(alarms: Sequence[Json]) -> list[str]:
+    """The alarms that dead nodes cause take one line: it has all their names, and the text of the first."""
+    outage = [each for each in alarms if each.get("down")]
+    rows = [(str(each["name"]), each["text"]) for each in alarms if each not in outage]
+    if outage:
+        rows.insert(0, (", ".join({str(each["name"]): None for each in outage}), outage[0]["text"]))
+    return [f"  {names}: {text}" for names, text in rows]
 
 
 def _tolerance(status: Json) -> list[str]:

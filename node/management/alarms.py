@@ -215,4 +215,6 @@ class Alarms:
             is_stopped = any(gid in outage.stopped for gid in gids)
             advice = outage.remedy() if is_stopped else "a majority runs: check its network and its disks"
             text = f"{lacking(gids, 'leader')}; voters that cannot be reached: {absent}; {advice}"
-            yield AlarmStatus("no_leader", text, min([self._onsets.note("no leader", gid) for gid in gids]))
+            since_ms = min([self._onsets.note("no leader", gid) for gid in gids])
+            is_outage = any(node in outage.down for gid in gids for node in outage.stopped.get(gid, ()))
+            yield AlarmStatus("no_leader", text, since_ms, self._health.down() if is_outage else ())

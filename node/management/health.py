@@ -59,6 +59,10 @@ class ClusterHealth:
     def outage(self) -> Outage:
         return Outage(self._membership, self._health.detector, self._handles, self._refusals())
 
+    def down(self) -> tuple[str, ...]:
+        """For `AlarmStatus.down`."""
+        return tuple(covering_names([self._names[node] for node in sorted(self.outage().down)]))
+
     def unready_reason(self) -> str | None:
         """None if this node can serve clients; else the reason, phrased to follow "this node"."""
         if reason := self.stalls.unready_reason():
@@ -128,7 +132,9 @@ class ClusterHealth:
         availability = self._health.availability
         text = f"this node {self.unready_reason()}; it disconnects its clients"
         if availability.readiness is Readiness.NO_MAJORITY:
-            yield AlarmStatus("no_majority", f"{text}; {self._way_back()}", availability.since_ms)
+            yield AlarmStatus(
+                "no_majority", f"{text}; {self._way_back()}", availability.since_ms, self.down()
+            )
         elif availability.readiness is Readiness.NO_LEADER:
             yield AlarmStatus("cut_off", f"{text}; {self._way_back()}", availability.since_ms)
 

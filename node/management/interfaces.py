@@ -139,11 +139,15 @@ class QueueStatus:
 
 @dataclass(slots=True, frozen=True)
 class AlarmStatus:
-    """An active alarm. `since_ms`: milliseconds since the epoch."""
+    """An active alarm. `since_ms`: milliseconds since the epoch.
+
+    `down`: the nodes that are down, if that is its cause. Such alarms are one incident, and the first of them tells it.
+    """
 
     name: str
     text: str
     since_ms: int
+    down: tuple[str, ...] = ()
 
 
 @dataclass(slots=True, frozen=True)

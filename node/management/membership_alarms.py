@@ -69,9 +69,8 @@ class MembershipAlarms:
         state = "is down, but still a member" if len(down) == 1 else "are down, but still members"
         advice = f"; {outage.explain(list(outage.stopped))}" if outage.stopped else f": {outage.remedy()}"
         text = f"{', '.join(down)} {state}{advice}"
-        yield AlarmStatus(
-            "nodes_down", text, self._monitor.clock.now_ms - min([silent_ms[name] for name in down])
-        )
+        since_ms = self._monitor.clock.now_ms - min([silent_ms[name] for name in down])
+        yield AlarmStatus("nodes_down", text, since_ms, self._health.down())
 
     def _stuck_moves(self, moves: list[MoveStatus]) -> Iterator[AlarmStatus]:
         now_ms = self._monitor.clock.now_ms

@@ -186,7 +186,8 @@ class CoreStatus:
 
     def alarms(self) -> list[AlarmStatus]:
         self._health.onsets.begin_round()
-        return [*self._alarms.active(), *self._membership_alarms.active()]
+        alarms = [*self._alarms.active(), *self._membership_alarms.active()]
+        return sorted(alarms, key=lambda alarm: alarm.name != "nodes_down")  # a cause before its effects
 
     def format_divergence(self, divergence: Divergence) -> str:
         return self._alarms.format_divergence(divergence)

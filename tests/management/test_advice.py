@@ -99,6 +99,20 @@ def test_two_of_five_nodes_are_down(remedy: Remedy) -> None:
     assert_well(watched)
 
 
+@pytest.mark.parametrize(
+    ("nodes", "names"), [(3, "nodes_down"), (2, "no_majority, no_leader"), (5, "nodes_down, no_leader")]
+)
+def test_dead_nodes_are_one_alarm_for_people_and_each_kind_for_programs(nodes: int, names: str) -> None:
+    watched, dead = with_stopped_shard() if nodes == 5 else (Watched(nodes), [nodes])
+    if nodes < 5:
+        watched.cluster.crash(nodes)
+    watched.run_until(lambda: ", ".join(watched.alarms()) == names)
+    status = watched.first.status()
+    assert {alarm.down for alarm in status.alarms} == {tuple(f"n{node}" for node in sorted(dead))}
+    shown = render(asdict(status) | {"queues": []})
+    assert shown.split("\nalarms\n")[1] == f"  {names}: {status.alarms[0].text}"
+
+
 @pytest.mark.parametrize("route", ["drain", "all-but", "member"])
 def test_drain_that_could_not_end_is_refused_with_what_helps(route: str) -> None:
     watched, dead = with_stopped_shard()
