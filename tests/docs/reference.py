@@ -26,7 +26,17 @@ SETTING_SECTIONS = {
 UNIVERSAL_OPTIONS = ("--help", "--url")
 COMMON_OPTIONS = ("--vhost", "--json", "--columns")
 """The introduction of the page explains these once."""
-LIST_PARAMETERS = {"columns", "page", "page_size", "name", "use_regex", "sort", "sort_reverse", "format"}
+LIST_PARAMETERS = {
+    "columns",
+    "page",
+    "page_size",
+    "name",
+    "use_regex",
+    "search",
+    "sort",
+    "sort_reverse",
+    "format",
+}
 """Likewise."""
 TAGS = ("management", "policymaker", "monitoring", "administrator")
 

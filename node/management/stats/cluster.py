@@ -91,13 +91,14 @@ class ClusterStats:
         local.serve(queries)
 
     async def first_connections(
-        self, count: int, text: str, user: str | None
+        self, count: int, text: str, user: str | None, *, is_search: bool
     ) -> tuple[list[Row], tuple[int, int]]:
         """Each node's first connections by vhost and name, of `user` (None: all) and with `text` in their names.
 
         Also returns how many others that user has, with and without the text. Older releases send all connections.
+        With `is_search` the text may also be in one of `CONNECTION_NAMES`, except on a node of an older release.
         """
-        reported = await self.queries.ask_all(FirstConnections(count, text, user))
+        reported = await self.queries.ask_all(FirstConnections(count, text, user, is_search))
         omitted = await filter_cooperatively(lambda row: isinstance(row, list), reported.rows)
         rows = await filter_cooperatively(lambda row: isinstance(row, dict), reported.rows)
         return rows, (sum([each[0] for each in omitted]), sum([each[1] for each in omitted]))

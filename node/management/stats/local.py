@@ -8,6 +8,7 @@ from typing import Any, Final
 from cluster.roster import node_name_of
 from cluster.types import Query, transient_group_of
 from node.core import NodeCore
+from node.management.name_search import is_found
 from node.management.queries import Queries, read_row
 from node.management.stats import replicas
 from node.management.stats.history import History
@@ -19,6 +20,8 @@ from node.system.log_buffer import LogBuffer, LogQuery
 
 CLOSED: Final = "Closed via management plugin"
 """RabbitMQ's text for a connection closed without a reason."""
+CONNECTION_NAMES: Final = ("user_provided_name", "client_id", "protocol", "user", "node")
+"""The columns in which a search for connections looks, beside the vhost and the name."""
 
 
 class Clients(Query, about="clients"):
@@ -50,6 +53,7 @@ class FirstConnections(Query, about="first connections"):
     first: int
     text: str
     user: str | None
+    is_search: bool = False
 
 
 class CloseConnection(Query, about="close"):
@@ -213,7 +217,7 @@ class LocalStats:
                 continue
             if not (name := self.name_of(session.conn)):  # an internal client
                 continue
-            if text not in name.lower():
+            if not (self._is_found(text, session, name) if query.is_search else text in name.lower()):
                 others += 1
                 continue
             insort(first, (session.vhost, name, session.conn, session))
@@ -224,6 +228,12 @@ class LocalStats:
         for *_, session in first:
             if not session.ended and (socket := self.socket_of(session.conn)):
                 yield from [self._complete("connections", row, socket) for row in session.rows("connections")]
+
+    def _is_found(self, text: str, session: ClientSession, name: str) -> bool:
+        """By the columns `CONNECTION_NAMES`."""
+        given = session.handshake.client_properties.get("connection_name")
+        names = (given if isinstance(given, str) else None, session.client_id, session.protocol, session.user)
+        return is_found(text, session.vhost, name, *names, self._origin["node"])
 
     def _complete(self, kind: Kind, row: Row, socket: Row) -> Row:
         """Add what the session does not know: the node, and names that are made of the addresses of the socket."""

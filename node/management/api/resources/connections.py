@@ -8,9 +8,9 @@ from node.broker.metadata.records import QueueRecord
 from node.management.api import errors
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
-from node.management.api.responses.pagination import Listing, rows_needed
+from node.management.api.responses.pagination import Listing, columns_as_names, rows_needed, search_text
 from node.management.queries import read_row
-from node.management.stats.local import Clients, SessionsOf
+from node.management.stats.local import CONNECTION_NAMES, Clients, SessionsOf
 from node.management.stats.message_stats import message_stats
 from node.management.stats.queue_reader import read_queues
 from node.management.stats.replicas import ShardCursors
@@ -27,13 +27,15 @@ class AllConnections(Resource, path="connections"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List the caller's own; with the `monitoring` tag, all of them."""
-        count = rows_needed(request.query)
+        count, names = rows_needed(request.query), columns_as_names(*CONNECTION_NAMES)
         if count is None:
-            return Listing(await _rows(request, "connections"))
+            return Listing(await _rows(request, "connections"), names=names)
         user = None if request.has_tag(Tag.MONITORING) else request.caller.name
-        rows, omitted = await request.node.stats.first_connections(count, request.query.get("name", ""), user)
+        search = search_text(request.query)
+        text = search or request.query.get("name", "")
+        rows, omitted = await request.node.stats.first_connections(count, text, user, is_search=bool(search))
         visible = await filter_cooperatively(partial(_may_access, request), rows)
-        return Listing(visible, omitted=omitted)
+        return Listing(visible, names=names, omitted=omitted)
 
 
 class ConnectionsOfUser(Resource, path="connections/username/{user}"):

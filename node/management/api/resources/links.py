@@ -8,7 +8,7 @@ from node.links.kinds import KINDS
 from node.management.api import errors
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
-from node.management.api.responses.pagination import Listing
+from node.management.api.responses.pagination import Listing, columns_as_names
 from node.management.links import LinkChanges, cluster_links
 
 
@@ -19,7 +19,9 @@ class Links(Resource, path="links"):
         """List them, with state, lag and last error. It needs the tag `monitoring` or `policymaker`."""
         if not request.has_tag(Tag.POLICYMAKER):
             request.require_tag(Tag.MONITORING)
-        return Listing(await link_rows(request))
+        return Listing(
+            await link_rows(request), names=columns_as_names("parameter", "node", "source", "destination")
+        )
 
 
 class LinksOfVhost(Links, path="links/{vhost}"):

@@ -28,6 +28,7 @@ LIST_PARAMETERS: Final = COLUMNS | {
     "page_size": INTEGER | {"minimum": 1, "maximum": PAGE_SIZE_MAX},
     "name": STRING,
     "use_regex": STRING | {"description": "`true`: the name is a regular expression."},
+    "search": STRING | {"description": "Like `name`, but also in a row's other names, such as its user."},
     "sort": STRING,
     "sort_reverse": STRING | {"description": "`true`: descending order."},
     "format": {"enum": list(FORMATS), "description": "Export all rows that match `name`, unpaginated."},

@@ -15,6 +15,7 @@ from node.errors import PreconditionFailed
 from node.management.api import errors
 from node.management.api.responses.json_writer import drain
 from node.management.api.responses.sorting import sorted_cooperatively
+from node.management.name_search import is_found
 from node.system.cooperative import clear_cooperatively, filter_cooperatively, map_cooperatively
 
 PAGE_SIZE_DEFAULT = 100
@@ -40,6 +41,7 @@ class Listing(Generic[Row]):
         value_in: returns a getter for a column, if it can be read without rendering the row.
         prepare: fetches what `show` needs for the selected rows.
         prepare_sort: fetches what sorting these rows by a column needs.
+        names: the texts of a row in which `search` looks, beside its vhost and name.
         select: a filter of the resource's own. Unlike that by name, it also applies without a page.
         omitted: how many further rows there are that match the filter, and that do not; see `rows_needed`.
     """
@@ -53,10 +55,12 @@ class Listing(Generic[Row]):
         prepare: Callable[[Sequence[Row]], Awaitable[None]] | None = None,
         *,
         prepare_sort: Callable[[Sequence[Row], str], Awaitable[None]] | None = None,
+        names: Callable[[Row], Iterable[str | None]] = lambda _row: (),
         select: Callable[[list[Row]], Awaitable[list[Row]]] | None = None,
         omitted: tuple[int, int] = (0, 0),
     ) -> None:
         self._rows = rows
+        self._names = names
         self._select = select
         self._omitted = omitted
         self._show = show
@@ -98,6 +102,10 @@ class Listing(Generic[Row]):
 
     async def _filter(self, rows: list[Row], query: Mapping[str, str]) -> list[Row]:
         rows = await self._filter_by_name(rows, query)
+        if text := search_text(query):
+            rows = await filter_cooperatively(
+                lambda row: is_found(text, *self._identify(row), *self._names(row)), rows
+            )
         return rows if self._select is None else await self._select(rows)
 
     async def _filter_by_name(self, rows: list[Row], query: Mapping[str, str]) -> list[Row]:
@@ -153,6 +161,16 @@ class _Mirror(dict[int, int]):
 _mirror = _Mirror()
 
 
+def columns_as_names(*columns: str) -> Callable[[Shown], list[str | None]]:
+    """The `names` of a listing whose rows are JSON."""
+    return lambda row: [column_value(row, column) for column in columns]
+
+
+def search_text(query: Mapping[str, str]) -> str:
+    """A name that was pasted often has spaces around it."""
+    return query.get("search", "").strip()
+
+
 def column_value(item: Any, column: str) -> Any:
     """The value of a column such as "message_stats.publish"; None if there is none."""
     for name in column.split("."):
@@ -194,7 +212,9 @@ def columns_of(item: Shown, columns: str) -> Shown:
 
 
 def rows_needed(query: Mapping[str, str]) -> int | None:
-    """How many of the first rows whose name contains `name` a page in the default order needs. None: all rows."""
+    """How many of the first rows that match `name` or `search` a page in the default order needs. None: all rows."""
+    if query.get("name") and search_text(query):
+        return None
     is_plain = not query.get("sort") and "true" not in (query.get("sort_reverse"), query.get("use_regex"))
     page = _read_page(query) if is_plain and not _is_export(query) else None
     return None if page is None else page[0] * page[1]

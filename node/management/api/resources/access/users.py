@@ -131,7 +131,12 @@ def show_user(request: ApiRequest, user: UserRecord) -> dict[str, Any]:
 
 
 def _list(request: ApiRequest, users: list[UserRecord]) -> Listing[UserRecord]:
-    return Listing(users, lambda user: show_user(request, user), lambda user: ("", user.name))
+    return Listing(
+        users,
+        lambda user: show_user(request, user),
+        lambda user: ("", user.name),
+        names=lambda user: (*user.tags, *request.metadata.accounts.vhosts_of(user.name)),
+    )
 
 
 async def _delete(request: ApiRequest, name: str) -> None:

@@ -16,7 +16,7 @@ from node.management.api.rate_details import SampleRange, show_lengths
 from node.management.api.request import ApiRequest, ManagedNode, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.resources.topology.queues import RANGES, count_vhost, lengths_keys, show_unreachable
-from node.management.api.responses.pagination import Listing
+from node.management.api.responses.pagination import Listing, columns_as_names
 from node.management.definitions.definitions import PROTECTION, protection_of
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import message_stats
@@ -42,7 +42,7 @@ class Vhosts(Resource, path="vhosts"):
         """List those that the caller can access; with the `monitoring` tag, all of them."""
         sees_all = request.has_tag(Tag.MONITORING)
         names = [name for name in request.metadata.vhosts.names() if sees_all or request.may_enter(name)]
-        return Listing(await _with_samples(request, names))
+        return Listing(await _with_samples(request, names), names=columns_as_names("description"))
 
 
 class OneVhost(Resource, path="vhosts/{vhost}", read_tag=Tag.ADMINISTRATOR, write_tag=Tag.ADMINISTRATOR):

@@ -61,6 +61,7 @@ class Policies(Resource, path="policies"):
             [policy for policies in by_vhost for policy in policies],
             show_policy,
             lambda policy: (policy.vhost, policy.name),
+            names=lambda policy: (policy.pattern, *policy.definition),
         )
 
 

@@ -19,6 +19,9 @@ from node.management.stats.message_stats import exchange_stats
 from node.management.stats.time_series import Key
 from node.session.topology import declare
 
+DEFAULT_NAMES = ("amq.default", "(default exchange)")
+"""By which a search finds the exchange without a name."""
+
 
 class ExchangeBody(Model):
     type: str = "direct"
@@ -103,7 +106,13 @@ async def _list(request: ApiRequest, records: Iterable[ExchangeRecord]) -> Listi
         counters.add_to(shown["message_stats"], [_key(record)])
         return shown
 
-    return Listing(records, show, lambda record: (record.vhost, record.name), prepare=prepare)
+    return Listing(
+        records,
+        show,
+        lambda record: (record.vhost, record.name),
+        prepare=prepare,
+        names=lambda record: () if record.name else DEFAULT_NAMES,
+    )
 
 
 def _key(record: ExchangeRecord) -> Key:
