@@ -31,6 +31,7 @@ from node.session.publishing.router import Router
 from node.session.topology.metadata_sync import MetadataSync
 from node.session.topology.moving_queues import MovingQueues
 from node.session.topology.queue_creation import QueueCreator
+from node.session.tracing.tracer import Tracer
 
 assert FREEZE_MS_MAX + FAILOVER_MS_MAX < REQUEST_TIMEOUT_MS, "a backup and an election fail no request"
 
@@ -73,7 +74,7 @@ class SessionContext:
         "channel_counts", "closes", "consumers", "counters", "dirty", "events", "input_budget", "lag_control",
         "local_transient", "locator", "memory", "metadata_sync", "moves", "node", "options", "output_budget", "outputs",
         "pressure", "queue_creator", "readers", "requests", "router", "stalled", "successions", "taps", "throttles",
-        "tickets", "timers", "topics", "windows",
+        "tickets", "timers", "topics", "tracer", "windows",
     )  # fmt: skip
 
     def __init__(
@@ -88,6 +89,7 @@ class SessionContext:
         self.tickets = LoginTickets(node)
         self.taps = Taps(node, self.timers)
         self.readers = Readers()
+        self.tracer = Tracer()
         self.counters = NodeCounters(node.now_ms(), lambda: self.router.flush_counts())  # noqa: PLW0108 - it comes later
         self.outputs: list[Output] = []
         self.requests = PendingRequests(node, self.timers, options.request_timeout_ms)

@@ -1,0 +1,1 @@
+"""What became of single messages: recent losses, and the timelines of followed ones (docs/internals/tracing.md)."""
