@@ -28,6 +28,7 @@ from node.broker.queues.transient import TransientQueueMachine, decode_rejection
 from node.broker.version import Behaviour
 from node.control.alarms import propagate_alarms
 from node.control.drain import drain_clients
+from node.control.exit_counts import ExitCounts
 from node.control.flows import QueueFlows
 from node.control.held_answers import HeldAnswers
 from node.control.hollower import Hollower
@@ -85,6 +86,8 @@ class NodeCore:
         self.cluster_id = sessions.cluster_id
         self.metadata = MetadataMachine(options.node)
         self._transient = TransientQueueMachine(options.node)
+        self.exit_counts = ExitCounts(self.leads)
+        self.exit_counts.watch(transient_group_of(options.node), self._transient)
         self.shards: dict[int, QueueMachine] = {}
         self.queues: dict[int, QueueMachine] = {transient_group_of(options.node): self._transient}
         shards = {gid: QueueMachine(options.node) for gid in range(1, options.roster.shard_count + 1)}
@@ -163,6 +166,7 @@ class NodeCore:
     def _follow_handle(self, handle: Handle) -> None:
         if isinstance(handle, Group) and isinstance(handle.machine, QueueMachine):
             self.shards[handle.id] = self.queues[handle.id] = handle.machine
+            self.exit_counts.watch(handle.id, handle.machine)
         else:
             self.shards.pop(handle.id, None)
             self.queues.pop(handle.id, None)

@@ -30,11 +30,7 @@ class DiskGauges(NamedTuple):
 
 
 class UsageReports:
-    """The usage of this node, and what the others report.
-
-    Attributes:
-        overflowed: messages that length limits have pushed out, in the shards that this node led then.
-    """
+    """The usage of this node, and what the others report."""
 
     def __init__(
         self,
@@ -52,7 +48,6 @@ class UsageReports:
         self._shards = shards
         self._disk = disk
         self._usage = usage
-        self.overflowed = 0
         self._applied: dict[int, int] = {}  # by shard, at the last report
         self._reported_ms = directory.clock.now_ms
         self._sizes_due_ms = 0
@@ -65,8 +60,7 @@ class UsageReports:
         is_due = now_ms >= self._sizes_due_ms
         if is_due:
             self._sizes_due_ms = now_ms + SIZES_MS
-        for shard, machine in self._shards.items():
-            self.overflowed += machine.take_overflowed() * groups[shard].leads
+        for shard in self._shards:
             if is_due or shard not in usage.stored:
                 usage.stored[shard] = self._disk.stored_bytes(shard)
         free_bytes = usage.free[self._detector.node] = max(self._disk.free_bytes(), 0)

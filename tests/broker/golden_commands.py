@@ -33,6 +33,7 @@ from node.broker.queues.commands import (
 )
 from node.broker.queues.commands.internal import query_pending
 from node.broker.queues.moves import commands as moving
+from node.broker.queues.state.books import Exit
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.queue import Queue
 from node.broker.regex.compiler import PATTERN_SIZE_MAX
@@ -271,6 +272,12 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
         ),
     ),
     (2, lambda rng: commands.dead_letters_done(rng.choice((2, 4, 8)), rng.randint(1, 30))),
+    (
+        1,
+        lambda rng: commands.dead_letters_done(
+            rng.choice((2, 4, 8)), 30, [(rng.randint(1, 9), 20, Exit.CYCLE)]
+        ),
+    ),
     (1, lambda rng: commands.drop_source(rng.choice((2, 4)))),
     (1, lambda _: commands.drop_all_sources()),
     (1, lambda rng: commands.probe(1, rng.choice((2, 4)))),

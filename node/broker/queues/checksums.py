@@ -13,6 +13,7 @@ import zlib
 from bisect import bisect_left
 from collections.abc import Mapping
 from itertools import islice
+from operator import mul
 
 from node.broker.queues.state import packed
 from node.broker.queues.state.lane import Lane
@@ -73,6 +74,8 @@ def _checksum(queue: Queue) -> int:
         for extent in islice(history.extents(0), 1):
             _add_run(extent.run, numbers)
     numbers += [number & _MASK for number in queue.kind.checksum_numbers()]
+    if (books := queue.books).since_ms and (books.received or books.left):
+        numbers += (books.received, sum(map(mul, books.left, books.left.values())) & _MASK)
     if queue.revision:
         numbers += (queue.revision & _MASK, queue.backfill_pending[0] & _MASK)
     if queue.consumers.pause is not None:

@@ -14,6 +14,7 @@ from node.broker.queues.commands.consuming import pairs
 from node.broker.queues.effect_buffer import EffectBuffer
 from node.broker.queues.kind import Ranges
 from node.broker.queues.state import columns
+from node.broker.queues.state.books import ExitObservers
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.consumer_registry import ConsumerRegistry
 from node.broker.queues.state.inbox import Inbox
@@ -55,7 +56,6 @@ class Engine:
         unsaved_runs: runs that time, a purge or a backfill has moved since the last checkpoint.
         settled: by uid, the acks since `QueueMachine.take_flows`.
         enqueued: the new messages since `QueueMachine.take_enqueued`, once for each queue.
-        overflowed: the messages that length limits have pushed out since `QueueMachine.take_overflowed`.
     """
 
     def __init__(self, effects: EffectBuffer, inbox: Inbox | None) -> None:
@@ -63,6 +63,7 @@ class Engine:
         self.inbox = inbox
         self.departed: set[int] = set()
         self.dirty = DirtyQueues()
+        self.observers: ExitObservers[Queue] = ExitObservers()
         self.settled: defaultdict[int, int] = defaultdict(int)
         self.version = self.incarnation = 0
         self.now = 0
@@ -74,6 +75,8 @@ class Engine:
         queues = self.queues = {uid: queue for uid, queue in stored.items() if not queue.has_ended}
         self.ended = {uid: queue for uid, queue in stored.items() if queue.has_ended}
         self.expired = dict.fromkeys(expired)
+        for queue in stored.values():
+            queue.observers = self.observers
         self.consumers = ConsumerRegistry(self.effects.local_node, queues.values())
         self.timers: TimerHeap[int] = TimerHeap(lambda uid: queues[uid].due_ts if uid in queues else 0)
         self.retimed = {uid: None for uid, queue in queues.items() if queue.is_timed}
@@ -91,7 +94,7 @@ class Engine:
             self.add_target(queue, queue.sources)
         self.starved: dict[int, None] = {}
         self.unsaved_runs = 0
-        self.enqueued = self.overflowed = 0
+        self.enqueued = 0
 
     @property
     def stored(self) -> Mapping[int, Queue]:
@@ -102,7 +105,7 @@ class Engine:
         """Start an entry: resume unfinished assignments, and fire the timers that are due."""
         effects = self.effects
         effects.items, effects.deliveries = [], {}
-        self.now = effects.now = now
+        self.now = effects.now = self.observers.now = now
         self.version, self.incarnation = version, incarnation
         self.slices_left = ASSIGN_SLICES_MAX
         if self.unfinished:
@@ -112,6 +115,17 @@ class Engine:
             self._fire_timers()
         # That may have used up the budget. The new commands get their own.
         self.slices_left = ASSIGN_SLICES_MAX
+
+    def add(self, queue: Queue) -> None:
+        """Take a queue that is new to this machine."""
+        (self.ended if queue.has_ended else self.queues)[queue.uid] = queue
+        queue.observers = self.observers
+        self.open_books(queue)
+
+    def open_books(self, queue: Queue) -> None:
+        if self.version >= Behaviour.RELEASE_1_0 and not queue.books.since_ms:
+            queue.open_books(self.now)
+            self.dirty.touch(queue.uid)
 
     def changed(self, queue: Queue) -> None:
         """Mark a queue for the next checkpoint, and follow up."""
@@ -128,9 +142,7 @@ class Engine:
         must_finish = queue.kind.serve(queue, self, allow_read_ahead=allow_read_ahead)
         if queue.ready_count:
             if queue.is_limited:
-                before = queue.ready_count
                 queue.enforce_length_limits(now)
-                self.overflowed += before - queue.ready_count
             if queue.is_timed:
                 queue.expire(now, is_served=True)
         if must_finish and queue.kind.finish(queue):
@@ -290,13 +302,14 @@ class Engine:
         """Drop a queue, and give its outbox to an empty one with the same uid."""
         new.take_outbox(old)
         self.drop(old)
-        (self.ended if new.has_ended else self.queues)[new.uid] = new
+        self.add(new)
         self.dirty.touch(new.uid)
         if new.outbox.run_count:
             self.with_dead_letters[new.uid] = None
 
     def drop(self, queue: Queue) -> None:
         """Remove a queue with its messages and consumers."""
+        queue.book_deletion()
         queue.stored_bytes = 0  # so that no block is weighed
         self.refcounts.release(queue, queue.gone + queue.loose_runs())
         self._release_blocks(queue, chain(queue.gone_blocks, queue.blocks()))

@@ -10,7 +10,7 @@ lists the entries that must be kept. The commands of each node arrive exactly on
 """
 
 from collections import defaultdict
-from collections.abc import Container, Iterable, Iterator, KeysView, Mapping
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, KeysView, Mapping
 from functools import partial
 from typing import NamedTuple, TypeVar
 
@@ -37,10 +37,11 @@ from node.broker.queues.ordering.summary import BusyKey, OrderSummary, busy_keys
 from node.broker.queues.part import Handler, ShardPart, StoredRows
 from node.broker.queues.parts import PARTS
 from node.broker.queues.replay.summary import HistorySummary, summarize_history
+from node.broker.queues.state.books import Departure, Exit
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.dead_letter_outbox import DeadLetter
 from node.broker.queues.state.history import History
-from node.broker.queues.state.queue import TIME_MAX
+from node.broker.queues.state.queue import TIME_MAX, Queue
 from node.broker.queues.state.refcounts import EntryRefCounts, LiveSnapshot
 from node.broker.queues.state.runs import COUNT, LOG_INDEX
 from node.broker.queues.streams.kind import stream_of
@@ -113,6 +114,10 @@ class QueueMachine:
 
     def blank(self) -> "QueueMachine":
         return type(self)(self._engine.effects.local_node)
+
+    def watch_exits(self, observer: Callable[[Queue, Departure], None], reasons: Collection[Exit]) -> None:
+        """Have messages reported that leave for these reasons, and for no others; see `ExitObservers`."""
+        self._engine.observers.watch(observer, reasons)
 
     # --- entries ---
 
@@ -368,11 +373,6 @@ class QueueMachine:
     def take_enqueued(self) -> int:
         """Return how many messages have come into the queues since the last call."""
         count, self._engine.enqueued = self._engine.enqueued, 0
-        return count
-
-    def take_overflowed(self) -> int:
-        """Return how many messages the length limits of the queues have pushed out since the last call."""
-        count, self._engine.overflowed = self._engine.overflowed, 0
         return count
 
     def take_flows(self) -> dict[int, QueueFlow]:

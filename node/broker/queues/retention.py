@@ -3,6 +3,7 @@
 from typing import Final
 
 from node.broker.queue_arguments import NEVER_REACHED_BYTES, Settings
+from node.broker.queues.state.books import Exit
 from node.broker.queues.state.history import BODIES, HEADS, History
 from node.broker.queues.state.queue import Queue
 
@@ -32,16 +33,20 @@ def aged_end(history: History, age_ms: int, end: int, now: int) -> int:
 def enforce_size(queue: Queue, history: History) -> None:
     bytes_max = queue.settings.bytes_max
     if 0 <= bytes_max < history.size_bytes:
-        truncate(queue, history, history.position_behind(history.size_bytes - bytes_max, BODIES))
+        truncate(
+            queue, history, history.position_behind(history.size_bytes - bytes_max, BODIES), Exit.RETENTION
+        )
     if 0 <= bytes_max < history.head_bytes > HEAD_BYTES_MIN:
         excess = history.head_bytes - max(bytes_max, HEAD_BYTES_MIN)
-        truncate(queue, history, history.position_behind(excess, HEADS))
+        truncate(queue, history, history.position_behind(excess, HEADS), Exit.RETENTION)
 
 
-def truncate(queue: Queue, history: History, position: int) -> int:
-    """Drop the messages before a position, and return their number."""
+def truncate(queue: Queue, history: History, position: int, reason: Exit | None) -> int:
+    """Drop the messages before a position, and return their number. No reason: they left when they were acked."""
     before = history.count
     runs, blocks = history.drop_before(position)
+    if reason is not None:
+        queue.book(reason, before - history.count, runs, blocks)
     queue.gone += runs
     queue.gone_blocks += blocks
     return before - history.count

@@ -7,6 +7,7 @@ from cluster.membership.moves import MoveKind
 from cluster.replication.histogram import LATENCIES_MS, Histogram
 from cluster.roster import State
 from cluster.types import METADATA_GROUP
+from node.broker.queues.state.books import Exit
 from node.core import NodeCore
 from node.management.interfaces import HistogramMetric, Metric, NodeStatus, Samples, ShardStatus, by_label
 from node.management.protocol_stats import PROTOCOL_STATS
@@ -176,8 +177,8 @@ def _node(core: NodeCore) -> list[Metric]:
         ),
         Metric.counter(
             "messages_overflowed",
-            "Oldest messages that full queues have dropped or dead-lettered, in the shards that this node led.",
-            core.usage_reports.overflowed,
+            "Oldest messages that full queues have dropped or dead-lettered, in the groups that this node led.",
+            core.exit_counts.of(Exit.MAXLEN),
         ),
         Metric.counter(
             "clients_closed",

@@ -5,6 +5,7 @@ metadata. An `OutboxSender` for each queue sees that they arrive once. An outbox
 the queue's tombstone.
 """
 
+from collections import deque
 from collections.abc import Callable, Iterable
 from functools import partial
 from typing import NamedTuple
@@ -18,8 +19,11 @@ from node.broker.queues import commands
 from node.broker.queues.commands import MessageOptions
 from node.broker.queues.commands.hollow import Found
 from node.broker.queues.death_headers import is_cycle, moved, routing_keys_of, with_death_headers
+from node.broker.queues.state.books import Exit
 from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeathReason
+from node.broker.queues.state.sequence_window import merge_ranges
 from node.broker.topics.names import SHARE_HEADER
+from node.broker.version import Behaviour
 from node.limits import NAME_BYTES_MAX
 from node.message.content_header import ORIGINAL_PRIORITY
 from node.message.field_types import Long
@@ -86,6 +90,7 @@ class Prepared(NamedTuple):
         head: their new exchange and routing key, as in a packed message.
         properties: their new properties, encoded.
         is_cacheable: False: the next message may go to other queues, because the route is random or found none.
+        if_nowhere: why they are dropped if the plan has no queue.
     """
 
     plan: RoutePlan
@@ -95,15 +100,21 @@ class Prepared(NamedTuple):
     head: bytes
     properties: bytes
     is_cacheable: bool
+    if_nowhere: Exit = Exit.UNROUTABLE
 
 
 class DeadLetterBatch:
-    """Consecutive dead letters with the same route. `options` are priority, time to live and BCC keys."""
+    """Consecutive dead letters with the same route. `options` are priority, time to live and BCC keys.
+
+    Attributes:
+        dropped: the first and the last number of those that were given up, and why.
+    """
 
     def __init__(
         self, first: int, plan: RoutePlan, options: tuple[int, int, bytes], *, is_moved: bool
     ) -> None:
-        self.first = first
+        self.first, self.last = first, first - 1
+        self.dropped: list[tuple[int, int, Exit]] = []
         self.plan = plan
         self.options = options
         self.is_moved = is_moved
@@ -112,12 +123,23 @@ class DeadLetterBatch:
 
     def add(self, packed: bytes, properties_bytes: int) -> None:
         self.packed.append(packed)
+        self.last += 1
         self.size_bytes += len(packed) + (PROPERTIES_WEIGHT - 1) * properties_bytes
 
+    def drop(self, first: int, last: int, reason: Exit) -> None:
+        if self.dropped and self.dropped[-1][1:] == (first - 1, reason):
+            first = self.dropped.pop()[0]
+        self.dropped.append((first, last, reason))
 
-def _report(node: NodeInterface, group: int, uid: int, last: int) -> None:
+
+def _report(node: NodeInterface, group: int, uid: int, in_flight: deque[DeadLetterBatch], last: int) -> None:
     """It needs no reply: the origin repeats it while this node leads, and the next leader sends all again."""
-    node.submit(group, commands.dead_letters_done(uid, last))
+    dropped: list[tuple[int, int, Exit]] = []
+    while in_flight and in_flight[0].last <= last:
+        dropped += in_flight.popleft().dropped
+    if dropped and not node.has_version(group, Behaviour.RELEASE_1_0):
+        dropped = []
+    node.submit(group, commands.dead_letters_done(uid, last, dropped))
 
 
 class DeadLetterForwarder:
@@ -130,7 +152,10 @@ class DeadLetterForwarder:
         self._context = context
         self._group = group
         self._uid = uid
-        self._sender = OutboxSender(context, partial(_report, context.node, group, uid), RETRY_MS)
+        self._in_flight: deque[DeadLetterBatch] = deque()
+        self._sender = OutboxSender(
+            context, partial(_report, context.node, group, uid, self._in_flight), RETRY_MS
+        )
         self._current = 0  # the metadata here is as new as the dead letters up to this number
         self._unroutable = 0  # the last of a run that has found no queue
         self._version = -1
@@ -173,7 +198,7 @@ class DeadLetterForwarder:
                 if not self._send(record, dead_letter, max(first, sender.sent + 1), first, low):
                     return
             elif self._is_deleted() and first - low < IN_FLIGHT_MAX:
-                self._skip(last)
+                self._skip(first, last, Exit.ABANDONED)
             else:
                 # Either the dead letter exchange is gone, and the group will soon drop the messages. Or it will soon
                 # be in this node's metadata.
@@ -186,10 +211,12 @@ class DeadLetterForwarder:
     def _is_deleted(self) -> bool:
         return self._context.node.metadata.topology.queue_by_uid(self._uid) is None
 
-    def _skip(self, last: int) -> None:
-        """Send the messages up to number `last` nowhere."""
-        nothing = DeadLetterBatch(last, NOWHERE, (0, -1, b""), is_moved=False)
-        self._sender.send(partial(self._enqueue, nothing, last), last=last)
+    def _skip(self, first: int, last: int, reason: Exit) -> None:
+        """Send the messages with these numbers nowhere."""
+        nothing = DeadLetterBatch(max(first, self._sender.sent + 1), NOWHERE, (0, -1, b""), is_moved=False)
+        nothing.last = last
+        nothing.drop(nothing.first, last, reason)
+        self._submit(nothing, last)
 
     def _send(self, record: QueueRecord, dead_letter: DeadLetter, number: int, first: int, low: int) -> bool:
         """Send the messages of a run, from sequence number `number` on. Returns whether more can be sent now."""
@@ -204,7 +231,7 @@ class DeadLetterForwarder:
             found = Found(b"", 0, 0, left)
         end, is_whole = number + found.messages, found.messages == left
         if not found.data:
-            self._skip(end - 1)
+            self._skip(number, end - 1, Exit.UNREADABLE)
             return is_whole
         data, command_offset, offset = found.data, found.command_offset, found.offset
         came_with = commands.options_of(data, command_offset)
@@ -232,6 +259,8 @@ class DeadLetterForwarder:
                 self._submit(batch, low)
                 batch = DeadLetterBatch(number, plan, options, is_moved=dead_letter.target > 0)
             batch.add(packed, len(prepared.properties) + len(prepared.bcc))
+            if not plan.groups:
+                batch.drop(number, number, prepared.if_nowhere)
             number += 1
             if self._context.taps.open and not dead_letter.target:
                 self._context.taps.observe_records(record.vhost, [(1, packed)])
@@ -299,16 +328,25 @@ class DeadLetterForwarder:
             has_key=own_key is not None,
         )
         view = DecodedMessage(properties, node.random_bytes)
-        router, plan = self._context.router, NOWHERE
+        router, plan, if_nowhere = self._context.router, NOWHERE, Exit.UNROUTABLE
+
+        def accepts(target: QueueRecord) -> bool:
+            nonlocal if_nowhere
+            if is_refused := is_cycle(target.name, properties):
+                if_nowhere = Exit.CYCLE
+            return not is_refused
+
         if not is_event_exchange(record.vhost, exchange):
             plan = router.plan(
                 router.node_plans(record.vhost), exchange, list(dict.fromkeys(keys)), view,
-                is_current=False, accepts=lambda target: not is_cycle(target.name, properties),
+                is_current=False, accepts=accepts,
             )  # fmt: skip
         packed = pack_record(_truncated(exchange), _truncated(keys[0]), properties, b"")
         head, encoded, _, _ = parts_of(packed, 0)
         is_cacheable = plan is not NOWHERE and not view.is_drawn
-        return Prepared(plan, arrival.priority_of(properties), -1, bcc, head, encoded, is_cacheable)
+        return Prepared(
+            plan, arrival.priority_of(properties), -1, bcc, head, encoded, is_cacheable, if_nowhere
+        )
 
     def _plan_to(self, queue: QueueRecord) -> RoutePlan:
         router = self._context.router
@@ -343,8 +381,12 @@ class DeadLetterForwarder:
 
     def _submit(self, batch: DeadLetterBatch | None, low: int) -> None:
         if batch is not None:
-            last = batch.first + len(batch.packed) - 1
-            self._sender.send(partial(self._enqueue, batch, low), last=last, size_bytes=batch.size_bytes)
+            if not self._sender.sent:  # it has given up those that were in flight
+                self._in_flight.clear()
+            self._in_flight.append(batch)
+            self._sender.send(
+                partial(self._enqueue, batch, low), last=batch.last, size_bytes=batch.size_bytes
+            )
 
     def _enqueue(self, batch: DeadLetterBatch, low: int, runner: Runner) -> BatchScript:
         priority, ttl_ms, bcc = batch.options
@@ -352,13 +394,22 @@ class DeadLetterForwarder:
             priority, ttl_ms, source_uid=self._uid, source_low=low, source_seq=batch.first, bcc=bcc
         )
         awaited = enqueue(runner, batch.plan, batch.packed, options)
-        batch.packed, is_refused = [], False
+        batch.packed, is_refused, missing = [], False, 0
+        full: list[commands.Range] = []
         for _ in range(awaited):
             reply = yield
             if reply is Rejection.MOVED:
                 return Outcome.INTERRUPTED
             # A queue that has just been deleted takes nothing. What somebody moves there must not get lost.
             is_refused = is_refused or isinstance(reply, Overflowed) or (batch.is_moved and bool(reply))
+            if isinstance(reply, Overflowed):
+                full += reply.ranges
+            elif isinstance(reply, int):
+                missing += reply
+        for first, last in merge_ranges(full) if full else ():
+            batch.drop(batch.first + first, min(batch.first + last, batch.last), Exit.TARGET_REFUSED)
+        if missing and missing == len(batch.plan.uids):
+            batch.drop(batch.first, batch.last, Exit.UNROUTABLE)
         is_kept = is_refused and (batch.is_moved or self._is_at_least_once())
         return Outcome.REFUSED if is_kept else Outcome.ARRIVED
 

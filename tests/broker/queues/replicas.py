@@ -10,7 +10,7 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state.runs import Run
 from node.message import codec
 from tests.broker.queues.driver import HEADER_BYTES
-from tests.broker.queues.whole_state import state_bytes
+from tests.broker.queues.whole_state import state_bytes, unbalanced
 
 START_MS = 1_000_000
 TICKS_MAX = 1000
@@ -96,6 +96,7 @@ class Replicas:
         assert again == here
         assert state_bytes(restarted) == state_bytes(other) == state_bytes(machine)
         assert restarted.live() == other.live() == machine.live()
+        assert not unbalanced(machine)
         assert work_of(restarted) == work_of(other) == work_of(machine)
         for key, value in machine.checkpoint(full=False):
             if value is None:

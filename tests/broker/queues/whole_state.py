@@ -5,6 +5,7 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves.marks import MoveMarks
 from node.broker.queues.mqtt import rows
 from node.broker.queues.mqtt.state import MqttState
+from node.broker.queues.state.books import SENT, Exit
 
 
 def state_bytes(machine: QueueMachine) -> bytes:
@@ -12,3 +13,23 @@ def state_bytes(machine: QueueMachine) -> bytes:
     marks = repr(sorted(machine.state_of(MoveMarks).by_uid.items())).encode()
     mqtt = b"".join([key + value for key, value in rows.all_rows(machine.state_of(MqttState))])
     return machine_rows.state_bytes(machine._engine.stored, machine._engine.expired) + marks + mqtt
+
+
+def unbalanced(machine: QueueMachine) -> str:
+    """The first open books in which one of the two equations does not hold. Empty: there are none."""
+    for uid, queue in machine._engine.stored.items():
+        books, in_outbox = queue.books, queue.outbox.next_number - 1
+        if not books.since_ms:
+            continue
+        # `message_count` would unpack a block, and so change which states the tests reach.
+        in_outbox -= next(iter(queue.outbox), (queue.outbox.next_number,))[0] - 1
+        held, waiting = books.opening + books.received + books.replayed, books.opening_outbox
+        for account, count in books.left.items():
+            if Exit.FORWARDED <= account < SENT:
+                waiting -= count
+            else:
+                held -= count
+                waiting += count if account > SENT else 0
+        if (held, waiting) != (queue.held_count, in_outbox):
+            return f"queue {uid} holds {queue.held_count}, and {in_outbox} in its outbox: {books}"
+    return ""

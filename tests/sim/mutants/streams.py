@@ -103,7 +103,9 @@ def stored_offsets_are_not_saved(patch: Patch) -> None:
 def retention_drops_one_more(patch: Patch) -> None:
     original = retention.truncate
     patch.setattr(
-        retention, "truncate", lambda queue, history, position: original(queue, history, position + 1)
+        retention,
+        "truncate",
+        lambda queue, history, position, why: original(queue, history, position + 1, why),
     )
 
 

@@ -1,4 +1,4 @@
-"""The header row of a queue: its counters, configuration, lanes, and the order of its consumers."""
+"""The header row of a queue: its counters, configuration, books, lanes, and the order of its consumers."""
 
 import struct
 from collections import deque
@@ -9,6 +9,7 @@ from node.broker.queue_arguments import Settings
 from node.broker.queues.checkpoint.layout import ROW_VERSION
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.kind import Kind
+from node.broker.queues.state.books import Books
 from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.queues.state.consumer_set import RoundRobin
 from node.broker.queues.state.queue import Queue
@@ -16,6 +17,8 @@ from node.broker.queues.state.queue import Queue
 HEADER_VALUE = struct.Struct(">BQQQHQIBI")
 """Version, consumers ever attached, next dead letter, last use, origin and id of the active consumer, bytes of the
 config, number of lanes, number of priorities in `with_credit`."""
+HAS_BOOKS = 0x80
+"""Added to the version: the books follow the config (`Behaviour.RELEASE_1_0`)."""
 LANE_HEAD = struct.Struct(">BQ")  # priority, head position
 ROTATION = struct.Struct(">iI")  # priority, consumers
 MEMBER = struct.Struct(">HQ")
@@ -40,7 +43,7 @@ def encode(queue: Queue) -> bytes:
     active = consumers.active.key if consumers.active is not None else (0, 0)
     parts = [
         HEADER_VALUE.pack(
-            ROW_VERSION,
+            ROW_VERSION + HAS_BOOKS if queue.books.since_ms else ROW_VERSION,
             consumers.attached_ever,
             queue.outbox.next_number,
             queue.used_ts,
@@ -50,6 +53,7 @@ def encode(queue: Queue) -> bytes:
             len(consumers.with_credit),
         ),
         config,
+        queue.books.encode() if queue.books.since_ms else b"",
     ]
     parts += [LANE_HEAD.pack(lane.priority, lane.head) for lane in queue.in_order]
     parts += _encode_rotations(consumers.with_credit)
@@ -63,12 +67,14 @@ def decode(uid: int, value: bytes, kind_for: KindFor, *, in_blocks: bool) -> tup
     version, ever, next_number, used_ts, origin, active, config_bytes, lanes, rotations = (
         HEADER_VALUE.unpack_from(value)
     )
-    if version != ROW_VERSION:
+    if version & ~HAS_BOOKS != ROW_VERSION:
         raise ValueError(f"row of queue {uid} has version {version}, this is {ROW_VERSION}")
     at = HEADER_VALUE.size + config_bytes
     config = QueueConfig.decode(value[HEADER_VALUE.size : at])
     queue = Queue(uid, config, kind_for(config.settings), is_in_blocks=in_blocks)
     queue.consumers.attached_ever, queue.outbox.next_number, queue.used_ts = ever, next_number, used_ts
+    if version & HAS_BOOKS:
+        queue.books, at = Books.decode(value, at)
     order = ConsumerOrder((origin, active) if origin else None, {}, {})
     for _ in range(lanes + 1):
         priority, head = LANE_HEAD.unpack_from(value, at)

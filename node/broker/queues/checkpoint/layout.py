@@ -4,7 +4,7 @@ Keys, all big-endian:
 
     0                                        version of the layout
     X uid                                    an expired queue
-    Q uid 0                                  queue: version, numbers, config, lanes, consumers with credit
+    Q uid 0                                  queue: version, numbers, config, books, lanes, consumers with credit
     Q uid 1 priority u8 chunk u64            ready runs at positions chunk * 256 ...
     Q uid 2 priority u8 chunk u64            returned runs, newest first
     Q uid 3 origin u16 consumer u64          a consumer; origin 0: it keeps deliveries between two connections

@@ -200,7 +200,7 @@ def decode_pair(data: bytes, body: int, end: int) -> tuple[int, int]:
     """Return the two numbers that are the body of some commands.
 
     - purge, probe: (request_id, uid); detach: (request_id, consumer); close_session: (request_id, session)
-    - answer: (request_id, value); dead_letters_done: (uid, last)
+    - answer: (request_id, value)
     - resize: (consumer, window); set_read_ahead: (consumer, count); vouch: (origin, newcomer)
     - release_link: (uid, link)
     """

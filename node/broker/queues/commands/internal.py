@@ -1,6 +1,12 @@
 """The commands that no client asks for. `framing.decode_one` and `framing.decode_pair` decode their bodies."""
 
+import struct
+from collections.abc import Iterable
+
 from node.broker.queues.commands.framing import U64, U64_PAIR, CommandKind, Parts, frame
+
+DROPPED = struct.Struct(">QQB")
+"""The first and the last number of dead letters that have not arrived, and their `Exit`."""
 
 
 def tick() -> Parts:
@@ -28,9 +34,13 @@ def answer(request_id: int, value: int) -> Parts:
     return frame(CommandKind.ANSWER, U64_PAIR.pack(request_id, value))
 
 
-def dead_letters_done(uid: int, last: int) -> Parts:
-    """Remove a queue's dead letters up to number `last`: they have reached their queues, or are unroutable."""
-    return frame(CommandKind.DEAD_LETTERS_DONE, U64_PAIR.pack(uid, last))
+def dead_letters_done(uid: int, last: int, dropped: Iterable[tuple[int, int, int]] = ()) -> Parts:
+    """Remove a queue's dead letters up to number `last`: they have reached their queues, or were given up.
+
+    `dropped` tells the latter, ascending; see `DROPPED`. It is new in `Behaviour.RELEASE_1_0`.
+    """
+    ranges = b"".join([DROPPED.pack(*each) for each in dropped])
+    return frame(CommandKind.DEAD_LETTERS_DONE, U64_PAIR.pack(uid, last) + ranges)
 
 
 def drop_outbox(uid: int) -> Parts:

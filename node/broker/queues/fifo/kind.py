@@ -13,6 +13,7 @@ from node.broker.queues.handlers import admission
 from node.broker.queues.kind import Ranges
 from node.broker.queues.replay import feeding
 from node.broker.queues.replay.kind import ReplayableKind
+from node.broker.queues.state.books import Exit
 from node.broker.queues.state.consumer import Consumer, ConsumerKey, read_ahead_count
 from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.queue import Queue
@@ -115,6 +116,7 @@ class FifoKind(ReplayableKind):
             engine.effects.late = consumer
         held = consumer.unacked
         runs = engine.release(consumer, queue, ranges)
+        queue.book(Exit.AUTO_ACKED if consumer.no_ack else Exit.ACKED, held - consumer.unacked, runs)
         if runs and (queue.keeps_acked or self.kept_ms):
             self.keep(queue, runs, engine.now)
         else:
@@ -130,7 +132,7 @@ class FifoKind(ReplayableKind):
             return
         if consumer.purged:
             purged = [(first, min(last, consumer.purged)) for first, last in pairs(ranges)]
-            engine.refcounts.release(queue, engine.release(consumer, queue, tuple(chain(*purged))))
+            queue.drop(engine.release(consumer, queue, tuple(chain(*purged))), Exit.PURGED)
         queue.consumers.drop_read_ahead(consumer)
         engine.dirty.touch(queue.uid)
         as_redelivered = engine.version < Behaviour.RELEASE_0_3

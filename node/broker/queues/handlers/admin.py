@@ -30,7 +30,7 @@ def create_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
         if uid in engine.ended:  # its deletion has not reached the metadata
             engine.replace(engine.ended[uid], created)
         else:
-            engine.queues[uid] = created
+            engine.add(created)
     queue = engine.queues.get(uid)
     if queue is not None:
         # For x-expires, a declaration counts as use.
@@ -48,9 +48,13 @@ def change_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
 
 
 def upgrade_queues(engine: Engine, meta: Meta) -> None:
-    """Put the arguments into effect that were stored before the group knew them, as if a policy set them now."""
+    """Put the arguments into effect that were stored before the group knew them, as if a policy set them now.
+
+    Also open the books of the queues that are older than these.
+    """
     engine.upgraded_to = engine.version
     for _, queue in sorted(engine.queues.items()):
+        engine.open_books(queue)
         if queue.config.awaits_upgrade(engine.version):
             # Only the header of a revised queue stores a pending backfill.
             _change(engine, queue, queue.revision or 1, queue.config.arguments, meta)

@@ -8,10 +8,10 @@ from itertools import compress, repeat
 from operator import add, ne, sub
 
 from node.broker.queues.commands import MessageOptions, Range
-from node.broker.queues.commands.special_ids import LINKED
+from node.broker.queues.commands.special_ids import LINKED, NUMBERED
 from node.broker.queues.engine import Engine
 from node.broker.queues.ordering.keys import by_key, read_hashes
-from node.broker.queues.state.dead_letter_outbox import DeathReason
+from node.broker.queues.state.books import Exit
 from node.broker.queues.state.lane import BLOCK_RUNS
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import (
@@ -104,7 +104,9 @@ def _place_each(  # noqa: PLR0917 - as `admit`
         elif can_refuse:
             is_kept = is_linked(options, engine)
             if rest := (part if is_kept and rejected else _put_within_limits(queue, part, engine.follow_up)):
-                rejected.append(_reject(queue, rest, now, is_kept_by_sender=is_kept))
+                is_dead_letter = options.source_uid > 0 and not options.source_uid & NUMBERED
+                queue.refuse(rest, now, is_kept_by_sender=is_kept, is_dead_letter=is_dead_letter)
+                rejected.append((rest[FIRST], rest[FIRST] + rest[COUNT] - 1))
         else:
             queue.put(part)
     return rejected
@@ -128,17 +130,10 @@ def _put_within_limits(queue: Queue, run: Run, follow_up: Callable[[Queue], None
         run = last_part(run, capacity)
 
 
-def _reject(queue: Queue, run: Run, now: int, *, is_kept_by_sender: bool) -> Range:
-    if queue.settings.dead_letters_rejected and not is_kept_by_sender:
-        queue.dead_letter([run], DeathReason.MAXLEN, now)
-    else:
-        queue.gone.append(run)
-    return run[FIRST], run[FIRST] + run[COUNT] - 1
-
-
 def without_duplicates(queue: Queue, run: Run, dedup_ids: tuple[bytes, ...]) -> list[Run]:
-    """The parts of a run whose x-dedup-ids are new to the queue. The other parts go to `queue.gone`."""
+    """The parts of a run whose x-dedup-ids are new to the queue. The other parts are dropped."""
     parts: list[Run] = []
+    duplicates: list[Run] = []
     is_new: list[bool] = []
     known = queue.dedup_window.known
     seen: set[bytes] = set()  # never iterated: its order differs between replicas
@@ -149,8 +144,10 @@ def without_duplicates(queue: Queue, run: Run, dedup_ids: tuple[bytes, ...]) -> 
     for at in range(1, len(is_new) + 1):
         if at == len(is_new) or is_new[at] != is_new[start]:
             part = first_part(last_part(run, start), at - start)
-            (parts if is_new[start] else queue.gone).append(part)
+            (parts if is_new[start] else duplicates).append(part)
             start = at
+    if duplicates:
+        queue.drop(duplicates, Exit.DUPLICATE)
     return parts
 
 

@@ -1,17 +1,37 @@
 """Applies the commands that no client asks for."""
 
 from cluster.replication.state_machine import Meta
-from node.broker.queues.commands.framing import U64, U64_PAIR, decode_head, decode_one, decode_pair
+from node.broker.queues.commands.framing import (
+    U64,
+    U64_PAIR,
+    MalformedCommand,
+    decode_head,
+    decode_one,
+    decode_pair,
+)
+from node.broker.queues.commands.internal import DROPPED
 from node.broker.queues.engine import Engine
 from node.broker.queues.pending import pending_of
+from node.broker.queues.state.books import Exit
 from node.broker.version import Behaviour
+
+_DROPS = {each.value: each for each in Exit if each > Exit.FORWARDED}
 
 
 def dead_letters_done(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:
-    uid, last = decode_pair(data, body, end)
+    uid, last, rest = decode_head(U64_PAIR, data, body, end)
+    if rest and (
+        engine.version < Behaviour.RELEASE_1_0
+        or len(rest) % DROPPED.size
+        or not _DROPS.keys() >= set(rest[DROPPED.size - 1 :: DROPPED.size])
+    ):
+        raise MalformedCommand
     queue = engine.stored.get(uid)
     if queue is None:
         return
+    for first, last_dropped, reason in DROPPED.iter_unpack(rest):
+        queue.dead_letters_done(min(first - 1, last))
+        queue.dead_letters_done(min(last_dropped, last), _DROPS[reason])
     queue.dead_letters_done(last)
     if not queue.has_ended:  # otherwise it has no settings any more
         queue.drop_dead_letters()

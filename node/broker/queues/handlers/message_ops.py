@@ -11,6 +11,7 @@ from collections.abc import Iterable, Sequence
 
 from node.broker.queues.commands import MessageAction, MessageRange, Range
 from node.broker.queues.state import columns, packed
+from node.broker.queues.state.books import Exit
 from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.delayed import Item
 from node.broker.queues.state.lane import Lane
@@ -42,7 +43,7 @@ def apply_action(
     runs = [run for _, run in items]
     match action:
         case MessageAction.DELETE:
-            queue.gone += runs
+            queue.drop(runs, Exit.REMOVED)
         case MessageAction.DELAY:
             due = max(value, now)
             for was_due, run in items:

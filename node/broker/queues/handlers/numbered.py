@@ -30,6 +30,7 @@ def admit_numbered(  # noqa: PLR0917 - as `admit`
         if not is_ordered or window.take_turn(first, last):
             part = first_part(last_part(run, first - base), last - first + 1)
             live[meta.index] = live.get(meta.index, 0) + part[COUNT]
+            queue.books.received += part[COUNT]
             overflow = queue.kind.admit(queue, part, options, sizes, engine, data)
         for start, end in overflow:
             window.refuse(start + base, end + base, is_ordered=is_ordered)

@@ -49,6 +49,7 @@ def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
             rejected += admit_numbered(queue, run, options, sizes, meta, engine, data)
             continue
         live[index] = live.get(index, 0) + count
+        queue.books.received += count
         if options is not None or not queue.skips_admission:
             rejected += queue.kind.admit(queue, run, options, sizes, engine, data, is_warned=is_warned)
         elif not queue.kind.try_hand_over(queue, engine, run):

@@ -75,7 +75,7 @@ def import_queue(marks: MoveMarks, _origin: int, uid: int, move: int, rest: byte
     if uid in engine.expired:
         del engine.expired[uid]
         engine.dirty.expire(uid)
-    engine.queues[uid] = queue
+    engine.add(queue)
     if queue.config.awaits_upgrade():
         engine.upgraded_to = 0
     engine.add_target(queue, queue.sources)

@@ -3,6 +3,7 @@
 from node.broker.queues import reservations
 from node.broker.queues.engine import Engine
 from node.broker.queues.mqtt.sessions import Session
+from node.broker.queues.state.books import Exit
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import attempted
@@ -37,7 +38,7 @@ def detach(engine: Engine, session: Session, first_unsent: int, now: int) -> Que
     engine.consumers.remove(consumer, queue)
     if first_unsent:
         # An inherited delivery may have reached the client through an earlier connection.
-        _undo(engine, consumer, queue, max(first_unsent, session.first_new_id), now)
+        _undo(consumer, queue, max(first_unsent, session.first_new_id), now)
     session.first_new_id = consumer.next_id
     if consumer.unacked:
         reservations.reserve(engine, consumer, queue, _holder_key(session))
@@ -49,9 +50,9 @@ def detach(engine: Engine, session: Session, first_unsent: int, now: int) -> Que
     return queue
 
 
-def _undo(engine: Engine, consumer: Consumer, queue: Queue, first_id: int, now: int) -> None:
+def _undo(consumer: Consumer, queue: Queue, first_id: int, now: int) -> None:
     """Return unsent deliveries. Their ids are free again, so reconnects do not use up the packet ids."""
-    engine.refcounts.release(queue, queue.release(consumer, first_id, consumer.purged))
+    queue.drop(queue.release(consumer, first_id, consumer.purged), Exit.PURGED)
     queue.undo(queue.release(consumer, first_id, consumer.next_id), now, as_redelivered=False)
     consumer.next_id = min(consumer.next_id, first_id)
 

@@ -77,7 +77,7 @@ def serve(queue: Queue, order: KeyOrder, replay: Replay, engine: Engine) -> None
         if replay.remaining:
             budget -= LOOK_AHEAD_RUNS // _SCANNED_PER_COST
         if source is _Source.REPLAYED:
-            (run,) = feeding.take(replay, {at: 1})
+            (run,) = feeding.take(queue, replay, {at: 1})
             order.since[key_of(run)] = now
         else:
             if source is _Source.PARKED:

@@ -74,7 +74,7 @@ def feed(queue: Queue, replay: Replay, count_max: int) -> int:
             break
         counts[extent.start] = min(extent.run[COUNT], count_max)
         count_max -= counts[extent.start]
-    runs = take(replay, counts) if counts else []
+    runs = take(queue, replay, counts) if counts else []
     queue.make_ready_again(sorted(runs))
     return len(runs)
 
@@ -102,7 +102,7 @@ def pending(replay: Replay, count_max: int) -> list[Extent]:
     return replay.upcoming[:count_max]
 
 
-def take(replay: Replay, counts: dict[int, int]) -> list[Run]:
+def take(queue: Queue, replay: Replay, counts: dict[int, int]) -> list[Run]:
     """Remove messages of `pending` extents from the history: by the `start` of each, how many of its first ones."""
     history = replay.history
     if replay.is_ranked:
@@ -111,7 +111,9 @@ def take(replay: Replay, counts: dict[int, int]) -> list[Run]:
     else:  # they are neighbours
         stop = min(max(counts) + counts[max(counts)], replay.stop)
         runs = [extent.run for extent in history.replace(min(counts), stop, [])]
-    replay.remaining -= sum([run[COUNT] for run in runs])
+    count = sum([run[COUNT] for run in runs])
+    replay.remaining -= count
+    queue.books.replayed += count
     if not replay.remaining:
         replay.end()
     return runs

@@ -51,7 +51,7 @@ class ReplayableKind(Kind[Queue, Engine]):
     def truncate(self, queue: Queue, history: History, position: int) -> int:
         """Drop the messages before a position, and return their number."""
         self.replay.lose_before(position)
-        count = retention.truncate(queue, history, position)
+        count = retention.truncate(queue, history, position, None)
         if not history.count:
             self.kept_ms = 0
         return count

@@ -12,6 +12,7 @@ from node.broker.queue_arguments import Settings
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.kind import Blocks, Kind
 from node.broker.queues.state import packed
+from node.broker.queues.state.books import LOSSES, SENT, Books, Departure, Exit, ExitObservers
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.consumer_set import ConsumerSet, Pause
 from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeadLetterOutbox, DeathReason
@@ -47,6 +48,8 @@ TIME_MAX = (1 << 63) - 1
 DelayedKey = tuple[int, int, int, int]
 """When a delayed run is due, its log index, command offset and first record."""
 
+_EXITS = {reason: Exit(reason) for reason in DeathReason}
+
 
 @dataclass(slots=True, eq=False)
 class Queue:
@@ -54,7 +57,8 @@ class Queue:
 
     Only the readers of a stream hold messages that are in the history too, each with a reference of its own.
 
-    Runs that leave for good go to `gone` or `gone_blocks`, from where the engine releases them.
+    Whatever leaves the queue or its outbox passes `book`. Runs that nothing needs any more go to `gone` or
+    `gone_blocks`, from where the engine releases them.
     """
 
     uid: int
@@ -85,6 +89,8 @@ class Queue:
     due_ts: int = 0  # when its timer fires; 0: it has none
     is_timed: bool = False  # time may change something in the queue
     has_timeouts: bool = False  # it has or had a consumer with a timeout
+    books: Books = field(default_factory=Books)
+    observers: "ExitObservers[Queue]" = field(default_factory=ExitObservers)  # those of its engine
     gone: list[Run] = field(default_factory=list)
     gone_blocks: list[bytes] = field(default_factory=list)
     revision: int = 0  # of the arguments; 0: as declared
@@ -121,6 +127,56 @@ class Queue:
     def list_fronts(self) -> None:
         """Call this when the lanes or the kind have changed."""
         self.fronts = [*self.kind.parked, *self.in_order] if self.kind.parked else self.in_order
+
+    # --- the books ---
+
+    @property
+    def held_count(self) -> int:
+        """The messages that have come in and not left. Those in the outbox have left."""
+        kept = self.unacked_count if self.kind.HAS_COMPETING_CONSUMERS else self.waiting_count
+        return self.ready_count + self.delayed.count + kept
+
+    def open_books(self, now: int) -> None:
+        self.books = Books(max(now, 1), self.held_count, self.outbox.message_count)
+
+    def book(
+        self,
+        reason: Exit,
+        count: int,
+        runs: Sequence[Run],
+        blocks: Sequence[bytes] = (),
+        *,
+        is_sent: bool = False,
+    ) -> None:
+        """Count the messages of some runs and blocks as gone, and tell the observers. The caller disposes of them."""
+        if not count:
+            return
+        account, observers = reason + SENT if is_sent else reason, self.observers
+        self.books.left[account] += count
+        if account in LOSSES:
+            self.books.note_loss(count, observers.now)
+        if reason in observers.by_reason:
+            departure = Departure(reason, is_sent, observers.now, count, runs, blocks)
+            for observer in observers.by_reason[reason]:
+                observer(self, departure)
+
+    def drop(self, runs: list[Run], reason: Exit) -> None:
+        """Dispose of runs that were taken from their place."""
+        self.book(reason, sum(map(count_of, runs)), runs)
+        self.gone += runs
+
+    def book_deletion(self) -> None:
+        """Call this when the queue ends with all that it has."""
+        runs, blocks = self._queued_runs(), list(self._queued_blocks())
+        if self.kind.HAS_COMPETING_CONSUMERS:
+            runs += self._delivered_runs()
+        elif (history := self.kind.history) is not None:
+            runs, blocks = runs + history.loose_runs(), blocks + history.blocks()
+        self.book(Exit.DELETED, self.held_count, runs, blocks)
+        outbox = self.outbox
+        self.book(
+            Exit.ABANDONED, outbox.message_count, outbox.loose_runs(), [each for _, each in outbox.blocks]
+        )
 
     # --- ready messages ---
 
@@ -191,9 +247,12 @@ class Queue:
         return run
 
     def drop_ready(self) -> None:
+        runs = [run for lane in self.fronts for run in lane.loose_runs()]
+        blocks = [block for lane in self.fronts for block in lane.blocks()]
+        self.book(Exit.PURGED, self.ready_count, runs, blocks)
+        self.gone += runs
+        self.gone_blocks += blocks
         for lane in self.fronts:
-            self.gone += lane.loose_runs()
-            self.gone_blocks += lane.blocks()
             lane.clear()
         self.ready_count = self.ready_bytes = 0
 
@@ -201,26 +260,34 @@ class Queue:
 
     def loose_runs(self, *, with_dead_letters: bool = True) -> list[Run]:
         """Return the runs that are not packed, wherever they wait or whoever holds them, in no order."""
-        runs = [run for lane in self.fronts for run in lane.loose_runs()]
-        runs += [run for _, run in self.delayed.fresh]
-        for consumer in self.consumers.by_key.values():
-            runs += [
-                run for chunk in consumer.chunks.values() for _, run in chunk if run[LOG_INDEX] != NO_ENTRY
-            ]
+        runs = self._queued_runs() + self._delivered_runs()
         if self.kind.history is not None:
             runs += self.kind.history.loose_runs()
         return runs + self.outbox.loose_runs() if with_dead_letters else runs
 
     def blocks(self, *, with_dead_letters: bool = True) -> Iterator[bytes]:
         """Yield the blocks with all other runs."""
-        for lane in self.fronts:
-            yield from lane.blocks()
-        for remainder in self.delayed.blocks.values():
-            yield remainder.as_block()
+        yield from self._queued_blocks()
         if self.kind.history is not None:
             yield from self.kind.history.blocks()
         for _, block in self.outbox.blocks if with_dead_letters else ():
             yield block
+
+    def _queued_runs(self) -> list[Run]:
+        """The ready and the delayed ones that are not packed."""
+        return [run for lane in self.fronts for run in lane.loose_runs()] + [
+            run for _, run in self.delayed.fresh
+        ]
+
+    def _queued_blocks(self) -> Iterator[bytes]:
+        for lane in self.fronts:
+            yield from lane.blocks()
+        for remainder in self.delayed.blocks.values():
+            yield remainder.as_block()
+
+    def _delivered_runs(self) -> list[Run]:
+        chunks = [chunk for consumer in self.consumers.by_key.values() for chunk in consumer.chunks.values()]
+        return [run for chunk in chunks for _, run in chunk if run[LOG_INDEX] != NO_ENTRY]
 
     def outstanding_runs(self) -> Iterator[Run]:
         """Yield the runs that consumers hold or that wait for a retry, in no order."""
@@ -401,10 +468,10 @@ class Queue:
 
     def dead_letter(self, runs: list[Run], reason: DeathReason, now: int) -> None:
         """Dead-letter runs, or drop them if the queue has no dead letter exchange."""
-        if not self.settings.dead_letters:
-            self.gone += runs
-            return
-        self.send(runs, reason, 0, now)
+        if self.settings.dead_letters:
+            self.send(runs, reason, 0, now)
+        else:
+            self.drop(runs, _EXITS[reason])
 
     def _dead_letter_block(
         self, lane: Lane | ParkedRuns, before: list[Run], reason: DeathReason, now: int
@@ -416,15 +483,28 @@ class Queue:
         count = packed.message_count(block)
         self.ready_count -= count
         self.ready_bytes -= packed.size_of(block) if self.ready_bytes else 0
+        self.book(_EXITS[reason], count, (), (block,), is_sent=self.settings.dead_letters)
         if not self.settings.dead_letters:
             self.gone_blocks.append(block)
         elif self.is_in_blocks:
             self.outbox.append_block(block, count, reason, now)
         else:
-            self.send(packed.unpack(block), reason, 0, now)
+            self._append_to_outbox(packed.unpack(block), reason, 0, now)
 
     def send(self, runs: list[Run], reason: DeathReason, target: int, now: int) -> None:
         """Put runs into the outbox; see `DeadLetter` for `target`."""
+        self.book(_EXITS[reason], sum(map(count_of, runs)), runs, is_sent=True)
+        self._append_to_outbox(runs, reason, target, now)
+
+    def refuse(self, run: Run, now: int, *, is_kept_by_sender: bool, is_dead_letter: bool) -> None:
+        """Dispose of a new run for which there is no room."""
+        if self.settings.dead_letters_rejected and self.settings.dead_letters and not is_kept_by_sender:
+            self.book(Exit.REFUSED, run[COUNT], (run,), is_sent=True)
+            self._append_to_outbox([run], DeathReason.MAXLEN, 0, now)
+        else:
+            self.drop([run], Exit.SENT_BACK if is_kept_by_sender or is_dead_letter else Exit.REFUSED)
+
+    def _append_to_outbox(self, runs: list[Run], reason: DeathReason, target: int, now: int) -> None:
         for run in runs:
             dead_letter = DeadLetter(reason, now, run, target)
             number = self.outbox.append(dead_letter)
@@ -437,29 +517,31 @@ class Queue:
         if other.stored_bytes:
             self.stored_bytes = size_of(self.loose_runs()) + sum(map(packed.size_of, self.blocks()))
 
-    def dead_letters_done(self, last: int) -> None:
-        """Remove the dead letters up to number `last`: they have reached their queues, or are unroutable."""
-        dead_letters = self.outbox
+    def dead_letters_done(self, last: int, reason: Exit = Exit.FORWARDED) -> None:
+        """Remove the dead letters up to number `last`."""
+        dead_letters, runs = self.outbox, []
         while dead_letters.run_count and dead_letters.peek()[0] <= last:
             first, dead_letter = dead_letters.peek()
             done = dead_letters.take(last - first + 1)
-            self.gone.append(done)
+            runs.append(done)
             if not self.is_in_blocks:
                 self.dirty_dead_letters[first] = None
                 if done[COUNT] < dead_letter.run[COUNT]:
                     self.dirty_dead_letters[last + 1] = dead_letters.peek()[1]
+        self.drop(runs, reason)
 
     def drop_dead_letters(self) -> None:
         """Drop the dead letters at the head of the outbox if the queue no longer has a dead letter exchange."""
         dead_letters = self.outbox
         while dead_letters.run_count and not self.settings.dead_letters:
             if self.is_in_blocks and (block := dead_letters.take_untargeted_block()) is not None:
+                self.book(Exit.ABANDONED, packed.message_count(block), (), (block,))
                 self.gone_blocks.append(block)
                 continue
             first, dead_letter = dead_letters.peek()
             if dead_letter.target:
                 break
-            self.dead_letters_done(first + dead_letter.run[COUNT] - 1)
+            self.dead_letters_done(first + dead_letter.run[COUNT] - 1, Exit.ABANDONED)
 
     # --- time ---
 

@@ -8,6 +8,7 @@ from node.broker.queues.commands.framing import MalformedCommand, decode_exact, 
 from node.broker.queues.commands.publishing import KIND_ENQUEUE, enqueue_layout
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import consuming
+from node.broker.queues.state.books import Exit
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.streams import merging, readers
 from node.broker.queues.streams.commands import (
@@ -33,7 +34,8 @@ def truncate(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> No
     before = decode_seek(*seek)
     if found := _find(engine, meta, request_id, uid):
         queue, stream = found
-        count = retention.truncate(queue, stream.history, readers.offset_of(stream.history, before, meta.ts))
+        offset = readers.offset_of(stream.history, before, meta.ts)
+        count = retention.truncate(queue, stream.history, offset, Exit.TRUNCATED)
         engine.follow_up(queue)
         engine.effects.reply(meta, request_id, count)
 

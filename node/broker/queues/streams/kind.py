@@ -12,6 +12,7 @@ from node.broker.queues.commands.consuming import UNSENT
 from node.broker.queues.engine import Engine
 from node.broker.queues.kind import Kind, Ranges
 from node.broker.queues.read_ahead import needs_more
+from node.broker.queues.state.books import Exit
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.history import History
 from node.broker.queues.state.queue import Queue
@@ -69,7 +70,7 @@ class StreamKind(Kind[Queue, Engine]):
         if (age_ms := queue.settings.retention_ms) and (
             end := retention.aged_end(history, age_ms, history.end, now)
         ):
-            retention.truncate(queue, history, end)
+            retention.truncate(queue, history, end, Exit.RETENTION)
         if queue.consumers.changed_names:
             readers.promote(queue, stream)
         readers.assign(queue, stream, engine)
@@ -114,7 +115,7 @@ class StreamKind(Kind[Queue, Engine]):
         queue.gone += runs
 
     def purge(self, queue: Queue) -> None:
-        retention.truncate(queue, self.history, self.history.end)
+        retention.truncate(queue, self.history, self.history.end, Exit.PURGED)
 
     # --- counts and time ---
 

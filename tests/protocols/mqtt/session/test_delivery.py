@@ -3,6 +3,7 @@
 import pytest
 
 from cluster.replication.envelope import Health
+from node.broker.queues.state.books import Exit
 from node.broker.topics.filter_trie import FilterTrie
 from node.protocols.mqtt.session.delivery import fan_out, outbound
 from node.protocols.mqtt.session.publishing.batch import Batch
@@ -225,7 +226,7 @@ def test_absent_device_keeps_the_newest_messages_and_one_node_counts_the_others(
     fleet.connect().send(burst("t", 5, 1))
     assert fleet.kept("a").messages() == [("t", b"3"), ("t", b"4")]
     fleet.wait(2_000)
-    assert sorted(core.usage_reports.overflowed for core in fleet.cores.values()) == [0, 0, 3]
+    assert sorted(core.exit_counts.of(Exit.MAXLEN) for core in fleet.cores.values()) == [0, 0, 3]
 
 
 def test_message_goes_only_to_nodes_that_want_it(fleet: Fleet) -> None:

@@ -1,0 +1,153 @@
+"""The books of a queue: how many messages have come in, and how many have left, by reason.
+
+From `Behaviour.RELEASE_1_0` on they are replicated state, and two equations hold between any two commands:
+
+    opening + received + replayed = `Queue.held_count` + all exits from the queue
+    opening_outbox + the exits that were `SENT` = the messages in the outbox + all exits from the outbox
+"""
+
+import struct
+from collections import defaultdict
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass, field
+from enum import IntEnum
+from itertools import starmap
+from typing import Final, Generic, NamedTuple, TypeVar
+
+from node.broker.queues.state.runs import Run
+
+Q = TypeVar("Q")
+"""`Queue`, whose module imports this one."""
+
+
+class Exit(IntEnum):
+    """Why messages leave a queue or its outbox. The numbers are stored; the first seven are those of `DeathReason`."""
+
+    REJECTED = 1
+    EXPIRED = 2
+    MAXLEN = 3
+    DELIVERY_LIMIT = 4
+    MOVED = 5
+    REDRIVEN = 6
+    HANDED_OVER = 7
+    ACKED = 8
+    AUTO_ACKED = 9  # by a consumer that sends no acks
+    PURGED = 10
+    REMOVED = 11  # an operator has selected them
+    DELETED = 12  # with their queue
+    RETENTION = 13  # these two only from a stream
+    TRUNCATED = 14
+    REFUSED = 15  # at their arrival, because the queue is full
+    SENT_BACK = 16  # the same, but a link or the outbox of another queue answers for them
+    DUPLICATE = 17  # at their arrival, by their x-dedup-id
+    FORWARDED = 32  # from here on: out of the outbox
+    UNROUTABLE = 33
+    CYCLE = 34  # they have died in all their targets before
+    TARGET_REFUSED = 35
+    ABANDONED = 36  # the dead letter exchange was taken away, or the outbox deleted
+    UNREADABLE = 37  # no replica has their entry
+
+
+SENT: Final = 64
+"""Added to an `Exit`, it is the account of the messages that went into the outbox for that reason."""
+DEATHS: Final = (Exit.REJECTED, Exit.EXPIRED, Exit.MAXLEN, Exit.DELIVERY_LIMIT, Exit.REFUSED)
+"""The reasons for which a dead letter exchange takes messages."""
+LOSSES: Final[frozenset[int]] = frozenset([*DEATHS, *[each for each in Exit if each > Exit.FORWARDED]])
+"""The accounts of messages that are gone although no consumer has finished them, and nobody has removed them."""
+RECENT_MS: Final = 300_000
+"""A loss is recent in its own period of this length, and in the next."""
+
+_HEAD: Final = struct.Struct(">8QB")
+_ACCOUNT: Final = struct.Struct(">BQ")
+
+
+@dataclass(slots=True)
+class Books:
+    """Until they are opened, their numbers differ between replicas and mean nothing.
+
+    Attributes:
+        since_ms: when they were opened. 0: not yet.
+        opening, opening_outbox: what the queue and its outbox held then.
+        received: also the messages that the queue did not take.
+        replayed: acknowledged messages that came back from the history.
+        lost_now, lost_before: the losses in the period of `last_lost_ms`, and in the one before it.
+        left: by account: an `Exit`, perhaps with `SENT`. No count is 0.
+    """
+
+    since_ms: int = 0
+    opening: int = 0
+    opening_outbox: int = 0
+    received: int = 0
+    replayed: int = 0
+    last_lost_ms: int = 0
+    lost_now: int = 0
+    lost_before: int = 0
+    left: defaultdict[int, int] = field(default_factory=lambda: defaultdict(int))
+
+    def note_loss(self, count: int, now: int) -> None:
+        if periods := now // RECENT_MS - self.last_lost_ms // RECENT_MS:
+            self.lost_now, self.lost_before = 0, self.lost_now if periods == 1 else 0
+        self.last_lost_ms = now
+        self.lost_now += count
+
+    def lost_recently(self, now: int) -> int:
+        periods = now // RECENT_MS - self.last_lost_ms // RECENT_MS
+        return self.lost_now + self.lost_before if periods <= 0 else self.lost_now if periods == 1 else 0
+
+    def encode(self) -> bytes:
+        head = _HEAD.pack(
+            self.since_ms, self.opening, self.opening_outbox, self.received, self.replayed, self.last_lost_ms,
+            self.lost_now, self.lost_before, len(self.left),
+        )  # fmt: skip
+        return head + b"".join(starmap(_ACCOUNT.pack, sorted(self.left.items())))
+
+    @staticmethod
+    def decode(value: bytes, at: int) -> "tuple[Books, int]":
+        """Returns the books, and the offset behind them."""
+        *numbers, count = _HEAD.unpack_from(value, at)
+        books, start = Books(*numbers), at + _HEAD.size
+        stop = start + count * _ACCOUNT.size
+        books.left.update(_ACCOUNT.iter_unpack(value[start:stop]))
+        return books, stop
+
+
+class Departure(NamedTuple):
+    """Messages that leave together: `messages` in all, in `runs` and in packed `blocks`.
+
+    Args:
+        is_sent: they go into the outbox, which they will leave for another reason.
+        ts: the time of the entry.
+    """
+
+    reason: Exit
+    is_sent: bool
+    ts: int
+    messages: int
+    runs: Sequence[Run]
+    blocks: Sequence[bytes]
+
+
+class ExitObservers(Generic[Q]):
+    """Who is told of the messages that leave the queues of a machine. That is local to a replica.
+
+    An observer is called inside `apply`, when the queue is half changed. So it only takes notes, and changes nothing.
+
+    Attributes:
+        now: the time of the present entry.
+        by_reason: a reason that nobody watches is missing, and costs no call.
+    """
+
+    __slots__ = ("_reasons", "by_reason", "now")
+
+    def __init__(self) -> None:
+        self.now = 0
+        self.by_reason: dict[Exit, list[Callable[[Q, Departure], None]]] = {}
+        self._reasons: dict[Callable[[Q, Departure], None], Collection[Exit]] = {}
+
+    def watch(self, observer: Callable[[Q, Departure], None], reasons: Collection[Exit]) -> None:
+        """Replace the reasons for which an observer is called."""
+        self._reasons[observer] = reasons
+        self.by_reason = {}
+        for each, wanted in self._reasons.items():
+            for reason in wanted:
+                self.by_reason.setdefault(reason, []).append(each)
