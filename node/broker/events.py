@@ -7,12 +7,16 @@ prints some values as Erlang terms, and programs parse them, so they have the sa
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
+from node.broker.version import Behaviour
 from node.message.field_types import Decimal, FieldValue, Long, Table, encode_table, type_name
 from node.message.properties import BasicProperties
 
 EVENT_VHOST = "/"
 EVENT_EXCHANGE = "amq.rabbitmq.event"
-NO_DESTINATION = f"exchange '{EVENT_EXCHANGE}' takes only events of the broker: it cannot be a destination"
+TRACE_EXCHANGE = "amq.rabbitmq.trace"
+"""That of the firehose, in every vhost."""
+EXCHANGES_SINCE = {EVENT_EXCHANGE: Behaviour.RELEASE_0_4, TRACE_EXCHANGE: Behaviour.RELEASE_1_0}
+NO_DESTINATION = "exchange '{}' takes only events of the broker: it cannot be a destination"
 ACTOR = "user_who_performed_action"
 INTERNAL_USER = "rmq-internal"
 """The actor of what the broker does by itself."""
@@ -30,8 +34,8 @@ class Event(NamedTuple):
 
 
 def is_event_exchange(vhost: str, exchange: str) -> bool:
-    """No message of a client may get into this exchange: it would pass for an event."""
-    return exchange == EVENT_EXCHANGE and vhost == EVENT_VHOST
+    """No message of a client may get into this exchange: it would pass for an event, or for a copy of the firehose."""
+    return exchange == TRACE_EXCHANGE or (exchange == EVENT_EXCHANGE and vhost == EVENT_VHOST)
 
 
 def event_properties(event: Event, now_ms: int) -> BasicProperties:

@@ -292,7 +292,7 @@ class Config(BaseSettings):
     events_need_tag: bool = Field(
         True,
         description="only users with the tag monitoring or administrator may bind to amq.rabbitmq.event, "
-        "which shows what happens in all virtual hosts",
+        "which shows what happens in all virtual hosts, and to amq.rabbitmq.trace, which shows all messages of one",
     )
 
     oauth_resource_server_id: str = Field(

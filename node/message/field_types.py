@@ -307,6 +307,12 @@ def encode_shortstr(text: str) -> bytes:
     return bytes((len(encoded),)) + encoded
 
 
+def cut_to_shortstr(text: str) -> str:
+    """The longest beginning of a text that fits into a shortstr."""
+    encoded = text.encode("utf-8", "surrogateescape")
+    return text if len(encoded) <= 255 else encoded[:255].decode("utf-8", "ignore")
+
+
 def encode_longstr(data: bytes) -> bytes:
     return _pack(_LONG, len(data)) + data
 

@@ -56,6 +56,11 @@ def destination_of(data: bytes) -> tuple[str, str]:
     return exchange.decode(errors="surrogateescape"), key.decode(errors="surrogateescape")
 
 
+def head_of(data: bytes) -> bytes:
+    """The first record without its lengths and its body."""
+    return data[_LENGTHS.size : _LENGTHS.size + _LENGTHS.unpack_from(data)[0]]
+
+
 def stored_form(record: Record) -> bytes:
     head = encode_shortstr(record.exchange) + encode_shortstr(record.routing_key) + record.header
     return _LENGTHS.pack(len(head), len(record.body)) + head + record.body

@@ -263,9 +263,10 @@ def _log(output: EventsDropped | ClientsClosed | QueueMoved | Fault) -> None:
     match output:
         case EventsDropped():
             logger.warning(
-                "%d events of amq.rabbitmq.event are dropped: their queues are full or did not store them in time, "
+                "%d events of %s are dropped: they come too fast, their queues are full or did not store them in time, "
                 "or a node is low on disk or memory",
                 output.events,
+                output.exchange,
             )
         case ClientsClosed():
             logger.warning(CLOSED, output.clients, output.reason)

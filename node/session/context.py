@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from cluster.replication.envelope import FREEZE_MS_MAX
 from cluster.timeouts import FAILOVER_MS_MAX
 from cluster.types import transient_group_of
+from node.broker.events import EVENT_EXCHANGE, TRACE_EXCHANGE
 from node.limits import REQUEST_TIMEOUT_MS, SUBMITTED_BYTES_MAX
 from node.session.access.login_tickets import LoginTickets
 from node.session.access.readers import Readers
@@ -25,6 +26,8 @@ from node.session.flow_control.windows import Windows
 from node.session.interfaces import NodeInterface, Output
 from node.session.monitoring.counters import NodeCounters
 from node.session.monitoring.events import EventPublisher
+from node.session.monitoring.firehose import Firehose
+from node.session.monitoring.sender import BoundedSender
 from node.session.monitoring.taps import Taps
 from node.session.pending_requests import PendingRequests
 from node.session.publishing.router import Router
@@ -71,10 +74,10 @@ class SessionContext:
     """One for each node. `sessions` is a live view of all connected clients, by connection."""
 
     __slots__ = (
-        "channel_counts", "closes", "consumers", "counters", "dirty", "events", "input_budget", "lag_control",
-        "local_transient", "locator", "memory", "metadata_sync", "moves", "node", "options", "output_budget", "outputs",
-        "pressure", "queue_creator", "readers", "requests", "router", "stalled", "successions", "taps", "throttles",
-        "tickets", "timers", "topics", "tracer", "windows",
+        "channel_counts", "closes", "consumers", "counters", "dirty", "events", "firehose", "input_budget",
+        "lag_control", "local_transient", "locator", "memory", "metadata_sync", "moves", "node", "options",
+        "output_budget", "outputs", "pressure", "queue_creator", "readers", "requests", "router", "stalled",
+        "successions", "taps", "throttles", "tickets", "timers", "topics", "tracer", "windows",
     )  # fmt: skip
 
     def __init__(
@@ -115,9 +118,11 @@ class SessionContext:
         self.queue_creator = QueueCreator(node)
         self.router: Router = Router(node, self.moves, self.queue_creator, self.counters)
         self.topics = self.router.topics
-        self.events = EventPublisher(
-            self.router, self.requests, self.metadata_sync, self.pressure, self.outputs
-        )
+        self.events = EventPublisher(node, self._sender(EVENT_EXCHANGE), self.requests, self.metadata_sync)
+        self.firehose = Firehose(node, self._sender(TRACE_EXCHANGE))
+
+    def _sender(self, exchange: str) -> BoundedSender:
+        return BoundedSender(exchange, self.router, self.requests, self.pressure, self.outputs)
 
     def count_channel(self, user: str, change: int) -> None:
         count = self.channel_counts.get(user, 0) + change

@@ -245,6 +245,7 @@ class Frontend:
         self._context.timers.tick()
         self._revocation.tick()
         self._context.events.tick()
+        self._context.firehose.tick()
         self._context.counters.tick(self._node.now_ms(), self._node.metadata)
 
     def is_connected(self, conn: int) -> bool:

@@ -292,9 +292,10 @@ class RequestRefused(NamedTuple):
 
 
 class EventsDropped(NamedTuple):
-    """Events for `amq.rabbitmq.event` were dropped. Write their number to the log. It concerns no connection."""
+    """Messages for a built-in exchange were dropped. Write their number to the log. It concerns no connection."""
 
     events: int
+    exchange: str
     conn: int = 0
 
 

@@ -6,7 +6,7 @@ from typing import Any
 
 from cluster.replication.origin import HEADER
 from node.broker.argument_tables import encode_table
-from node.broker.events import EVENT_EXCHANGE
+from node.broker.events import EVENT_EXCHANGE, TRACE_EXCHANGE
 from node.broker.metadata import changes
 from node.broker.metadata.mqtt import changes as mqtt_changes
 from node.broker.metadata.records import (
@@ -441,6 +441,8 @@ CHANGES: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (2, lambda rng: changes.set_permissions(1, _name(rng), "/", ".*", "^x", "")),
     (1, lambda _: changes.set_permissions(1, "guest", "/", "a" * 300, "", "")),
     (1, lambda rng: changes.bind_exchange(1, "/", "amq.topic", EVENT_EXCHANGE, _name(rng), {})),
+    (1, lambda rng: changes.bind_exchange(1, "/", "amq.topic", TRACE_EXCHANGE, _name(rng), {})),
+    (2, lambda rng: changes.set_tracing(1, rng.choice(("/", _name(rng))), **_flags(rng, "is_on"))),
     (2, _declare_as_rabbitmq_4),
     (1, lambda rng: changes.clear_permissions(1, _name(rng), "/")),
     (2, lambda rng: changes.set_topic_permission(1, _name(rng), "/", _name(rng), "^x", "")),

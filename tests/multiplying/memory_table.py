@@ -442,6 +442,7 @@ SETTINGS: dict[RowKind, Callable[[int, str], Any]] = {
     RowKind.VHOST_METADATA: lambda request_id, name: changes.set_vhost_metadata(
         request_id, name, VhostMetadata("a shop", ("a",))
     ),
+    RowKind.TRACING: lambda request_id, name: changes.set_tracing(request_id, name, is_on=True),
     RowKind.USER: lambda request_id, name: changes.add_user(
         request_id, f"new-{name}", bytes(16), bytes(64), ("management",)
     ),

@@ -311,6 +311,7 @@ METADATA_ROWS = (
     ),
     Row(C.ADD_VHOST, lambda _: changes.add_vhost(1, "new")),
     Row(C.DELETE_VHOST, lambda _: changes.delete_vhost(1, "v"), {"records": EACH, "policies": EACH}),
+    Row(C.SET_TRACING, lambda _: changes.set_tracing(1, "v", is_on=True)),
     Row(C.SET_VHOST_METADATA, lambda _: changes.set_vhost_metadata(1, "v", VhostMetadata("", ("a",)))),
     Row(C.ADD_USER, lambda _: changes.add_user(1, "ann", b"salt", b"hash")),
     Row(C.DELETE_USER, lambda _: changes.delete_user(1, "ann"), {"vhosts": EACH}),

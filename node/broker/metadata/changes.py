@@ -66,6 +66,7 @@ class ChangeKind(IntEnum):
     SWITCH_MOVE = 25
     END_MOVE = 26
     DROP_TOMBSTONES = 27
+    SET_TRACING = 28
     SET_POLICY = 32
     CLEAR_POLICY = 33
     SET_PARAMETER = 34
@@ -108,6 +109,7 @@ FIELDS: dict[int, str] = {
     ChangeKind.SWITCH_MOVE: "QQQQQ",
     ChangeKind.END_MOVE: "QQQ",
     ChangeKind.DROP_TOMBSTONES: "Qx",
+    ChangeKind.SET_TRACING: "QsB",
     ChangeKind.SET_POLICY: "QBsssxsQx",
     ChangeKind.CLEAR_POLICY: "QBss",
     ChangeKind.SET_PARAMETER: "Qssss",
@@ -327,6 +329,11 @@ def set_vhost_metadata(request_id: int, name: str, metadata: VhostMetadata) -> P
     return command(
         ChangeKind.SET_VHOST_METADATA, request_id, name, metadata.description, ",".join(metadata.tags)
     )
+
+
+def set_tracing(request_id: int, vhost: str, *, is_on: bool) -> Parts:
+    """Switch the firehose of a vhost. It needs `Behaviour.RELEASE_1_0`. Reply: None, or 404."""
+    return command(ChangeKind.SET_TRACING, request_id, vhost, is_on)
 
 
 def count_connection(request_id: int, session: int, user: str, vhost: str, *, is_open: bool) -> Parts:

@@ -47,6 +47,7 @@ class RowKind(IntEnum):
     UID_GAP = 13
     MOVE = 14
     TOMBSTONE = 15
+    TRACING = 16
     POLICY = 32
     PARAMETER = 33
     HOME_SHARDS = 40
@@ -148,6 +149,7 @@ FIELDS: dict[int, str] = {
     RowKind.UID_GAP: "Q",
     RowKind.MOVE: "QQQQ",
     RowKind.TOMBSTONE: "QssQxx",
+    RowKind.TRACING: "s",
     RowKind.POLICY: "BsssxsQx",
     RowKind.PARAMETER: "ssss",
     RowKind.HOME_SHARDS: "Q",
@@ -210,6 +212,7 @@ _VALUES: dict[int, Callable[[Any], tuple[Any, ...]]] = {
     RowKind.LIMITS: lambda row: (row.scope is Scope.USER, row.name, encode_table(row.limits)),
     RowKind.VHOST_METADATA: lambda row: (row.vhost, row.metadata.description, ",".join(row.metadata.tags)),
     RowKind.CONNECTION: lambda row: (*row.owner, row.user, row.vhost),
+    RowKind.TRACING: lambda vhost: (vhost,),
     RowKind.POLICY: _policy,
     RowKind.PARAMETER: lambda parameter: parameter[1:],
 }

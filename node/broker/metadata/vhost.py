@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 
 from node.broker.argument_tables import EMPTY
-from node.broker.events import EVENT_EXCHANGE, EVENT_VHOST, is_event_exchange
+from node.broker.events import EXCHANGES_SINCE, is_event_exchange
 from node.broker.exchanges.exchange_type import KeyIndex
 from node.broker.exchanges.routable import RoutableMessage
 from node.broker.metadata.graph import IMPLICIT_UID, Binding, ExchangeNode, QueueNode
@@ -89,11 +89,12 @@ class Vhost:
             self.exchanges[exchange] = ExchangeNode(
                 ExchangeRecord(0, name, exchange, kind, policy_lookup=policy_lookup)
             )
-        if name == EVENT_VHOST:
-            # No policy applies to it: an alternate exchange would show events to users who may not read them.
-            self.exchanges[EVENT_EXCHANGE] = ExchangeNode(
-                ExchangeRecord(0, name, EVENT_EXCHANGE, "topic", internal=True)
-            )
+        for exchange in EXCHANGES_SINCE:
+            if is_event_exchange(name, exchange):
+                # No policy applies to it: an alternate exchange would show events to users who may not read them.
+                self.exchanges[exchange] = ExchangeNode(
+                    ExchangeRecord(0, name, exchange, "topic", internal=True)
+                )
 
     @property
     def _has_links(self) -> bool:

@@ -109,6 +109,16 @@ def _delete_vhost(api: Api, values: Values) -> None:
     api.call("DELETE", "vhosts", values["name"])
 
 
+def _trace(*, is_on: bool) -> Action:
+    def run(api: Api, values: Values) -> str:
+        vhost = values["vhost"]
+        api.require("vhosts", vhost, absent=f"Virtual host '{vhost}' does not exist", code=BAD_DATA)
+        api.call("PUT", "vhosts", vhost, body={"tracing": is_on})
+        return f"Trace {'enabled' if is_on else 'disabled'} for vhost {vhost}"
+
+    return run
+
+
 def _set_permissions_globally(api: Api, values: Values) -> None:
     for vhost in api.call("GET", "vhosts"):
         COMMANDS["set_permissions"].run(api, {**values, "vhost": vhost["name"]})
@@ -199,6 +209,8 @@ COMMANDS: dict[str, Command] = {
     "add_vhost": Command(
         "name", 'Adding vhost "{name}" ...', _add_vhost, {"description": "", "tags": "", "default_queue_type": ""}),
     "delete_vhost": Command("name", 'Deleting vhost "{name}" ...', _delete_vhost),
+    "trace_on": Command("", 'Starting tracing for vhost "{vhost}" ...', _trace(is_on=True)),
+    "trace_off": Command("", 'Stopping tracing for vhost "{vhost}" ...', _trace(is_on=False)),
     "set_permissions": Command(
         "user configure write read", f"Setting permissions {_FOR_USER}",
         _request("PUT", "permissions/{vhost}/{user}", *_RIGHTS)),

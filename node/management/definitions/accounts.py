@@ -39,7 +39,8 @@ class VhostSection(Section):
     def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
         for name in metadata.vhosts.names():
             info = metadata.vhosts.metadata(name)
-            yield {"name": name, "description": info.description, "tags": list(info.tags)}
+            tracing = {"tracing": True} if name in metadata.vhosts.traced else {}
+            yield {"name": name, "description": info.description, "tags": list(info.tags), **tracing}
 
     def parse(self, raw: Entity) -> Entity:
         """Newer versions of RabbitMQ nest the description and the tags in `metadata`."""
@@ -49,15 +50,21 @@ class VhostSection(Section):
             vhost["description"] = get_string(info, "description", "")
         if "tags" in info:
             vhost["tags"] = _tags(info)
+        if raw.get("tracing") is not None:
+            vhost["tracing"] = get_bool(raw, "tracing")
         return vhost
+
+    def without_defaults(self, before: Entity | None, entity: Entity) -> Entity:
+        """So `"tracing": false` needs no command that an older node does not know."""
+        if entity.get("tracing") or "tracing" in (before or ()):
+            return entity
+        return {key: value for key, value in entity.items() if key != "tracing"}
 
     def warnings(self, raw: Entity) -> Iterator[str]:
         yield from super().warnings(raw)
         kind = (get_object(raw, "metadata") | raw).get("default_queue_type")
         if kind not in (None, "", "classic", "undefined"):
             yield "default_queue_type has no effect: a queue without x-queue-type counts as classic"
-        if raw.get("tracing"):
-            yield "tracing has no effect: Warren cannot trace messages"
 
     def commands(self, entity: Entity) -> list[Command]:
         name, info = (
@@ -65,7 +72,13 @@ class VhostSection(Section):
             VhostMetadata(entity.get("description", ""), tuple(entity.get("tags", ()))),
         )
         add_vhost: Command = lambda request_id: changes.add_vhost(request_id, name)  # noqa: E731
-        return [add_vhost, lambda request_id: changes.set_vhost_metadata(request_id, name, info)]
+        commands = [add_vhost, lambda request_id: changes.set_vhost_metadata(request_id, name, info)]
+        if "tracing" in entity:
+            commands.append(lambda request_id: changes.set_tracing(request_id, name, is_on=entity["tracing"]))
+        return commands
+
+    def min_version(self, entity: Entity) -> Behaviour:
+        return Behaviour.RELEASE_1_0 if "tracing" in entity else Behaviour.RELEASE_0_3
 
 
 class UserSection(Section):

@@ -209,6 +209,7 @@ class _Planner:
                 self.plan.same[section.title] += 1
                 return True
             entity = without_exact(before) | entity
+        entity = section.without_defaults(before, entity)
         reason = self._missing_dependency(section, entity)
         if before is not None and not section.is_updatable:
             reason = "it is there with other properties, and stays as it is"

@@ -68,7 +68,11 @@ class Section:
 
     def is_same(self, before: Entity, entity: Entity) -> bool:
         """Whether importing `entity` would leave `before` unchanged."""
-        return canonical(before) == canonical(before | entity)
+        return canonical(before) == canonical(self.without_defaults(before, before | entity))
+
+    def without_defaults(self, before: Entity | None, entity: Entity) -> Entity:  # noqa: ARG002  # most keep all
+        """The entity without the fields that `existing` omits, and that the import would not change."""
+        return entity
 
     def built_in(self, metadata: MetadataMachine, entity_key: EntityKey) -> Entity | None:  # noqa: ARG002  # most have none
         """The entity, if it exists without a declaration, also in a vhost that is yet to be created."""

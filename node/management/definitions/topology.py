@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 
 from node.broker.argument_tables import decode_table
-from node.broker.events import NO_DESTINATION, is_event_exchange
+from node.broker.events import EXCHANGES_SINCE, NO_DESTINATION, TRACE_EXCHANGE, is_event_exchange
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata import changes
 from node.broker.metadata.declare_checks import (
@@ -49,6 +49,7 @@ _DECLARED = frozenset({"name", "vhost", "type", "durable", "auto_delete", *_TABL
 _IN_EVERY_VHOST = {
     "": "direct",
     "amq.match": "headers",
+    TRACE_EXCHANGE: "topic",
     **{f"amq.{kind}": kind for kind in ("direct", "fanout", "headers", "topic")},
 }
 """The standard exchanges of AMQP 0-9-1 with their types."""
@@ -198,7 +199,7 @@ class ExchangeSection(Section):
         kind = record.type if record is not None else _IN_EVERY_VHOST.get(name)
         if kind is None:
             return None
-        flags = {"durable": True, "auto_delete": False, "internal": record is not None and record.internal}
+        flags = {"durable": True, "auto_delete": False, "internal": is_event_exchange(vhost, name)}
         return {"name": name, "vhost": vhost, "type": kind, **flags, "arguments": {}}
 
     def commands(self, entity: Entity) -> list[Command]:
@@ -275,15 +276,13 @@ class BindingSection(Section):
         _check_name(entity, "routing_key")
         if entity["destination_type"] == "exchange":
             if is_event_exchange(entity["vhost"], entity["destination"]):
-                raise PreconditionFailed(NO_DESTINATION)
+                raise PreconditionFailed(NO_DESTINATION.format(entity["destination"]))
             return [lambda request_id: changes.bind_exchange(request_id, *ends, key, arguments)]
         return [lambda request_id: changes.bind_queue(request_id, *ends, key, arguments, 0)]
 
     def min_version(self, entity: Entity) -> Behaviour:
         """Older nodes have only the standard exchanges."""
-        source = entity["source"]
-        is_new = source.startswith(RESERVED_PREFIX) and source not in _IN_EVERY_VHOST
-        return Behaviour.RELEASE_0_4 if is_new else Behaviour.RELEASE_0_3
+        return EXCHANGES_SINCE.get(entity["source"], Behaviour.RELEASE_0_3)
 
     def dependencies(self, entity: Entity) -> list[EntityKey]:
         vhost, target = entity["vhost"], f"{entity['destination_type']}s"

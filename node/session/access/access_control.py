@@ -344,7 +344,7 @@ def has_tag(session: ClientSession, tag: str) -> bool:
 
 
 def check_events(session: ClientSession, source: str) -> None:
-    """Raise 403 if the source of a new binding is the event exchange, and the user may not see all vhosts.
+    """Raise 403 if the source of a new binding has events or the firehose's copies, and the user lacks the tag.
 
     The permission to read is not enough: `.*` gives it, also where it was set before there were events.
     """
@@ -357,7 +357,8 @@ def _events_error(session: ClientSession, source: str) -> AccessRefused | None:
         return None
     if has_tag(session, "monitoring") or has_tag(session, "administrator"):
         return None
+    shown = "all vhosts" if source == EVENT_EXCHANGE else "all messages of the vhost"
     return AccessRefused(
-        f"exchange '{EVENT_EXCHANGE}' shows all vhosts: to bind to it, give the user the tag monitoring, "
+        f"exchange '{source}' shows {shown}: to bind to it, give the user the tag monitoring, "
         "or set events_need_tag to false on the nodes"
     )

@@ -15,6 +15,7 @@ from node.broker.effects import Slice
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.errors import AmqpError, HardError, InternalError, NotFound
+from node.message import codec
 from node.message.channel_events import (
     ACKED,
     ChannelClosed,
@@ -34,6 +35,7 @@ from node.session.channels.holder import Holder, ReplyConsumer
 from node.session.channels.settle import ack, resume_deliveries, submit
 from node.session.channels.transaction import Transaction
 from node.session.clients.client import ClientSession
+from node.session.clients.client_events import traced_client
 from node.session.clients.sequencer import Sequencer
 from node.session.delivery.client_credit import ClientCredit
 from node.session.delivery.consumer import ClientConsumer
@@ -248,6 +250,10 @@ class ClientChannel(Sequencer[ChannelEvent]):
     # As a publisher
 
     @property
+    def channel_number(self) -> int:
+        return self.wire.number
+
+    @property
     def reply_to(self) -> str:
         """The address for direct replies to this channel. "": the channel has no consumer for them."""
         return self.reply_consumer.address if self.reply_consumer is not None else ""
@@ -288,6 +294,8 @@ class ClientChannel(Sequencer[ChannelEvent]):
         self.write_records(data, offset, piece, consumer.head, 0 if consumer.no_ack else consumer.id)
         count = piece.count
         holder = self.holders[consumer.id]
+        if self.session.vhost in self.session.context.firehose.vhosts:
+            self.copy_delivered(holder.queue, data, offset, piece)
         counters = holder.traffic
         if holder.options.no_ack:
             for traffic in counters:
@@ -298,6 +306,14 @@ class ClientChannel(Sequencer[ChannelEvent]):
         if piece.redelivered:
             for traffic in counters:
                 traffic.redeliver += count
+
+    def copy_delivered(self, queue: str, data: bytes, offset: int, piece: Slice) -> None:
+        """Show the messages of a slice to the firehose."""
+        client, packed = (
+            traced_client(self.session, self.wire.number),
+            data[offset : codec.skip(data, offset, piece.count)],
+        )
+        self.session.context.firehose.delivered(client, queue, packed, is_redelivered=bool(piece.redelivered))
 
     def fail_to_write(self, piece: Slice, error: InternalError) -> None:
         error.add_note(f"channel {self.wire.number} was to get {piece}")

@@ -318,6 +318,8 @@ def get(channel: ClientChannel, name: str, *, no_ack: bool) -> Generator[None, A
         else:
             if session.context.output_budget.may_send(session) or _is_spared(channel, data, offset):
                 _sent(channel.holders[getter.id], getter, result, no_ack=no_ack)
+                if session.vhost in session.context.firehose.vhosts:
+                    channel.copy_delivered(record.name, data, offset, result.slice)
                 return getter.id, result, data, offset
             del data
             yield from _await_output_budget(channel)

@@ -11,6 +11,7 @@ from node.config.addresses import Address
 from node.limits import NAME_BYTES_MAX
 from node.session.clients.client import ClientSession
 from node.session.interfaces import BAD_CREDENTIALS
+from node.session.monitoring.firehose import Client
 
 
 def login_checked(session: ClientSession, rejection: str | None = None) -> None:
@@ -66,6 +67,10 @@ def publish(session: ClientSession, routing_key: str, headers: dict[str, Any]) -
 
 def connection_name(session: ClientSession) -> str:
     return f"{session.peer} -> {session.local.address}"
+
+
+def traced_client(session: ClientSession, channel: int = 0) -> Client:
+    return Client(session.vhost, connection_name(session), channel, session.user)
 
 
 def _socket(session: ClientSession) -> dict[str, Any]:

@@ -24,9 +24,8 @@ from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeathReason
 from node.broker.queues.state.sequence_window import merge_ranges
 from node.broker.topics.names import SHARE_HEADER
 from node.broker.version import Behaviour
-from node.limits import NAME_BYTES_MAX
 from node.message.content_header import ORIGINAL_PRIORITY
-from node.message.field_types import Long
+from node.message.field_types import Long, cut_to_shortstr
 from node.message.properties import ORIGINAL_HEADER, BasicProperties
 from node.message.records import Record, joined_record, pack_record, parts_of, read_record
 from node.session.context import SessionContext
@@ -53,12 +52,6 @@ CACHED_MAX = 1024
 """A forwarder caches so many `Prepared`. Most dead letters of a queue are alike."""
 CACHED_BYTES_MAX = 4096
 """Messages with longer properties are not cached, because the properties are kept twice."""
-
-
-def _truncated(name: str) -> str:
-    """Cut a name to the length that fits into a message. The arguments of a queue may have longer names."""
-    encoded = name.encode("utf-8", "surrogateescape")
-    return name if len(encoded) <= NAME_BYTES_MAX else encoded[:NAME_BYTES_MAX].decode("utf-8", "ignore")
 
 
 class Arrival(NamedTuple):
@@ -341,7 +334,7 @@ class DeadLetterForwarder:
                 router.node_plans(record.vhost), exchange, list(dict.fromkeys(keys)), view,
                 is_current=False, accepts=accepts,
             )  # fmt: skip
-        packed = pack_record(_truncated(exchange), _truncated(keys[0]), properties, b"")
+        packed = pack_record(cut_to_shortstr(exchange), cut_to_shortstr(keys[0]), properties, b"")
         head, encoded, _, _ = parts_of(packed, 0)
         is_cacheable = plan is not NOWHERE and not view.is_drawn
         return Prepared(

@@ -10,35 +10,23 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from cluster.types import METADATA_GROUP
-from node.broker.effects import ALL_REFUSED, Overflowed
 from node.broker.events import ACTOR, EVENT_EXCHANGE, EVENT_VHOST, INTERNAL_USER, Event, event_properties
-from node.broker.exchanges.routable import DecodedMessage
 from node.broker.metadata.effects import RowsChanged
 from node.broker.metadata.events import events_of
-from node.broker.queues import commands
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
-from node.session.flow_control.backpressure import BackPressure
-from node.session.interfaces import EventsDropped, Output
-from node.session.pending_requests import NoReply, PendingRequests, Runner, Script, Waiter
+from node.session.interfaces import NodeInterface
+from node.session.monitoring.sender import BoundedSender
+from node.session.pending_requests import PendingRequests, Runner, Script, Waiter
 from node.session.publishing.route_cache import RoutePlan
-from node.session.publishing.router import NoPlanYet, Router
 from node.session.topology.metadata_sync import MetadataSync
 
-IN_FLIGHT_BYTES_MAX = 8 << 20
-"""Events that are submitted and not stored yet. Changes of the metadata wait at half of this; other events
-are dropped at the limit.
-"""
-SHORTAGE_BYTES_MAX = 1 << 20
-"""Events that are published during an alarm of disk or memory. After that, only those about alarms are."""
 BACKLOG_ROWS_MAX = 200_000
 """While so many changed rows wait to become events, further changes are dropped."""
 STEPS_MAX = 500
 """Events that are made from changed rows between two ticks. One command can delete very many queues."""
 HELD_MAX = 10_000
 """Events that wait for a plan, as while one of their queues moves to another shard. Further ones are dropped."""
-REPORT_MS = 10_000
-"""Between two lines of the log about dropped events."""
 
 
 class _Change(NamedTuple):
@@ -51,72 +39,41 @@ class _Change(NamedTuple):
 
 
 class EventPublisher:
-    """Routes events and submits them to their queues, within the limits above."""
+    """Routes events and submits them to their queues, within the limits above and those of its sender."""
 
     def __init__(
         self,
-        router: Router,
+        node: NodeInterface,
+        sender: BoundedSender,
         requests: PendingRequests,
         metadata_sync: MetadataSync,
-        pressure: BackPressure,
-        outputs: list[Output],
     ) -> None:
-        self._node = router.node
-        self._router = router
+        self._node = node
+        self._sender = sender
         self._requests = requests
         self._metadata_sync = metadata_sync
-        self._pressure = pressure
-        self._outputs = outputs
         self._held: deque[tuple[str, BasicProperties]] = deque()  # with their routing keys
         self._backlog: deque[_Change] = deque()
         self._backlog_rows = 0
         self._steps_left = STEPS_MAX
-        self._shortage_bytes = 0
         self._alarms = {"disk": False, "memory": False}
-        self._report_ms = 0
-        self.in_flight_bytes = 0
-        self.dropped = 0  # since the last line of the log
 
     def publish(self, event: Event, time_ms: int | None = None) -> None:
         """Route an event and submit it to its queues. `time_ms` is when it happened; None: now."""
         key = event.routing_key
         properties = event_properties(event, self._node.now_ms() if time_ms is None else time_ms)
-        plan = self._plan(key, properties)
+        plan = self._sender.plan(EVENT_VHOST, key, properties)
         if plan is not None and not (self._held and plan.groups):
             self._submit(plan, key, properties)
         elif len(self._held) < HELD_MAX:
             self._held.append((key, properties))
         else:
-            self.dropped += 1
-
-    def _plan(self, key: str, properties: BasicProperties) -> RoutePlan | None:
-        """None: the event must wait."""
-        router, message = self._router, DecodedMessage(properties, self._node.random_bytes)
-        try:
-            return router.plan(
-                router.node_plans(EVENT_VHOST), EVENT_EXCHANGE, (key,), message, is_current=False
-            )
-        except NoPlanYet:
-            return None
+            self._sender.dropped += 1
 
     def _submit(self, plan: RoutePlan, key: str, properties: BasicProperties) -> None:
         if plan.groups:
             packed = pack_record(EVENT_EXCHANGE, key, properties, b"")
-            if not self._admit(key, len(packed)):
-                self.dropped += 1
-                return
-            for group, targets in zip(plan.groups, plan.targets, strict=True):
-                self._requests.run(self._enqueue, group, targets, packed)
-
-    def _enqueue(self, runner: Runner, group: int, targets: bytes, packed: bytes) -> Script:
-        self.in_flight_bytes += len(packed)
-        self._node.submit(group, commands.enqueue(runner.request(group), targets, 1, (packed,)))
-        try:
-            reply = yield
-        except NoReply:
-            reply = ALL_REFUSED
-        self.dropped += isinstance(reply, Overflowed) and bool(reply.ranges)
-        self.in_flight_bytes -= len(packed)
+            self._sender.submit(plan, [packed], is_urgent=key.startswith("alarm."))
 
     def on_rows_changed(self, changed: RowsChanged) -> None:
         """Publish the events of a command, as far as the bounds allow now. Its request must still be open."""
@@ -124,7 +81,7 @@ class EventPublisher:
         if changed.is_everywhere and not node.leads(METADATA_GROUP):
             return
         if self._backlog_rows >= BACKLOG_ROWS_MAX:
-            self.dropped += len(changed.rows)
+            self._sender.dropped += len(changed.rows)
             return
         events = events_of(changed.rows, node.metadata, node.node_name)
         actor = _actor(self._requests.waiter(changed.request_id))
@@ -151,15 +108,11 @@ class EventPublisher:
 
     def tick(self) -> None:
         """Continue with the backlog, and report dropped events."""
-        while self._held and (plan := self._plan(*self._held[0])) is not None:
+        while self._held and (plan := self._sender.plan(EVENT_VHOST, *self._held[0])) is not None:
             self._submit(plan, *self._held.popleft())
         self._steps_left = STEPS_MAX
         self._drain()
-        if self._pressure.shortage is None:
-            self._shortage_bytes = 0
-        if self.dropped and self._node.now_ms() >= self._report_ms:
-            self._outputs.append(EventsDropped(self.dropped))
-            self.dropped, self._report_ms = 0, self._node.now_ms() + REPORT_MS
+        self._sender.tick()
 
     def _drain(self) -> None:
         while self._backlog and not self._is_busy():
@@ -176,15 +129,7 @@ class EventPublisher:
             self._backlog_rows -= change.row_count
 
     def _is_busy(self) -> bool:
-        return bool(self._held) or self._steps_left <= 0 or self.in_flight_bytes >= IN_FLIGHT_BYTES_MAX // 2
-
-    def _admit(self, key: str, size_bytes: int) -> bool:
-        if self.in_flight_bytes >= IN_FLIGHT_BYTES_MAX:
-            return False
-        if self._pressure.shortage is None or key.startswith("alarm."):
-            return True
-        self._shortage_bytes += size_bytes
-        return self._shortage_bytes <= SHORTAGE_BYTES_MAX
+        return bool(self._held) or self._steps_left <= 0 or self._sender.is_busy
 
 
 def _actor(waiter: Waiter | None) -> str:

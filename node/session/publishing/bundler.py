@@ -119,6 +119,8 @@ class Bundler:
         context = publisher.session.context
         if plan.groups != context.local_transient or publisher.transaction is not None:
             return False
+        if publisher.session.vhost in context.firehose.vhosts:  # it sees only the deliveries of queues
+            return False
         idle = context.node.idle_consumer(plan.only)
         if idle is None:
             return False

@@ -9,6 +9,7 @@ from collections.abc import Hashable
 from node.errors import SoftError
 from node.message import codec
 from node.message.published_run import SPECIAL_FLAG, PublishedRun, exchange_of
+from node.session.clients.client_events import traced_client
 from node.session.flow_control.accounting import RUN_BYTES, charged_bytes
 from node.session.publishing.bundler import Bundler
 from node.session.publishing.numbering import NumberedBundler, Numbering
@@ -52,6 +53,8 @@ def publish(
     session = publisher.session
     plans = session.plans
     cached = plans.known(session.node.metadata.routes_version)
+    if session.vhost in session.context.firehose.vhosts:
+        cached = {}  # the compiled loop would not tell which run takes which plan
     if outcomes is not None and first_seq:
         bundler: Bundler = ReportingBundler(publisher, first_seq, outcomes)
     elif numbering is None or not first_seq:
@@ -95,9 +98,12 @@ def _add_routed(
     """Route a run whose plan is not cached, and add it. False: it must wait; see `route`."""
     args, count, packed = run
     plans, flags = publisher.session.plans, args[-1]
+    is_traced = plans.vhost in publisher.session.context.firehose.vhosts
     key = key_class(args, plans.indexes) if is_current and not flags & SPECIAL_FLAG else None
     if (plan := unroutable.get((key, flags))) is not None:
         plans.sent(exchange_of(args), plan, count)
+        if is_traced:
+            _copy(publisher, args, plan, packed)
         bundler.drop(plan, count, packed, len(packed) + RUN_BYTES)
         return True
     parts, error = route(publisher, run, is_current=is_current)
@@ -107,6 +113,8 @@ def _add_routed(
         unroutable[key, flags] = parts[0].plan
     for part in parts:
         plans.sent(exchange_of(args), part.plan, part.count)
+        if is_traced:
+            _copy(publisher, args, part.plan, part.packed)
         if part.plan.groups:
             bundler.add(*part)
         else:
@@ -114,6 +122,11 @@ def _add_routed(
     if error is not None:
         raise error
     return bool(parts)
+
+
+def _copy(publisher: Publisher, args: bytes, plan: RoutePlan, packed: bytes) -> None:
+    client = traced_client(publisher.session, publisher.channel_number)
+    publisher.session.context.firehose.published(client, exchange_of(args), plan, packed)
 
 
 def _refuse(

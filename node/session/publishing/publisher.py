@@ -30,6 +30,10 @@ class Publisher(Protocol):
         """Its connection, which is charged for what it publishes."""
 
     @property
+    def channel_number(self) -> int:
+        """0 in a protocol without channels."""
+
+    @property
     def reply_to(self) -> str:
         """Where direct replies to its messages go; "": it cannot take any."""
 

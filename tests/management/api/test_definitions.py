@@ -259,14 +259,14 @@ def test_dry_run_shows_the_difference_and_changes_nothing(api: ApiDriver) -> Non
         ({"exchanges": [EXCHANGE | {"name": "amq.own"}]}, "names that begin with 'amq.' are reserved"),
         ({"bindings": [BINDING | {"source": ""}]}, "the default exchange cannot have further bindings"),
         (
-            {"bindings": [BINDING | {"source": "amq.rabbitmq.trace"}]},
-            "there is no exchange 'amq.rabbitmq.trace'",
+            {"bindings": [BINDING | {"source": "amq.rabbitmq.log"}]},
+            "there is no exchange 'amq.rabbitmq.log'",
         ),
         ({"policies": [POLICY | {"priority": 1.5}]}, "its priority must be a whole number"),
         ({"vhosts": ["v"]}, "it is not an object"),
         (
             {"bindings": [BINDING | {"destination": "amq.rabbitmq.event", "destination_type": "exchange"}]},
-            NO_DESTINATION,
+            NO_DESTINATION.format("amq.rabbitmq.event"),
         ),
         ({"queue": [QUEUE]}, "definitions have no such section"),
         (

@@ -63,7 +63,6 @@ def form(*fields: tuple[str, bytes]) -> bytes:
         ({"queues": [QUEUE | {"exclusive": True}]}, "'exclusive' is not read"),
         ({"exchanges": [EXCHANGE | {"arguments": {"x-alternate-exchange": "a"}}]}, "'x-alternate-exchange'"),
         ({"vhosts": [{"name": "v", "metadata": {"default_queue_type": "quorum"}}]}, "default_queue_type"),
-        ({"vhosts": [{"name": "v", "tracing": True}]}, "cannot trace"),
         ({"vhosts": [{"name": "v", "limits": {"max-queues": 1}}]}, "'limits' is not read"),
         (
             {"users": [ANNA | {"hashing_algorithm": "own"}]},

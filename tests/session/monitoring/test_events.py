@@ -16,7 +16,7 @@ from node.message.field_types import Decimal, Long
 from node.protocols.amqp091.wire import methods as m
 from node.session.access.token_scopes import Identity, read_scopes
 from node.session.interfaces import HTTP_API, NETWORK, ClientKind, LocalEnd
-from node.session.monitoring import events
+from node.session.monitoring import events, sender
 from node.session.pending_requests import Runner, Script
 from tests.session.client import Client, content
 from tests.session.loopback import OTHER_NODE, SHARDS, Loopback
@@ -310,7 +310,7 @@ def hold_shards(broker: Loopback) -> None:
 def test_events_above_a_bound_are_dropped_and_counted(
     monkeypatch: pytest.MonkeyPatch, bound: str, hinder: Callable[[Loopback], None]
 ) -> None:
-    monkeypatch.setattr(events, bound, 1000)
+    monkeypatch.setattr(sender, bound, 1000)
     audit = Audit("user.#")
     hinder(audit.broker)
     for _ in range(10):

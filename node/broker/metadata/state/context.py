@@ -27,6 +27,7 @@ class MetadataContext:
         self.restores = 0
         self.last_uid = self.found_uid = 0
         self.vhosts: dict[str, Vhost] = {}
+        self.traced: dict[str, int] = {}  # the vhosts whose firehose is on, with the uid of that row
         self.version: int = NEWEST
         self.effects: list[Any] = []
 
@@ -36,6 +37,7 @@ class MetadataContext:
         self.restores += 1
         self.last_uid = 0
         self.vhosts.clear()
+        self.traced.clear()
 
     def new_uid(self, meta: Meta) -> int:
         """Allocate `entry index << 16 | ordinal`. An entry that needs over 65,536 uids borrows from the next index."""

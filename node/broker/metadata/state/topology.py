@@ -9,9 +9,10 @@ from itertools import chain, islice
 from typing import Any
 
 from node.broker.argument_tables import decode_table
-from node.broker.events import EVENT_EXCHANGE, EVENT_VHOST
+from node.broker.events import EVENT_EXCHANGE, EVENT_VHOST, TRACE_EXCHANGE
 from node.broker.exchanges.exchange_type import KeyIndex
 from node.broker.exchanges.routable import RoutableMessage
+from node.broker.exchanges.topic import Topic
 from node.broker.metadata.declare_checks import describe_exchange, describe_queue, locked_error
 from node.broker.metadata.effects import QueueDeleted, QueueEnd
 from node.broker.metadata.graph import IMPLICIT_UID, Binding, BindingKey, ExchangeNode, QueueNode
@@ -44,6 +45,12 @@ class Topology(MetadataPart):
         host = self._vhosts.get(EVENT_VHOST)
         return host is not None and bool(host.exchanges[EVENT_EXCHANGE].outgoing)
 
+    def is_trace_key_bound(self, vhost: str, routing_key: str) -> bool:
+        """Whether a binding of the firehose's exchange matches a key."""
+        matcher = self._vhosts[vhost].exchanges[TRACE_EXCHANGE].matcher
+        assert isinstance(matcher, Topic)
+        return any(node.bound for node in matcher.trie.reached(routing_key))
+
     def exchange(self, vhost: str, name: str) -> ExchangeRecord | None:
         """The exchange of this name; '' is the default exchange."""
         host = self._vhosts.get(vhost)
@@ -51,9 +58,12 @@ class Topology(MetadataPart):
         return node.record if node is not None else None
 
     def exchanges(self, vhost: str) -> Iterator[ExchangeRecord]:
-        """All exchanges of a vhost, the default exchange first."""
+        """The exchanges of a vhost, the default exchange first. That of the firehose only while it is in use."""
         host = self._vhosts.get(vhost)
-        return (node.record for node in (list(host.exchanges.values()) if host is not None else ()))
+        nodes = dict(host.exchanges) if host is not None else {}
+        if nodes and not (nodes[TRACE_EXCHANGE].outgoing or vhost in self._context.traced):
+            del nodes[TRACE_EXCHANGE]
+        return (node.record for node in nodes.values())
 
     def queue(self, vhost: str, name: str) -> QueueRecord | None:
         host = self._vhosts.get(vhost)

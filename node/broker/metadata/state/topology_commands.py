@@ -7,7 +7,7 @@ from dataclasses import replace
 from cluster.replication.state_machine import Meta
 from cluster.types import transient_group_of
 from node.broker.argument_tables import decode_table, encode_table
-from node.broker.events import EVENT_EXCHANGE, NO_DESTINATION, is_event_exchange
+from node.broker.events import EXCHANGES_SINCE, NO_DESTINATION, is_event_exchange
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata.accounts.limits import QUEUES, is_reached, too_many_queues
 from node.broker.metadata.changes import ChangeKind
@@ -60,8 +60,8 @@ class TopologyCommands(MetadataPart):
     # exchanges
 
     def _exchange(self, host: Vhost, name: str) -> ExchangeNode | None:
-        """The exchange as commands see it. Older releases have no event exchange."""
-        if name == EVENT_EXCHANGE and self._context.version < Behaviour.RELEASE_0_4:
+        """The exchange as commands see it. Older releases lack some of the built-in ones."""
+        if self._context.version < EXCHANGES_SINCE.get(name, 0):
             return None
         return host.exchanges.get(name)
 
@@ -137,7 +137,7 @@ class TopologyCommands(MetadataPart):
         node = self._require_exchange(host, source)
         target = self._require_exchange(host, destination)
         if is_event_exchange(vhost, destination):
-            raise AccessRefused(NO_DESTINATION)
+            raise AccessRefused(NO_DESTINATION.format(destination))
         self._bind(meta, host, node, target, key, arguments)
 
     def _bind(

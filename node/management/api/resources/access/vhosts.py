@@ -31,7 +31,7 @@ class VhostBody(Model):
 
     description: Annotated[str | None, _NULL_AS_EMPTY] = None
     tags: Annotated[Tags | None, _NULL_AS_EMPTY] = None
-    tracing: Flag = False
+    tracing: Flag | None = None
 
 
 class Vhosts(Resource, path="vhosts"):
@@ -55,11 +55,9 @@ class OneVhost(Resource, path="vhosts/{vhost}", read_tag=Tag.ADMINISTRATOR, writ
 
     @takes(VhostBody)
     async def put(self, request: ApiRequest) -> Created | None:
-        """Create it, or update its description and tags. Its creator gets full permissions in it."""
+        """Create it, or update its description, its tags and its firehose. Its creator gets full permissions in it."""
         name, user = request["vhost"], request.caller.name
         body = request.body(VhostBody)
-        if body.tracing:
-            raise errors.bad_request("tracing must be false: Warren cannot trace messages")
         is_new = name not in request.metadata.vhosts.names()
         before = request.metadata.vhosts.metadata(name)
         description = before.description if body.description is None else body.description
@@ -70,6 +68,10 @@ class OneVhost(Resource, path="vhosts/{vhost}", read_tag=Tag.ADMINISTRATOR, writ
         vhost_metadata = VhostMetadata(description, tags)
         if vhost_metadata != before:
             await request.require(Behaviour.RELEASE_0_3)
+        is_traced = name in request.metadata.vhosts.traced
+        switches_tracing = body.tracing is not None and body.tracing != is_traced
+        if switches_tracing:
+            await request.require(Behaviour.RELEASE_1_0)
         if is_new:
             await request.change(
                 f"vhost {name!r}: added", lambda request_id: changes.add_vhost(request_id, name)
@@ -83,6 +85,11 @@ class OneVhost(Resource, path="vhosts/{vhost}", read_tag=Tag.ADMINISTRATOR, writ
             await request.change(
                 f"vhost {name!r}: {vhost_metadata}",
                 lambda request_id: changes.set_vhost_metadata(request_id, name, vhost_metadata),
+            )
+        if switches_tracing:
+            await request.change(
+                f"vhost {name!r}: tracing {'off' if is_traced else 'on'}",
+                lambda request_id: changes.set_tracing(request_id, name, is_on=not is_traced),
             )
         return Created() if is_new else None
 
@@ -149,7 +156,7 @@ async def show_vhost(
         "name": name,
         **described,
         "metadata": described,
-        "tracing": False,
+        "tracing": name in node.core.metadata.vhosts.traced,
         "cluster_state": dict.fromkeys(map(node_name_of, node.names.values()), "running"),
         "queues": totals.queues,
         **show_lengths(totals.lengths),

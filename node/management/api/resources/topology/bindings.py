@@ -8,7 +8,7 @@ from urllib.parse import quote, quote_plus
 
 from pydantic import Field
 
-from node.broker.events import EVENT_EXCHANGE
+from node.broker.events import is_event_exchange
 from node.broker.metadata.records import BindingRecord
 from node.errors import AccessRefused
 from node.management.api import errors
@@ -107,7 +107,7 @@ class BindingsBetween(Resource, path="bindings/{vhost}/e/{exchange}/{kind}/{dest
                 await client.change_binding(declare.bind, binding)
         except AccessRefused as error:
             # The user may have all permissions and still be refused here, so the cause is needed.
-            if EVENT_EXCHANGE in (source, target):
+            if is_event_exchange(request.vhost, source) or is_event_exchange(request.vhost, target):
                 raise errors.not_allowed(error.text) from None
             raise
         key = properties_key(routing_key, arguments, request.node.key_style)

@@ -111,7 +111,7 @@ class QueueConsumer(ClientConsumer, ABC):
                 self._write_with_ids(header, payloads, options, first, is_dup=piece.redelivered)
             else:
                 if not (has_begun or (piece.redelivered and not header.qos)):  # at most once
-                    self._outbound.write(header, payloads, (), options)
+                    self._outbound.write(header, payloads, (), options, queue=self.queue)
                 self.ack(first, last)
             first = last + 1
 
@@ -138,7 +138,7 @@ class QueueConsumer(ClientConsumer, ABC):
         held = self._outbound.held
         for delivery_id, packet_id in enumerate(packet_ids, first):
             held[packet_id] = (self, delivery_id)
-        self._outbound.write(header, payloads, packet_ids, options, is_dup=is_dup)
+        self._outbound.write(header, payloads, packet_ids, options, is_dup=is_dup, queue=self.queue)
 
     def write_packed(self, _consumer: ClientConsumer, _count: int, _packed: bytes) -> None:
         raise AssertionError  # only exclusive queues are bypassed

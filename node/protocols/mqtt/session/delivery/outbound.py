@@ -11,15 +11,17 @@ from typing import Final
 
 from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt_commands
-from node.broker.topics.subscriptions import Subscription
+from node.broker.topics.subscriptions import Subscription, session_queue_name
 from node.protocols.mqtt.connection.events import Acks
 from node.protocols.mqtt.message import Header
+from node.protocols.mqtt.records import pack_records
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.delivery.options import Options, identifiers
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.access.access_control import ReadableTopics
+from node.session.clients.client_events import traced_client
 from node.session.delivery.consumer import ClientConsumer
 from node.session.pending_requests import Runner, Script
 
@@ -89,8 +91,9 @@ class Outbound:
         options: Subscription | Options,
         *,
         is_dup: bool = False,
+        queue: str = "",
     ) -> None:
-        """Send messages. They have packet ids unless they go at QoS 0."""
+        """Send messages. They have packet ids unless they go at QoS 0. A clean session's come from no `queue`."""
         session, identifier = self.session, options.identifier
         context = session.context
         qos = min(header.qos, options.qos)
@@ -113,6 +116,12 @@ class Outbound:
                 self.stages[packet_id] = qos
         else:
             session.traffic.deliver_no_ack += len(payloads)
+        if session.vhost in context.firehose.vhosts:
+            queue, packed = (
+                queue or session_queue_name(session.client_id or ""),
+                pack_records(header, payloads),
+            )
+            context.firehose.delivered(traced_client(session), queue, packed, is_redelivered=is_dup)
         if skipped:  # too large for the client, and so as good as delivered (MQTT 5, 3.1.2.11.4)
             session.service.counters.dropped += len(skipped)
             self._complete(skipped if qos else ())

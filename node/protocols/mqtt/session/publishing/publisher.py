@@ -23,7 +23,7 @@ from node.connection.answer_order import AnswerOrder
 from node.limits import MQTT_RECEIVE_MAX, RUN_BYTES_MAX_DEFAULT
 from node.protocols.mqtt.connection.events import Publish
 from node.protocols.mqtt.message import Header
-from node.protocols.mqtt.records import amqp_properties_of, pack_records
+from node.protocols.mqtt.records import EXCHANGE, amqp_properties_of, pack_records
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.delivery.options import size_of
 from node.protocols.mqtt.session.permissions import publish_error, refusal_of
@@ -36,6 +36,7 @@ from node.protocols.mqtt.session.subscribing.kept import KeptSubscriptions
 from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.access.remote_grant import RemoteGrant
+from node.session.clients.client_events import traced_client
 from node.session.pending_requests import Runner, Script, Signal
 from node.session.publishing.bundler import Bundler
 from node.session.publishing.route_cache import RoutePlan
@@ -62,6 +63,7 @@ class Publishing:
         "_received", "_watermark", "free_rate", "in_flight", "is_superseded", "session", "traffic", "unnoted_count",
     )  # fmt: skip
 
+    channel_number = 0
     reply_to = ""
     transaction = None
 
@@ -132,7 +134,7 @@ class Publishing:
         count = len(payloads)
         session.context.pressure.charge(session, 0, published=count)  # nothing waits for a group
         entry.count += count
-        self._count(header, payloads, count, size_bytes)
+        self._count(header, payloads, entry.plan, count, size_bytes)
         if header.qos:
             self._ack_order.answer(header.qos, packet_ids, Reason.SUCCESS)
         return True
@@ -363,7 +365,7 @@ class Publishing:
             self.traffic.drop_unroutable += len(run.payloads)
             self._answer(run, Reason.NO_MATCHING_SUBSCRIBERS)
         self._plans.count(header.topic, plan, len(run.payloads))
-        self._count(header, run.payloads, len(run.payloads), run.size_bytes)
+        self._count(header, run.payloads, plan, len(run.payloads), run.size_bytes)
         return None
 
     def _bundle(self, run: Run, plan: RoutePlan, low: int) -> None:
@@ -399,13 +401,19 @@ class Publishing:
         if bundler is not None:
             bundler.submit()
 
-    def _count(self, header: Header, payloads: list[bytes], count: int, size_bytes: int) -> None:
+    def _count(
+        self, header: Header, payloads: list[bytes], plan: RoutePlan, count: int, size_bytes: int
+    ) -> None:
         session = self.session
         session.context.counters.sizes.add(size_bytes / count, count)
         if header.qos:
             self.traffic.publish_confirm += count
         if session.context.taps.open:
             show_to(session.context.taps, session.vhost, header, payloads)
+        if session.vhost in session.context.firehose.vhosts:
+            session.context.firehose.published(
+                traced_client(session), EXCHANGE, plan, pack_records(header, payloads)
+            )
 
     # Acknowledgements
 

@@ -14,7 +14,13 @@ from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.wills import DueWill
 from node.broker.topics.subscriptions import session_queue_name
 from node.protocols.mqtt.message import Header
-from node.protocols.mqtt.records import amqp_properties_of, pack_records, unpack_records, user_of_will
+from node.protocols.mqtt.records import (
+    EXCHANGE,
+    amqp_properties_of,
+    pack_records,
+    unpack_records,
+    user_of_will,
+)
 from node.protocols.mqtt.session.pages import pages
 from node.protocols.mqtt.session.publishing.tapping import show_to
 from node.protocols.mqtt.session.retained import store_command
@@ -23,6 +29,7 @@ from node.session.access.access_control import publish_error, reserved_error
 from node.session.access.token_scopes import Identity
 from node.session.forwarding.outbox_sender import enqueue
 from node.session.interfaces import RequestRefused
+from node.session.monitoring.firehose import Client
 from node.session.pending_requests import Runner, Script
 from node.session.publishing.router import QueueMoving, TopicPlans
 
@@ -108,10 +115,13 @@ def _route(runner: Runner, service: MqttService, shard: int, will: _Will, low: i
     plans.count(header.topic, plan, 1)
     if service.context.taps.open:
         show_to(service.context.taps, will.vhost, header, [will.payload])
+    packed = pack_records(header, [will.payload])
+    if will.vhost in service.context.firehose.vhosts:  # its connection is gone
+        service.context.firehose.published(Client(will.vhost, "", 0, ""), EXCHANGE, plan, packed)
     options = commands.MessageOptions(
         ttl_ms=max(header.expiry_s * 1000, -1),
         source_uid=SHARD_SOURCE | shard,
         source_low=low,
         source_seq=will.number,
     )
-    return enqueue(runner, plan, [pack_records(header, [will.payload])], options)
+    return enqueue(runner, plan, [packed], options)

@@ -115,10 +115,20 @@ def test_protected_vhost_is_not_deleted(api: ApiDriver) -> None:
     assert api("POST", "vhosts/v%2F1/deletion/protection").status == 404
 
 
-def test_vhost_tracing_is_rejected(api: ApiDriver) -> None:
-    """Nobody should wait for copies of messages that never come."""
-    assert api("PUT", "vhosts/new", {"tracing": True}).status == 400
-    assert api("PUT", "vhosts/new", {"tracing": False}).status == 201
+def test_vhost_tracing_is_switched_by_put_and_by_definitions_and_lists_its_exchange(api: ApiDriver) -> None:
+    def shown() -> tuple[bool, bool, bool]:
+        (exported,) = [each for each in api("GET", "definitions").json["vhosts"] if each["name"] == "new"]
+        names = [each["name"] for each in api("GET", "exchanges/new").json]
+        return api("GET", "vhosts/new").json["tracing"], "tracing" in exported, "amq.rabbitmq.trace" in names
+
+    assert api("PUT", "vhosts/new", {"tracing": True}).status == 201
+    assert api("PUT", "vhosts/new", {"description": "an omitted field keeps its value"}).status == 204
+    assert shown() == (True, True, True)
+    assert api("PUT", "vhosts/new", {"tracing": False}).status == 204
+    assert shown() == (False, False, False)
+    for fields, is_on in (({"tracing": True}, True), ({"tags": ["a"]}, True), ({"tracing": False}, False)):
+        assert api("POST", "definitions", {"vhosts": [{"name": "new", **fields}]}).status < 300
+        assert shown() == (is_on, is_on, is_on)
 
 
 def test_permissions_are_set_listed_and_cleared(api: ApiDriver) -> None:

@@ -1,0 +1,31 @@
+"""The firehose copies what the clients of each protocol publish and get, on every node."""
+
+from collections.abc import Callable
+
+from node.broker.events import TRACE_EXCHANGE
+from node.broker.metadata import changes
+from tests.contract.broker import USER, VHOST, WITNESS, Broker
+from tests.contract.drivers import amqp091
+
+
+def test_publish_and_delivery_are_copied_once_although_the_copies_are_delivered_too(
+    start: Callable[..., Broker],
+) -> None:
+    broker = start(3)
+    broker.change(
+        changes.set_tracing(0, VHOST, is_on=True),
+        changes.bind_exchange(0, VHOST, "amq.topic", TRACE_EXCHANGE, "#", {}),
+    )
+    listeners = [
+        broker.subscriber(key, node=1, dialect=amqp091.DIALECTS[0]) for key in ("publish.#", "deliver.#")
+    ]
+    everything = broker.subscriber("#", node=3)
+    broker.client(node=2).publish(body=b"hello")
+    broker.wait(500)
+    assert everything.bodies == [b"hello"] * 3
+    seen = [
+        (each.body, each.headers["exchange_name"], each.headers["user"], each.headers["node"][-1])
+        for listener in listeners
+        for each in listener.messages
+    ]
+    assert seen == [(b"hello", "amq.topic", USER, "2"), (b"hello", "amq.topic", WITNESS, "3")]
