@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Member } from "../src/api/cluster";
 import type { Shard } from "../src/api/overview";
-import { lacksReplica, missingOf, replicasWanted } from "../src/pages/overview/replicas";
+import { lacksReplica, missingOf, replicasWanted } from "../src/pages/nodes/replicas";
 
 function shard(...replicas: [Shard["replicas"][0]["role"], boolean][]): Shard {
   return { group: 1, leader: "n1", queues: 0, replicas: replicas.map(([role, is_up]) => ({ node: "n", role, is_up })) };

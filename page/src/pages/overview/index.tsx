@@ -8,8 +8,8 @@ import { t } from "../../i18n";
 import { Alarms } from "../../components/alarms";
 import type { MergedAlarm } from "../../components/alarms/merge";
 import { NodeText } from "../../components/node-text";
-import { Nodes } from "./nodes";
-import { Shards } from "./shards";
+import { Nodes } from "../nodes/nodes";
+import { Shards } from "../nodes/shards";
 import { MessageCharts } from "../../components/chart/message-charts";
 
 export function OverviewPage({ overview, alarms }: { overview: ClusterOverview | null; alarms: readonly MergedAlarm[] | null }) {
