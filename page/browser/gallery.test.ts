@@ -10,8 +10,6 @@ import { test } from "node:test";
 import { checkPage, control, openAndLogIn, page, problems, settle } from "./harness";
 
 const { GALLERY, PAGE = "" } = process.env;
-/** A queue's charts start empty, and its picture should have lines. */
-const CHART_FILL_MS = 45_000;
 
 /** Where each page is, and what is there once its data has come. */
 const PAGES = {
@@ -24,6 +22,7 @@ const PAGES = {
   "mqtt-topics": ["mqtt/topics?topic=store/fridge/temperature", "celsius"],
   "mqtt-live": ["mqtt/live?filter=store/%23", /Messages: \d\d/],
   "mqtt-sessions": ["mqtt/sessions", "van-7"],
+  nodes: ["nodes", "All replicas are up."],
   log: ["log?area=changes", "'guest'"],
   users: ["admin/users", "billing"],
   user: ["admin/users/billing", "invoices"],
@@ -37,7 +36,7 @@ const PAGES = {
   // Late, because no queue counts as growing in its first minute.
   queues: ["queues?sort=messages_ready&reverse=true", "thumbnails"],
   // Last, so that its charts have had time to fill.
-  overview: ["overview?last=1m", "n3"],
+  overview: ["overview?last=1m", "3 / 3"],
 } as const;
 
 /** A picture for docs/. It is WebP, which takes a third of a PNG. */
@@ -52,7 +51,7 @@ async function screenshot(name: string, colorScheme: "light" | "dark", width: nu
 }
 
 test("somebody logs in", async () => {
-  await openAndLogIn("#/overview");
+  await openAndLogIn("#/nodes");
   await page.getByRole("rowheader", { name: "n3" }).waitFor();
 });
 
@@ -60,7 +59,6 @@ for (const [name, [address, marker]] of Object.entries(PAGES)) {
   test(`${name} passes the checks in all variants`, async () => {
     await page.goto(`${PAGE}#/${address}`);
     await page.getByText(marker).first().waitFor();
-    if (GALLERY !== undefined && name === "queue") await page.waitForTimeout(CHART_FILL_MS);
     await checkPage(name);
     await screenshot(name, "light", 1200, 800);
   });
@@ -75,15 +73,16 @@ test("the overview is there in the dark and on a phone, too", async () => {
 });
 
 test("a dead node stands out on every page", async () => {
+  await page.goto(`${PAGE}#/nodes`);
   await control("kill");
   await page.getByText("shards lack a replica").waitFor();
   await page.getByText("without a leader").waitFor({ state: "detached" });
-  await checkPage("overview-dead-node");
-  await screenshot("overview-dead-node", "light", 1200, await page.evaluate<number>("document.documentElement.scrollHeight"));
+  await checkPage("nodes-dead-node");
+  await screenshot("dead-node", "light", 1200, await page.evaluate<number>("document.documentElement.scrollHeight"));
   for (const name of ["queues", "queue", "mqtt-sessions"] as const) {
     await page.goto(`${PAGE}#/${PAGES[name][0]}`);
     await page.getByText(PAGES[name][1]).first().waitFor();
-    await page.locator(".banner summary").getByText("Node n3 is unreachable.").waitFor();
+    await page.locator(".banner summary").getByText(/n3 is (unreachable|down)/).waitFor();
     await checkPage(`${name}-dead-node`);
   }
 });

@@ -52,8 +52,8 @@ test("a pattern that the node refuses says why", async () => {
 test("a dead node is named here and in the alarm, and its return marks a gap", async () => {
   await control("kill");
   await page.getByText("No answer from n3.").waitFor();
-  await page.locator(".banner summary").getByText("Node n3 is unreachable.").click();
-  await page.getByText("restart it").waitFor();
+  await page.locator(".banner summary").getByText(/n3 is (unreachable|down)/).click();
+  await page.getByText("Queues keep working").waitFor();
   await checkPage("live-dead-node");
   await control("start");
   await rows().getByText("nobody watched at n3").waitFor();

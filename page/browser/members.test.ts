@@ -12,7 +12,7 @@ async function drain(node: string): Promise<void> {
 }
 
 test("a drain says what it waits for, and can be cancelled", async () => {
-  await openAndLogIn("#/overview");
+  await openAndLogIn("#/nodes");
   await page.getByText("Replicas: 1. Nodes that may still fail: 0. No backup yet.").waitFor();
   // Nodes register their places once the cluster can change its members.
   for (const node of ["n1", "n2", "n3", "n4"]) await row(node).getByText("east, rack-7").waitFor();
@@ -41,6 +41,7 @@ test("a drained node leaves the table", async () => {
   await control("3 replicas");
   await drain("n3");
   await row("n3").waitFor({ state: "detached" });
+  await page.getByRole("link", { name: "Overview" }).click();
   await page.getByText("No alarms.").waitFor();
 });
 

@@ -58,6 +58,10 @@ test("the time of charts goes along to other pages, and survives a reload", asyn
   await page.getByRole("link", { name: "flow" }).click();
   await page.reload();
   await page.getByRole("heading", { name: "flow" }).waitFor();
+  await rates().getByRole("button", { name: /^Publish \d/ }).waitFor();
+  const since = await rates().getByText("Data since").textContent() ?? "";
+  const today = await page.evaluate<string>(`new Date().toLocaleString("en", { month: "short", day: "numeric" })`);
+  assert.ok(!since.includes(`${today},`), `the chart of a queue begins with the day that the nodes keep: ${since}`);
   assert.equal(await page.getByLabel("Length").inputValue(), "3");
   await page.getByRole("link", { name: "Overview" }).first().click();
   await page.getByRole("heading", { name: "Overview" }).waitFor();
@@ -66,19 +70,22 @@ test("the time of charts goes along to other pages, and survives a reload", asyn
 
 test("a node dies, others lead its shards, and the page says what to do until it is back", async () => {
   await page.getByText("No alarms.").waitFor();
+  await page.getByRole("link", { name: "Cluster" }).click();
   await page.getByText("All replicas are up.").waitFor();
   await page.getByRole("row").filter({ hasText: VICTIM }).getByRole("cell", { name: /^\d+%$/ }).waitFor();
   await control("kill");
   const alarms = page.locator(".alarms");
-  await alarms.getByText(`Node ${VICTIM} is unreachable.`).waitFor();
-  await alarms.getByText("restart it").waitFor();
+  await alarms.locator("summary").getByText(new RegExp(`${VICTIM} is (unreachable|down)`)).click();
+  await alarms.getByText("Queues keep working").waitFor();
   await page.getByText(`before: ${VICTIM}`).first().waitFor();
   await page.locator(".tiles strong", { hasText: VICTIM }).first().waitFor({ state: "detached" });
   const lacking = await page.locator(".tiles li", { hasText: /^Shard/ }).getByText(`${VICTIM} is down`).count();
   await page.getByText(new RegExp(`^${lacking} of \\d+ shards lack a replica`)).waitFor();
   await checkPage("failover");
+  await alarms.locator("li", { hasText: "is down, but still a member" }).waitFor();
+  assert.equal(await alarms.locator("li").count(), 1, "one dead node is one alarm");
   await control("start");
-  await page.getByText("No alarms.").waitFor();
+  await alarms.waitFor({ state: "detached" });
   await page.getByRole("row").filter({ hasText: VICTIM }).getByText("running").waitFor();
   await page.getByText("All replicas are up.").waitFor();
   await page.locator(".tiles strong", { hasText: VICTIM }).first().waitFor();

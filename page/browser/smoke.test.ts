@@ -56,11 +56,12 @@ test("the keyboard searches queues, and the search survives a reload", async () 
   await checkPage("queues");
 });
 
-test("the overview shows each node and each leader", async () => {
+test("the overview leads to each node and each leader", async () => {
   await page.getByRole("link", { name: "Overview" }).first().click();
+  await page.getByRole("link", { name: "3 / 3" }).click();
   await page.getByRole("rowheader", { name: "n3" }).waitFor();
   await page.getByText("Metadata").waitFor();
-  await checkPage("overview");
+  await checkPage("nodes");
 });
 
 test("the user's menu has the preferences, and Korean fits too", async () => {

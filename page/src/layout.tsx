@@ -1,41 +1,42 @@
 /** The frame around every page, and the routing from the URL to a page. */
-import { loadOverview } from "./api/overview";
+import { loadOverview, type ClusterOverview } from "./api/overview";
 import { Alarms } from "./components/alarms";
 import { alarmsOf } from "./components/alarms/merge";
 import { Header } from "./components/header";
 import { LoadStatus } from "./components/load-status";
 import { AdminPage } from "./pages/admin";
+import { CLUSTER_TABS, ClusterPage } from "./pages/cluster";
 import { ConnectionPage } from "./pages/connection";
 import { ConnectionsPage } from "./pages/connections";
 import { ExchangePage } from "./pages/exchange";
 import { ExchangesPage } from "./pages/exchanges";
 import { LinksPage } from "./pages/links";
-import { LogPage } from "./pages/log";
 import { MqttPage } from "./pages/mqtt";
 import { OverviewPage } from "./pages/overview";
 import { QueuePage } from "./pages/queue";
 import { QueuesPage } from "./pages/queues";
 import { TopologyPage } from "./pages/topology";
 import { route } from "./state/router";
+import { tiersInRange } from "./api/samples";
 import { useLive } from "./state/live";
-import { isMonitor, maySeeLinks } from "./state/session";
+import { maySeeLinks } from "./state/session";
 import { t } from "./i18n";
 import { loadOwnPermissions } from "./api/own-permissions";
 import { OwnPermissions } from "./state/access";
 
 /** Pages that are of use to a user without access to any vhost. */
-const OUTSIDE_VHOSTS: readonly string[] = ["admin", "connections", "log"];
+const OUTSIDE_VHOSTS: readonly string[] = ["admin", "connections", ...CLUSTER_TABS];
 
 export function Layout() {
   // Loaded on every page, so that the overview's charts have no gaps.
-  const overview = useLive(loadOverview, "");
+  const overview = useLive(loadOverview, String(tiersInRange().length));
   const permissions = useLive(loadOwnPermissions, "");
   const { path } = route.value;
   // Every vhost has exchanges, so none means no accessible vhost.
   const hasNoVhost = overview.value?.object_totals.exchanges === 0 && !OUTSIDE_VHOSTS.includes(path[0] ?? "");
   const hasMqtt = overview.value?.mqtt_enabled ?? false;
   const alarms = overview.value && alarmsOf(overview.value, t.value.alarms);
-  const page = pageFor(path, hasMqtt);
+  const page = pageFor(path, hasMqtt, overview.value);
   return (
     <OwnPermissions.Provider value={permissions}>
       <a class="skip" href="#main" onClick={focusMain}>{t.value.skip}</a>
@@ -51,12 +52,13 @@ export function Layout() {
 }
 
 /** null: the overview. */
-function pageFor(path: readonly string[], hasMqtt: boolean) {
+function pageFor(path: readonly string[], hasMqtt: boolean, overview: ClusterOverview | null) {
   const [page, vhost, name] = path;
   if (page === "admin") return <AdminPage />;
   if (page === "mqtt") return <MqttPage />;
   if (page === "links") return maySeeLinks() ? <LinksPage /> : <p class="stale">{t.value.links.closed}</p>;
-  if (page === "log") return isMonitor() ? <LogPage /> : <p class="stale">{t.value.log.closed}</p>;
+  const tab = CLUSTER_TABS.find((each) => each === page);
+  if (tab !== undefined) return <ClusterPage tab={tab} overview={overview} />;
   if (page === "connections") return vhost === undefined ? <ConnectionsPage /> : <ConnectionPage key={vhost} name={vhost} />;
   if (page === "exchanges") {
     if (vhost === undefined) return <ExchangesPage />;

@@ -17,3 +17,10 @@ test("a node that is down comes first, and an alarm of several nodes is listed o
     { name: "disk", text: "2 MiB are free", nodes: ["n1"], since_ms: 5 },
   ]);
 });
+
+test("a dead node is one alarm, however many nodes report however many of its effects", () => {
+  const cause = { name: "nodes_down", text: "n2 is down, but still a member", since_ms: 5 };
+  const alarms = [{ ...cause, down: ["n2"] }, { name: "no_leader", text: "group 3 has no leader", since_ms: 2, down: ["n2"] }];
+  const nodes = [{ name: "n1", running: true, alarms }, { name: "n2", running: false }, { name: "n3", running: true, alarms }];
+  assert.deepEqual(mergeAlarms(nodes, en.alarms), [{ ...cause, nodes: [] }]);
+});

@@ -1,7 +1,7 @@
 /** What a message holds is laid out without changing it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { formatPayload } from "../src/pages/queue/payload";
+import { deathOf, formatPayload, idOf } from "../src/pages/queue/payload";
 
 test("JSON has a line for each member, and keeps large numbers and texts as they are", () => {
   const payload = '{"id":12345678901234567890,"a":[],"b":[1,{"c":"x, \\"y\\": {"}]}';
@@ -42,4 +42,14 @@ test("valid UTF-8 with a NUL or many control characters is a hex dump of its byt
   assert.deepEqual([format("\x08\x01\x12\x03cup").kind, format("\x08\x01\x12\x03cup").preview], ["hex", "08 01 12 03 63 75 70"]);
   assert.equal(format("\0".repeat(17)).preview, `${"00 ".repeat(16)}…`);
   assert.equal(format("").kind, "text");
+});
+
+test("a dead letter tells its last death, and a forged header tells nothing", () => {
+  const deaths = [{ reason: "expired", queue: "retry", count: 2, time: 7 }, { reason: "rejected", queue: "work" }];
+  assert.deepEqual(deathOf({ headers: { "x-death": deaths } }), { reason: "expired", queue: "retry", count: 2, atMs: 7000 });
+  for (const forged of [undefined, "text", [], [null], [3], [{ reason: {} }]]) assert.equal(deathOf({ headers: { "x-death": forged } }), null);
+});
+
+test("the id of a message is its own, or else its correlation id", () => {
+  assert.deepEqual([{ message_id: 0, correlation_id: "b" }, { message_id: "", correlation_id: "b" }, {}].map(idOf), ["0", "b", ""]);
 });

@@ -27,7 +27,7 @@ const PAGE_SIZE = 50;
 /** `name` is the list's path in the API, below `parent`. Without `columns`, all are loaded. */
 export function listOf<Row>(name: string, columns: readonly string[] = [], parent: readonly string[] = []): List<Row> {
   const path = [...parent, name];
-  const toQuery = ({ name, only, sort, reverse }: Filters) => ({ name, only, sort, sort_reverse: reverse, columns: columns.join() });
+  const toQuery = ({ name, only, sort, reverse }: Filters) => ({ search: name, only, sort, sort_reverse: reverse, columns: columns.join() });
   async function page(filters: Filters, signal: AbortSignal): Promise<ListPage<Row>> {
     const query = { ...toQuery(filters), page_size: PAGE_SIZE };
     const { page = "1" } = filters;

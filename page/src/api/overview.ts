@@ -4,6 +4,7 @@ import { recordLeaders } from "../state/leader-changes";
 import { isMonitor } from "../state/session";
 import { request } from "./client";
 import type { Cluster } from "./cluster";
+import { seed } from "./samples";
 import { rate, type MessageStats } from "./stats";
 
 export interface Overview {
@@ -40,6 +41,8 @@ export interface Alarm {
   name: string;
   text: string;
   since_ms: number;
+  /** The nodes that are down, if that is its cause. An older release has none. */
+  down?: string[];
 }
 
 export interface Shard {
@@ -78,6 +81,7 @@ export async function loadOverview(signal: AbortSignal): Promise<ClusterOverview
     isMonitor() ? request<Cluster>(["cluster"], { signal }) : null,
     // Without the signal, so that it is loaded once and not watched.
     isMonitor() && history.isOld() ? request<{ rows: Row[] }>(["history"]) : null,
+    isMonitor() ? null : seed(history, ["overview"]),
   ]);
   recordLeaders(status?.shards ?? []);
   if (stored !== null) history.begin(stored.rows);

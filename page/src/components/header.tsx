@@ -1,24 +1,27 @@
 /** The top bar: navigation, and a menu with the user's preferences. */
 import { t } from "../i18n";
 import { linkTo, route } from "../state/router";
-import { isPolicymaker, login, logOut, maySeeLinks } from "../state/session";
+import { isMonitor, isPolicymaker, login, logOut, maySeeLinks } from "../state/session";
 import { Preferences } from "./preferences";
 
-const PAGES = ["overview", "queues", "exchanges", "connections", "mqtt", "links", "admin"] as const;
+const PAGES = ["overview", "queues", "exchanges", "connections", "mqtt", "links", "cluster", "admin"] as const;
+/** The pages that are tabs of another. The first tab is where its link leads. */
+const TABS: Readonly<Record<string, readonly string[]>> = { cluster: ["nodes", "log"] };
 /** Of a cluster. It would only repeat the brand. */
 const DEFAULT_NAME = "warren";
 
 export function Header({ cluster, hasMqtt }: { cluster: string; hasMqtt: boolean }) {
   const current = route.value.path[0] ?? "overview";
   const user = login.value?.user ?? "";
-  const isShown: Record<string, boolean> = { mqtt: hasMqtt, links: maySeeLinks(), admin: isPolicymaker() };
+  const isShown: Record<string, boolean> = { mqtt: hasMqtt, links: maySeeLinks(), cluster: isMonitor(), admin: isPolicymaker() };
   return (
     <header class="top">
       <a class="brand" href={linkTo([])}>Warren {cluster.toLowerCase() !== DEFAULT_NAME && <span>{cluster}</span>}</a>
       <nav aria-label={t.value.pages.name}>
-        {PAGES.filter((page) => isShown[page] ?? true).map((page) => (
-          <a key={page} href={linkTo([page])} aria-current={page === current ? "page" : undefined}>{t.value.pages[page]}</a>
-        ))}
+        {PAGES.filter((page) => isShown[page] ?? true).map((page) => {
+          const tabs = TABS[page] ?? [page];
+          return <a key={page} href={linkTo(tabs.slice(0, 1))} aria-current={tabs.includes(current) ? "page" : undefined}>{t.value.pages[page]}</a>;
+        })}
       </nav>
       <button type="button" class="quiet user" popovertarget="user-menu" aria-label={t.value.userMenu(user)}><span>{user}</span></button>
       <div id="user-menu" class="card" popover="auto">

@@ -19,7 +19,8 @@ export const en = {
   timeFormats: { relative: "Relative", local: "Local time", utc: "UTC" },
   themes: { system: "System", light: "Light", dark: "Dark" },
   pages: {
-    name: "Pages", overview: "Overview", queues: "Queues", exchanges: "Exchanges", connections: "Connections", mqtt: "MQTT", links: "Links", admin: "Admin",
+    name: "Pages", overview: "Overview", queues: "Queues", exchanges: "Exchanges", connections: "Connections", mqtt: "MQTT", links: "Links",
+    cluster: "Cluster", admin: "Admin",
   },
   admin,
   exchanges,
@@ -88,8 +89,8 @@ export const en = {
     connections: "Connections",
     channels: "Channels",
     consumers: "Consumers",
-    begins: (at: string) => `Data since ${at}. The cluster keeps a week, in memory.`,
-    beginsHere: (at: string) => `Data since ${at}, when you opened this page.`,
+    nodes: "Nodes up",
+    begins: (at: string) => `Data since ${at}. The nodes keep it in memory.`,
   },
   range: {
     title: "Show the last",
@@ -195,7 +196,7 @@ export const en = {
     },
   },
   connections: {
-    search: "Search by name",
+    search: "Name, user or node",
     none: "No connections found.",
     close: "Close",
     question: (name: string, user: string) => `Close connection ${name} of user ${user}? Most clients reconnect automatically.`,
@@ -231,9 +232,18 @@ export const en = {
     cut: "Truncated. Download it to see all.",
     came: (when: string) => `enqueued ${when}`,
     redelivered: "redelivered",
+    id: "Message id",
+    died: (reason: string, queue: string) => `${reason} in ${queue}`,
     delivered: (when: string) => `delivered ${when}`,
     due: (when: string) => `due ${when}`,
   },
+  /** Why a message has left a queue, by the node's name for it. */
+  reasons: {
+    rejected: "rejected",
+    expired: "expired",
+    maxlen: "over the length limit",
+    delivery_limit: "over the delivery limit",
+  } as Record<string, string>,
   messageActions: {
     selected: (n: string) => `Selected: ${n}`,
     redrive: "Redrive to source queue",
@@ -312,7 +322,7 @@ export const en = {
       replicas_differ: "A diverged replica resyncs automatically when all nodes are up. If none is named, keep the logs of all nodes, and report a bug.",
       damaged_messages: "Another node may have intact copies.",
       lost_messages: "Publish these messages again if you can, and check the disks of all nodes.",
-      nodes_down: "Start these nodes. If they are lost for good, the text above names the one step that works.",
+      nodes_down: "Queues keep working while their shards have a majority. Start what is down; if it is lost for good, the text above names the one step that works.",
       move_stuck: "Remove the cause, and the move goes on by itself.",
       link_stalled: "Its messages wait at their source. The page Links shows each link and its last error.",
       few_replicas: "The cluster survives fewer failures than it should.",

@@ -1,4 +1,4 @@
-/** The samples behind the charts, collected by this tab. The overview is seeded with the nodes' own history. */
+/** The samples behind the charts, which begin with those of the nodes. This tab adds to them. */
 import { signal } from "@preact/signals";
 
 /** A Unix time in seconds, then the values; null marks a gap. */
@@ -13,6 +13,8 @@ const GAP_S = 60;
 export class History {
   /** The first column has the times, as uPlot wants them. */
   readonly columns = signal<(number | null)[][]>([]);
+  /** How many tiers of the nodes' samples it began with; see `api/samples.ts`. */
+  tiers = 0;
 
   add(values: Row, atMs = Date.now()): void {
     const at = atMs / 1000;

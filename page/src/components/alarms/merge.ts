@@ -1,8 +1,8 @@
-/** Merges the alarms of all nodes: one that several nodes report is listed once. */
+/** Merges the alarms of all nodes: one that several nodes report is listed once, and so is all that dead nodes cause. */
 import type { Alarm, ClusterOverview, NodeRow } from "../../api/overview";
 import type { Texts } from "../../i18n/en";
 
-export interface MergedAlarm extends Omit<Alarm, "since_ms"> {
+export interface MergedAlarm extends Pick<Alarm, "name" | "text"> {
   /** The nodes that report it. */
   nodes: string[];
   since_ms: number | null;
@@ -16,19 +16,22 @@ export function alarmsOf({ nodes, cluster }: ClusterOverview, texts: Texts["alar
 }
 
 export function mergeAlarms(nodes: readonly NodeRow[], texts: Texts["alarms"]): MergedAlarm[] {
-  const byText = new Map<string, MergedAlarm>();
+  const others = new Map<string, MergedAlarm>();
+  const dead = new Set<string>();
+  let outage: MergedAlarm | undefined;
   for (const node of nodes) {
-    if (!node.running) {
-      const text = texts.nodeDown(node.name);
-      byText.set(text, { name: "node_down", text, nodes: [], since_ms: null });
-    }
-    for (const { name, text, since_ms } of node.alarms ?? []) {
-      const previous = byText.get(text);
-      byText.set(text, {
-        name, text, nodes: [...(previous?.nodes ?? []), node.name], since_ms: Math.min(previous?.since_ms ?? since_ms, since_ms),
-      });
+    for (const { name, text, since_ms, down = [] } of node.alarms ?? []) {
+      for (const each of down) dead.add(each);
+      // The first tells the cause and the remedy.
+      if (down.length > 0) outage ??= { name, text, since_ms, nodes: name === "no_majority" ? [node.name] : [] };
+      else {
+        const previous = others.get(text);
+        others.set(text, { name, text, nodes: [...(previous?.nodes ?? []), node.name], since_ms: Math.min(previous?.since_ms ?? since_ms, since_ms) });
+      }
     }
   }
-  // A node that is down comes first: it often causes the other alarms.
-  return [...byText.values()].sort((a, b) => Number(b.name === "node_down") - Number(a.name === "node_down"));
+  // The nodes raise their alarm only after the time of a restart.
+  const silent = nodes.filter(({ name, running }) => !running && !dead.has(name))
+    .map(({ name }) => ({ name: "node_down", text: texts.nodeDown(name), nodes: [], since_ms: null }));
+  return [...(outage ? [outage] : []), ...silent, ...others.values()];
 }

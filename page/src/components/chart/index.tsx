@@ -13,11 +13,9 @@ interface Props {
   title: string;
   history: History;
   lines: readonly Line[];
-  /** Explains why the data starts late. By default: the page was opened then. */
-  begins?: (at: string) => string;
 }
 
-export function Chart({ title, history, lines, begins = t.value.overview.beginsHere }: Props) {
+export function Chart({ title, history, lines }: Props) {
   const container = useRef<HTMLDivElement>(null);
   const plot = useRef<uPlot | null>(null);
   const [hidden, setHidden] = useState<readonly number[]>([]);
@@ -69,7 +67,7 @@ export function Chart({ title, history, lines, begins = t.value.overview.beginsH
           );
         })}
       </div>
-      {first !== undefined && first > Date.now() / 1000 - seconds && <p class="hint">{begins(dateTime(1000 * first))}</p>}
+      {first !== undefined && first > Date.now() / 1000 - seconds && <p class="hint">{t.value.overview.begins(dateTime(1000 * first))}</p>}
       {first === undefined && <p class="hint">{t.value.loading}</p>}
     </figure>
   );

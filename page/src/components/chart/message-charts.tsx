@@ -7,15 +7,12 @@ import { Chart } from ".";
 interface Props {
   /** Its columns: time, publish, deliver, ack, ready, unacked. */
   history: History;
-  /** The history begins with that of the nodes, not when the page was opened. */
-  isSeeded?: boolean;
   /** The last two columns are its stored messages and the highest lag. */
   isStream?: boolean;
 }
 
-export function MessageCharts({ history, isSeeded = false, isStream = false }: Props) {
+export function MessageCharts({ history, isStream = false }: Props) {
   const texts = t.value.overview;
-  const begins = isSeeded ? texts.begins : texts.beginsHere;
   return (
     <>
       <RangePicker />
@@ -23,7 +20,6 @@ export function MessageCharts({ history, isSeeded = false, isStream = false }: P
         <Chart
           title={texts.rates}
           history={history}
-          begins={begins}
           lines={[
             { name: texts.publish, column: 1, colour: "a" },
             { name: texts.deliver, column: 2, colour: "b" },
@@ -33,7 +29,6 @@ export function MessageCharts({ history, isSeeded = false, isStream = false }: P
         <Chart
           title={isStream ? t.value.messages.title : texts.backlog}
           history={history}
-          begins={begins}
           lines={[
             { name: isStream ? t.value.streams.stored : texts.ready, column: 4, colour: "a" },
             { name: isStream ? t.value.streams.maxLag : texts.unacked, column: 5, colour: "b" },

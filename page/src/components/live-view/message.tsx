@@ -5,6 +5,7 @@ import { t } from "../../i18n";
 import { size, timeOfDay } from "../../i18n/format";
 import { escapeUnprintable, formatPayload, propertiesOf } from "../../pages/queue/payload";
 import { Copy } from "../copy";
+import { MessageMarks } from "../message-marks";
 import { Values } from "../values";
 
 export function LiveMessage({ message, onOpen }: { message: TappedMessage; onOpen: () => void }) {
@@ -18,7 +19,7 @@ export function LiveMessage({ message, onOpen }: { message: TappedMessage; onOpe
         <summary>
           <time>{timeOfDay(message.published_at_ms)}</time>
           <strong>{escapeUnprintable(message.topic ?? message.routing_key ?? "") || "–"}</strong>
-          <code>{kind === "hex" ? `${t.value.messages.binary}: ${preview}` : preview}</code>
+          <code><MessageMarks properties={propertiesOf(message)} />{kind === "hex" ? `${t.value.messages.binary}: ${preview}` : preview}</code>
           <small>{notes.filter(Boolean).join(", ")}</small>
         </summary>
         {isOpen && (

@@ -2,7 +2,6 @@
 export const log = {
   title: "Log",
   closed: "This requires the monitoring or administrator tag.",
-  link: "View log",
   about: "The newest lines of all nodes. Each node keeps its last 2,000; older ones are in its own log output.",
   search: "Search the log",
   none: "No lines found.",

@@ -4,7 +4,6 @@ import type { log as en } from "./en";
 export const log: typeof en = {
   title: "로그",
   closed: "monitoring 또는 administrator 태그가 있는 사용자만 볼 수 있습니다.",
-  link: "로그 보기",
   about: "모든 노드의 최신 로그입니다. 각 노드는 최대 2,000줄을 보관합니다. 그보다 오래된 로그는 노드가 로그를 기록하는 곳에 있습니다.",
   search: "로그 검색",
   none: "로그가 없습니다.",

@@ -1,5 +1,6 @@
 /** One exchange: bindings, rates, the publish form and deletion, and a tab with its live view. */
 import { DEFAULT, deleteExchange, isPredeclared, loadExchange, type Exchange } from "../../api/exchanges";
+import { seed, tiersInRange } from "../../api/samples";
 import { exchangeTap } from "../../api/tap";
 import { Bindings } from "../../components/bindings";
 import { ConfirmButton } from "../../components/confirm-button";
@@ -25,9 +26,10 @@ export function ExchangePage({ vhost, name: pathName }: { vhost: string; name: s
   const history = historyFor(`exchange ${JSON.stringify([vhost, name])}`);
   const live = useLive(async (signal) => {
     const details = await loadExchange(vhost, name, signal);
+    await seed(history, ["exchanges", vhost, name || DEFAULT], ["publish_in", "publish_out"]);
     history.add(ratesOf(details));
     return details;
-  }, "");
+  }, String(tiersInRange().length));
   const exchange = live.value;
   const resource = { vhost, name: pathName };
   const access = useAccess([resource]);
@@ -57,7 +59,6 @@ export function ExchangePage({ vhost, name: pathName }: { vhost: string; name: s
             <Chart
               title={t.value.overview.rates}
               history={history}
-              begins={t.value.overview.beginsHere}
               lines={[
                 { name: texts.columns.in, column: 1, colour: "a" },
                 { name: texts.columns.out, column: 2, colour: "b" },

@@ -23,7 +23,8 @@ export function ExchangesTable({ exchanges }: { exchanges: readonly Exchange[] }
       {({ name, vhost, message_stats: stats, ...exchange }) => (
         <tr key={`${vhost} ${name}`}>
           <th scope="row">
-            <a href={linkTo(["exchanges", vhost, name || DEFAULT])}>{name || texts.default}</a>
+            <a href={linkTo(["exchanges", vhost, name || DEFAULT])}>{name || DEFAULT}</a>
+            {name === "" && <small> {texts.default}</small>}
             {vhost !== "/" && <small> {vhost}</small>}
           </th>
           <td>{exchange.type} <small class="hint">{flagsOf(exchange).join(", ")}</small></td>

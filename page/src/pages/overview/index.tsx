@@ -1,21 +1,19 @@
-/** The cluster at a glance: alarms, totals, rates, nodes and shard leaders. */
+/** The cluster at a glance: alarms, totals and rates. */
 import { OVERVIEW, type ClusterOverview } from "../../api/overview";
 import { Stat } from "../../components/stat";
 import { linkTo } from "../../state/router";
 import { historyFor } from "../../state/history";
-import { isMonitor } from "../../state/session";
 import { t } from "../../i18n";
 import { Alarms } from "../../components/alarms";
 import type { MergedAlarm } from "../../components/alarms/merge";
 import { NodeText } from "../../components/node-text";
-import { Nodes } from "../nodes/nodes";
-import { Shards } from "../nodes/shards";
+import { count } from "../../i18n/format";
 import { MessageCharts } from "../../components/chart/message-charts";
 
 export function OverviewPage({ overview, alarms }: { overview: ClusterOverview | null; alarms: readonly MergedAlarm[] | null }) {
   if (overview === null) return null;
   const texts = t.value.overview;
-  const { object_totals: totals, queue_totals: messages, nodes, status, cluster } = overview;
+  const { object_totals: totals, queue_totals: messages, nodes, status } = overview;
   return (
     <>
       <h1>{t.value.pages.overview}</h1>
@@ -34,10 +32,11 @@ export function OverviewPage({ overview, alarms }: { overview: ClusterOverview |
         <Stat name={texts.consumers} value={totals.consumers} />
         <Stat name={texts.connections} value={totals.connections} href={linkTo(["connections"])} />
         <Stat name={texts.channels} value={totals.channels} />
+        {nodes !== null && (
+          <Stat name={texts.nodes} value={`${count(nodes.filter(({ running }) => running).length)} / ${count(nodes.length)}`} href={linkTo(["nodes"])} />
+        )}
       </dl>
-      <MessageCharts history={historyFor(OVERVIEW)} isSeeded={isMonitor()} />
-      {nodes !== null && cluster !== null && <Nodes cluster={cluster} nodes={nodes} shards={status?.shards ?? []} />}
-      {status !== null && cluster !== null && <Shards shards={status.shards} nodes={nodes ?? []} cluster={cluster} />}
+      <MessageCharts history={historyFor(OVERVIEW)} />
     </>
   );
 }

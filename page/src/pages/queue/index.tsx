@@ -1,6 +1,7 @@
 /** One queue: its counts, and tabs for the overview, the messages and the bindings. */
 import { useLayoutEffect } from "preact/hooks";
 import { loadQueue, type Queue } from "../../api/queues";
+import { seed, tiersInRange } from "../../api/samples";
 import { rate } from "../../api/stats";
 import { Bindings } from "../../components/bindings";
 import { Copy } from "../../components/copy";
@@ -22,9 +23,10 @@ export function QueuePage({ vhost, name }: { vhost: string; name: string }) {
   const history = historyFor(`queue ${JSON.stringify([vhost, name])}`);
   const live = useLive(async (signal) => {
     const details = await loadQueue(vhost, name, signal);
+    await seed(history, ["queues", vhost, name]);
     history.add(valuesOf(details));
     return details;
-  }, "");
+  }, String(tiersInRange().length));
   const queue = live.value;
   const { path, query } = route.value;
   const tab = tabOf(route.value);

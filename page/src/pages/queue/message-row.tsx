@@ -2,6 +2,7 @@
 import { canChange, payloadOf, SHOWN_BYTES_MAX, type Message, type QueueName } from "../../api/messages";
 import { Copy } from "../../components/copy";
 import { Download } from "../../components/download";
+import { MessageMarks } from "../../components/message-marks";
 import { Values } from "../../components/values";
 import { t } from "../../i18n";
 import { size, timestamp } from "../../i18n/format";
@@ -39,6 +40,7 @@ export function MessageRow({ queue, isStream, message, isSelected, onSelect }: P
       )}
       <details>
         <summary>
+          <MessageMarks properties={propertiesOf(message)} />
           <code>{preview}</code>
           <span class="hint">
             {describe(message, isStream)}

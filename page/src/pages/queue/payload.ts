@@ -33,6 +33,21 @@ export function propertiesOf<M extends Pick<Message, "properties" | "amqp10">>({
   return { ...properties, ...amqp10.properties, headers };
 }
 
+export type Properties = Message["properties"];
+
+/** Empty if the publisher gave it none. AMQP 1.0 allows a number. */
+export function idOf({ message_id, correlation_id }: Properties): string {
+  return String([message_id, correlation_id].find((id) => typeof id === "number" || (typeof id === "string" && id !== "")) ?? "");
+}
+
+/** The last death in `x-death`. A publisher can put anything there. `atMs` is that of the first of `count` such deaths. */
+export function deathOf({ headers }: Properties): { reason: string; queue: string; count: number; atMs: number | null } | null {
+  const deaths = headers?.["x-death"];
+  const { reason, queue, count, time } = (Array.isArray(deaths) && deaths[0]) || {};
+  if (typeof reason !== "string" || typeof queue !== "string") return null;
+  return { reason, queue, count: typeof count === "number" ? count : 1, atMs: typeof time === "number" ? 1000 * time : null };
+}
+
 /** Writes `\x1b` or `\u202e` where a browser would draw an empty box, or nothing. */
 export function escapeUnprintable(text: string): string {
   return text.replace(UNPRINTABLE, (char) => {

@@ -17,10 +17,7 @@ export function Nodes({ cluster, nodes, shards }: { cluster: Cluster; nodes: rea
   const mayDrain = isAdministrator() && members.length > 1;
   return (
     <section class="card" aria-labelledby="nodes">
-      <div class="title">
-        <h2 id="nodes">{texts.title}</h2>
-        <a href={linkTo(["log"])}>{t.value.log.link}</a>
-      </div>
+      <h2 id="nodes">{texts.title}</h2>
       <p class="hint">
         {more.replicas(count(cluster.replicas))} {more.tolerated(count(cluster.failures_tolerated))}{" "}
         {backupMs === null ? more.noBackup : more.lastBackup(timestamp(backupMs))}
