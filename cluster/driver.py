@@ -89,6 +89,10 @@ class ProcessClock:
         self._now_ns += step_ns + max(-most_ns, min(error_ns, most_ns))
         return self._now_ns // 1_000_000
 
+    def peek_ms(self) -> int:
+        """Like `now_ms` in half of the time, for statistics. It may be ahead of the next `now_ms` by a little."""
+        return (self._now_ns + self._passed_ns() - self._read_ns) // 1_000_000
+
 
 class Driver:
     """Runs one core in the current event loop."""

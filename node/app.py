@@ -201,6 +201,7 @@ class Node:
             marks=bootstrap.marks,
             now_ms=self._clock.now_ms(),
         )
+        core.frontend.context.stopwatch.now_ms = self._clock.peek_ms
         self._resync_task = bootstrap.attach(core.host)
         self._resources.tls.has_user = lambda name: core.metadata.accounts.user(name) is not None
         self._authenticator = Authenticator(

@@ -18,7 +18,7 @@ from cluster.replication.group import Group, Handle
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.turn import Turn
 from cluster.roster import Roster, node_name_of
-from cluster.types import METADATA_GROUP, owner_of, transient_group_of
+from cluster.types import METADATA_GROUP, Entry, owner_of, transient_group_of
 from node.broker.effects import Reply, Slice
 from node.broker.metadata.effects import QueueDeleted
 from node.broker.metadata.machine import MetadataMachine
@@ -96,7 +96,7 @@ class NodeCore:
         self.host = Host(options, store, machines, draw, now_ms, frames=frames, on_handle=self._follow_handle)
         self.relayed = self.host.replicas.gateways
         self.names: Mapping[int, str] = self.host.membership.names
-        self.lease = self.host.lease
+        self.lease, self.clock = self.host.lease, self.host.clock
         self._answers = HeldAnswers(self.metadata, self.host.invalidations)
         self._followed_changes: object = None  # `MetadataMachine.change_count`, as the services know it
         self.frontend = Frontend(sessions, self)
@@ -106,7 +106,7 @@ class NodeCore:
             self.host.replicas,
             self.host.clock,
             frames,
-            read=self.host.directory.entry_data,
+            read=self.host.directory.entry_nowait,
             on_records=self.frontend.on_records,
             budget_bytes=lambda: self.frontend.context.memory.own_room.budget_bytes,
         )
@@ -253,7 +253,10 @@ class NodeCore:
     def entry_data(self, group: int, index: int) -> bytes:
         return self.host.directory.entry_data(group, index)
 
-    def relayed_records(self, group: int, piece: Slice) -> tuple[bytes, int]:
+    def entry_nowait(self, group: int, index: int) -> Entry:
+        return self.host.directory.entry_nowait(group, index)
+
+    def relayed_records(self, group: int, piece: Slice) -> tuple[bytes, int, int]:
         return self.relay.locate(group, piece)
 
     def fetch_records(self, group: int, slices: Iterable[Slice]) -> None:

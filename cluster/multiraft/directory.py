@@ -6,7 +6,7 @@ from cluster.multiraft.replica_set import ReplicaSet
 from cluster.multiraft.transients import Transients
 from cluster.repair.entry_repair import EntryRepair
 from cluster.replication.version import RELEASE_0_4
-from cluster.types import METADATA_GROUP, Entry, EntryKind, owner_of
+from cluster.types import METADATA_GROUP, Entry, owner_of
 
 
 class GroupDirectory(dict[int, AnyGroup]):
@@ -44,19 +44,22 @@ class GroupDirectory(dict[int, AnyGroup]):
         return self.groups[METADATA_GROUP if group in self.gateways else group].raft.time.now()
 
     def entry(self, group: int, index: int) -> Entry:
-        """Like `entry_data`. An entry of a transient group has neither a term nor a time."""
+        """Like `entry_nowait`, but it waits for the disk. An entry of a transient group has no time here."""
         if group == self._transient.id:
-            return Entry(index, 0, EntryKind.BATCH, 0, self._transient.entries[index])
+            return self._transient.entries[index]._replace(ts=0)
         return self._repair.entry(group, index)
 
-    def entry_data(self, group: int, index: int) -> bytes:
-        """Data of a live entry. Raises KeyError if it is gone, RepairPending while it is repaired or prefetched."""
+    def entry_nowait(self, group: int, index: int) -> Entry:
+        """A live entry. Raises KeyError if it is gone, RepairPending while it is repaired or prefetched."""
         if group == self._transient.id:
             return self._transient.entries[index]
         try:
-            return self._store.entry_nowait(group, index).data
+            return self._store.entry_nowait(group, index)
         except (KeyError, DamagedRow):
-            return self._repair.entry(group, index).data
+            return self._repair.entry(group, index)
+
+    def entry_data(self, group: int, index: int) -> bytes:
+        return self.entry_nowait(group, index).data
 
     def entry_time(self, group: int, index: int) -> int:
         """When a live entry was made, by the time of its log. 0: it is unreadable here, or in a transient group."""

@@ -186,7 +186,7 @@ class Host:
 
     def _open_runners(self, frames: RelayInterface) -> None:
         replicas, peers, clock, messenger = self.replicas, self.peers, self.clock, self.messenger
-        self.relay = Relay(self.groups, peers, messenger, frames, self.directory.entry_data)
+        self.relay = Relay(self.groups, peers, messenger, frames, self.directory.entry_nowait)
         self.health = HealthMonitor(
             FailureDetector(self.node, peers, self.options.silent_ms_max),
             clock,

@@ -13,10 +13,10 @@ from cluster.replication.envelope import RelayFrame, RelayRequest, RelayStatus
 from cluster.replication.group import Group
 from cluster.replication.messenger import Messenger
 from cluster.replication.outbox import Item
-from cluster.types import SnapshotMeta
+from cluster.types import Entry, SnapshotMeta
 
-ReadEntry = Callable[[int, int], bytes]
-"""The data of a live entry, by group and index: see `GroupDirectory.entry_data`."""
+ReadEntry = Callable[[int, int], Entry]
+"""A live entry, by group and index: see `GroupDirectory.entry_nowait`."""
 
 
 class RelayInterface(Protocol):

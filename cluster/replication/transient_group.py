@@ -14,12 +14,15 @@ from cluster.replication.envelope import Batch, Expect
 from cluster.replication.origin import BATCH_BYTES_MAX, HEADER, CommandPipeline, Origins, PendingBatch
 from cluster.replication.state_machine import Meta, RemoteReply, StateMachine
 from cluster.timeouts import RESEND_MS
-from cluster.types import owner_of, transient_group_of
+from cluster.types import Entry, EntryKind, owner_of, transient_group_of
 
 TURN_BYTES_MAX = 8 * 1024 * 1024
 """Commands of this node that one turn carries out, in bytes. The last batch may exceed it."""
 DIRTY_ENTRIES_MAX = 4_096
 """Nobody saves this group. After this many entries, the machine's notes for a checkpoint are thrown away."""
+
+_BATCH = EntryKind.BATCH  # enum attribute access is slow
+_new = tuple.__new__  # makes a named tuple in a third of the time
 
 
 class TransientGroup:
@@ -33,7 +36,7 @@ class TransientGroup:
         submitted, applied: how many of this node's commands were submitted, and applied.
         time: of the group. Its queues go by this time.
         dirty: there is something to do in a turn.
-        entries: index -> data of the entry, for all entries of this turn and all that have a live message.
+        entries: by index, all entries of this turn and all that have a live message.
     """
 
     leads = True
@@ -46,7 +49,7 @@ class TransientGroup:
         self.submitted = self.applied = 0
         self.machine = machine
         self.dirty = False
-        self.entries: dict[int, bytes] = {}
+        self.entries: dict[int, Entry] = {}
         self._origins = Origins()
         self._index = self._cleaned_index = 0
         self._fresh: list[int] = []  # entries that were applied in this turn
@@ -139,7 +142,7 @@ class TransientGroup:
     def _apply(self, node: int, data: bytes, offset: int, ts: int) -> list[Any]:
         self._index += 1
         # Keep the data even if no message outlives the batch: its effects may still deliver what is gone at its end.
-        self.entries[self._index] = data
+        self.entries[self._index] = _new(Entry, (self._index, 0, _BATCH, ts, data))
         self._fresh.append(self._index)
         return self.machine.apply(Meta(self._index, ts, node), data, offset)
 

@@ -47,13 +47,6 @@ class UnackedWindow:
         """The first tag that is not acknowledged; the next one if there is none."""
         return self._runs[self._head][0] if self.count else self.next_tag
 
-    def oldest_tags(self, runs_max: int) -> dict[int, int]:
-        """The first tag that each consumer has not acknowledged, as far as it is in the first `runs_max` runs."""
-        oldest: dict[int, int] = {}
-        for first_tag, _, consumer, _ in self._runs[self._head : self._head + runs_max]:
-            oldest.setdefault(consumer, first_tag)
-        return oldest
-
     def consumers(self) -> set[int]:
         """Those with a delivery that is not acknowledged."""
         return {consumer for _, _, consumer, _ in self._runs[self._head :]}

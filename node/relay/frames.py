@@ -11,9 +11,10 @@ from cluster.replication.hollow import MARK
 from cluster.replication.outbox import Item
 from cluster.replication.relay import ReadEntry
 from node.broker.queues import commands
+from node.broker.queues.commands.due_time import due_ms
 from node.message import codec
 from node.relay import effect_codec, payload
-from node.relay.payload import Span
+from node.relay.payload import Excerpt, Span
 from node.relay.record_cache import RecordCache
 
 DATA_BYTES_MAX = 1 << 20
@@ -33,7 +34,7 @@ class FrameCodec:
 
     def pack(self, group: int, items: list[Item], read: ReadEntry | None) -> bytes:
         numbers, slices, blobs = effect_codec.encode(items)
-        excerpts: Iterable[tuple[Span, memoryview]] = ()
+        excerpts: Iterable[Excerpt] = ()
         if slices and read is not None:
             # The consumers of a fanout get the same messages.
             excerpts = read_excerpts(read, group, dict.fromkeys([Span._make(piece[:4]) for piece in slices]))
@@ -54,34 +55,35 @@ class FrameCodec:
         return effects
 
 
-def read_excerpts(read: ReadEntry, group: int, spans: Iterable[Span]) -> Iterator[tuple[Span, memoryview]]:
+def read_excerpts(read: ReadEntry, group: int, spans: Iterable[Span]) -> Iterator[Excerpt]:
     """The records of the first spans, up to `DATA_BYTES_MAX` or an entry that is being repaired."""
     size = 0
     for span in spans:
         try:
-            data = read(group, span.index)
+            _, _, _, ts, data = read(group, span.index)
         except RepairPending:
             return
         except KeyError:
-            yield span, memoryview(b"")
+            yield span, memoryview(b""), 0
             continue
         if data[:3] == MARK:
-            for part, records in _hollow_excerpts(data, span):
-                yield part, records
-                size += len(records)
+            for excerpt in _hollow_excerpts(data, ts, span):
+                yield excerpt
+                size += len(excerpt[1])
         else:
             start = codec.skip(data, commands.enqueue_layout(data, span.command_offset)[0], span.first_record)
             end = codec.skip(data, start, span.count)
-            yield span, memoryview(data)[start:end]
+            yield span, memoryview(data)[start:end], due_ms(data, span.command_offset, span.first_record, ts)
             size += end - start
         if size >= DATA_BYTES_MAX:
             return
 
 
-def _hollow_excerpts(data: bytes, span: Span) -> Iterator[tuple[Span, memoryview]]:
+def _hollow_excerpts(data: bytes, ts: int, span: Span) -> Iterator[Excerpt]:
     """A late request may name dead messages beside live ones. The gateway drops all that are reported as gone."""
     for first, found in commands.find_all(data, *span[1:]):
         yield (
             span._replace(first_record=first, count=found.messages),
             memoryview(found.data and found.records),
+            due_ms(*found[:3], ts) if found.data else 0,
         )

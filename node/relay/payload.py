@@ -3,17 +3,20 @@
 count u32, numbers u64 ...
 for each excerpt: index u64, command offset u32, first record u32, count u32, bytes u32, its records
 
-An excerpt of index 0 is a blob: the bytes of a reply.
+An excerpt of index 0 is a blob: the bytes of a reply. If its command offset is `_TIMES`, it is the last one, and has a
+u64 for each excerpt: when its messages were due. Release 0.5 does not send it, and takes it for an unused blob.
 """
 
 import struct
 from collections.abc import Iterable, Sequence
+from itertools import chain, repeat
 from typing import NamedTuple
 
 from node.message import codec
 
 _COUNT = struct.Struct(">I")
 _EXCERPT = struct.Struct(">QIIII")
+_TIMES = 1
 
 
 class Span(NamedTuple):
@@ -25,38 +28,48 @@ class Span(NamedTuple):
     count: int  # type: ignore[assignment]  # as above
 
 
-def pack(
-    numbers: Sequence[int], excerpts: Iterable[tuple[Span, memoryview]] = (), blobs: Iterable[bytes] = ()
-) -> bytes:
-    """An excerpt without records says that its entry is gone."""
+Excerpt = tuple[Span, memoryview, int]
+"""The records of a span, and when they were due; 0: not known. Without records it says that its entry is gone."""
+
+
+def pack(numbers: Sequence[int], excerpts: Iterable[Excerpt] = (), blobs: Iterable[bytes] = ()) -> bytes:
     parts: list[bytes | memoryview] = [struct.pack(f">I{len(numbers)}Q", len(numbers), *numbers)]
-    for span, records in excerpts:
+    times: list[int] = []
+    for span, records, due_ms in excerpts:
         parts += (_EXCERPT.pack(*span, len(records)), records)
+        times += (due_ms,)
     for blob in blobs:
         parts += (_EXCERPT.pack(0, 0, 0, 0, len(blob)), blob)
+    if times and any(times):
+        count = len(times)
+        parts += (struct.pack(f"{_EXCERPT.format}{count}Q", 0, _TIMES, 0, 0, 8 * count, *times),)
     return b"".join(parts)
 
 
-def unpack(payload: bytes) -> tuple[tuple[int, ...], list[tuple[Span, int]], list[bytes]]:
-    """The numbers; for each excerpt the offset of its records in the payload (0: it has none); and the blobs.
+def unpack(payload: bytes) -> tuple[tuple[int, ...], list[tuple[Span, int, int]], list[bytes]]:
+    """The numbers; the excerpts, each with the offset of its records in the payload (0: it has none); and the blobs.
 
     Raises:
         ValueError, struct.error
     """
     (count,) = _COUNT.unpack_from(payload)
     numbers = struct.unpack_from(f">{count}Q", payload, _COUNT.size)
-    excerpts, blobs = [], []
+    spans, offsets, blobs = [], list[int](), []
+    times: Iterable[int] = ()
     offset = _COUNT.size + 8 * count
     while offset < len(payload):
         index, command_offset, first, count, size = _EXCERPT.unpack_from(payload, offset)
         offset += _EXCERPT.size
         if offset + size > len(payload):
             raise ValueError("a truncated excerpt")
-        if not index:
+        if not index and command_offset == _TIMES:
+            times = struct.unpack_from(f">{size // 8}Q", payload, offset)
+        elif not index:
             blobs.append(payload[offset : offset + size])
         elif size and not codec.are_records(payload, offset, count, offset + size):
             raise ValueError("malformed messages")
         else:
-            excerpts.append((Span(index, command_offset, first, count), offset if size else 0))
+            spans.append(Span(index, command_offset, first, count))
+            offsets += (offset if size else 0,)
         offset += size
-    return numbers, excerpts, blobs
+    return numbers, list(zip(spans, offsets, chain(times, repeat(0)), strict=False)), blobs

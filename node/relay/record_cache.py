@@ -29,6 +29,7 @@ class _Excerpt:
     offset: int
     at: int
     at_offset: int
+    due_ms: int
 
 
 class RecordCache:
@@ -40,14 +41,14 @@ class RecordCache:
         self._runs: dict[RunKey, list[_Excerpt]] = {}
         self._payloads: deque[tuple[int, int, list[_Excerpt]]] = deque()  # arrival, bytes, excerpts
 
-    def add(self, group: int, payload: bytes, spans: list[tuple[Span, int]], now_ms: int) -> None:
+    def add(self, group: int, payload: bytes, spans: list[tuple[Span, int, int]], now_ms: int) -> None:
         size_bytes = len(payload) + EXCERPT_OVERHEAD_BYTES * len(spans)
         while self._payloads and self.size_bytes + size_bytes > min(self.budget_bytes, BYTES_MAX):
             self._evict()
         excerpts = []
-        for (index, command_offset, first, count), offset in spans:
+        for (index, command_offset, first, count), offset, due_ms in spans:
             excerpt = _Excerpt(
-                (group, index, command_offset), first, first + count, payload, offset, first, offset
+                (group, index, command_offset), first, first + count, payload, offset, first, offset, due_ms
             )
             insort(self._runs.setdefault(excerpt.key, []), excerpt, key=_first)
             excerpts.append(excerpt)
@@ -57,8 +58,8 @@ class RecordCache:
     def has(self, group: int, span: Span) -> bool:
         return self._find(group, span) is not None
 
-    def locate(self, group: int, span: Span) -> tuple[bytes, int] | None:
-        """Bytes that hold these records, and the offset of the first. Raises LostEntry if the leader lacks them."""
+    def locate(self, group: int, span: Span) -> tuple[bytes, int, int] | None:
+        """See `NodeInterface.relayed_records`. Raises LostEntry if the leader lacks them."""
         excerpt = self._find(group, span)
         if excerpt is None:
             return None
@@ -70,7 +71,7 @@ class RecordCache:
         if record > excerpt.at:
             excerpt.at_offset = codec.skip(excerpt.payload, excerpt.at_offset, record - excerpt.at)
             excerpt.at = record
-        return excerpt.payload, excerpt.at_offset
+        return excerpt.payload, excerpt.at_offset, excerpt.due_ms
 
     def first_part(self, group: int, span: Span) -> int:
         """Of a span that `locate` misses: after how many records lost ones begin or end. 0: that is not known."""

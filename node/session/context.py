@@ -15,6 +15,7 @@ from node.session.clients.connection import ClientConnection
 from node.session.clients.timers import Timers
 from node.session.delivery.consumer import Consumers
 from node.session.delivery.locator import Locator
+from node.session.delivery.progress import Stopwatch
 from node.session.delivery.succession import Successions
 from node.session.flow_control.backpressure import BackPressure
 from node.session.flow_control.consumer_lag import LagControl
@@ -77,7 +78,7 @@ class SessionContext:
         "channel_counts", "closes", "consumers", "counters", "dirty", "events", "firehose", "input_budget",
         "lag_control", "local_transient", "locator", "memory", "metadata_sync", "moves", "node", "options",
         "output_budget", "outputs", "pressure", "queue_creator", "readers", "requests", "router", "stalled",
-        "successions", "taps", "throttles", "tickets", "timers", "topics", "tracer", "windows",
+        "stopwatch", "successions", "taps", "throttles", "tickets", "timers", "topics", "tracer", "windows",
     )  # fmt: skip
 
     def __init__(
@@ -111,7 +112,8 @@ class SessionContext:
         self.dirty: dict[int, ClientConnection] = {}  # connections with something to send
         self.stalled: dict[int, ClientConnection] = {}  # connections whose deliveries go on in the next turn
         self.output_budget = OutputBudget(options.budget_bytes_max, self.stalled, self.outputs, self.timers)
-        self.consumers = Consumers(node, self.locator, self.output_budget, self.stalled)
+        self.stopwatch = Stopwatch(node, self.counters)
+        self.consumers = Consumers(node, self.locator, self.output_budget, self.stalled, self.stopwatch)
         self.windows = Windows(self.consumers, self.memory)
         self.successions = Successions(self.consumers, options.request_timeout_ms)
         self.moves = MovingQueues(node, self.requests, self.consumers)

@@ -12,6 +12,8 @@ from collections.abc import Container, Iterable, Mapping
 from enum import Enum, auto
 from typing import NamedTuple, Protocol
 
+from cluster.cluster_time import Clock
+from cluster.types import Entry
 from node.broker.effects import Slice
 from node.broker.metadata.machine import MetadataMachine
 from node.config.addresses import Address
@@ -33,6 +35,10 @@ class NodeInterface(Protocol):
     @property
     def lease(self) -> Lease:
         """Always the same object. `Frontend.on_lease` is called when it has become valid."""
+
+    @property
+    def clock(self) -> Clock:
+        """Always the same object, for reading only."""
 
     @property
     def node_id(self) -> int:
@@ -135,8 +141,11 @@ class NodeInterface(Protocol):
             KeyError: the entry is gone although it has live messages. This is a bug in this node.
         """
 
-    def relayed_records(self, group: int, piece: Slice) -> tuple[bytes, int]:
-        """For a shard in `relayed`: bytes that hold the records of a slice, and the offset of the first.
+    def entry_nowait(self, group: int, index: int) -> Entry:
+        """Like `entry_data`, with the time of the entry."""
+
+    def relayed_records(self, group: int, piece: Slice) -> tuple[bytes, int, int]:
+        """For a shard in `relayed`: bytes that hold the records of a slice, the offset of the first, and its `due_ms`.
 
         Raises:
             RepairPending: they are not here. Call `fetch_records`.

@@ -7,6 +7,7 @@ from urllib.parse import quote
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
+from node.session.monitoring import stats
 from tests.contract.broker import USER, VHOST, Broker
 from tests.contract.driver import Dialect
 from tests.management.api.client import Response
@@ -53,4 +54,24 @@ def test_only_amqp_1_0_has_sessions(get: Get, dialect: Dialect) -> None:
     links = [link for session in answer.json for link in session["outgoing_links"] if link["queue_name"]]
     assert [(link["queue_name"], link["delivery_count"]) for link in links] == [
         (get("consumers").json[0]["queue"]["name"], 2)
+    ]
+
+
+def test_consumer_that_acks_nothing_is_stuck_and_its_messages_are_timed(
+    broker: Broker, get: Get, dialect: Dialect, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if dialect.protocol == "mqtt" and "kept" not in str(dialect):
+        assert get("consumers").json == [], "a clean session has no queue"
+        return
+    monkeypatch.setattr(stats, "STUCK_MS", 1_000)
+    broker.client().publish()
+    broker.wait(1_100)
+    (stuck,) = get("consumers?only=stuck").json
+    assert (stuck["state_reason"], stuck["messages_unacknowledged"]) == ("no_acks", 1)
+    assert 1_100 <= stuck["oldest_unacked_ms"] < 1_500
+    overview = get("overview").json
+    assert [overview[name]["count"] for name in ("stuck_consumers", "time_in_queue", "time_at_consumer")] == [
+        1,
+        3,
+        2,
     ]

@@ -135,7 +135,7 @@ def test_its_consumer_takes_the_given_name():
     site.here.queue("in")
     site.shovel(src_consumer_name="mover")
     sessions = site.here.core.frontend.sessions()
-    assert [row["consumer_tag"] for each in sessions for row in each.consumer_rows()] == ["mover"]
+    assert [row["consumer_tag"] for each in sessions for row in each.rows("consumers")] == ["mover"]
 
 
 def test_the_count_lasts_through_a_pause():

@@ -9,6 +9,7 @@ from cluster.replication.envelope import (
     RecordsReply,
     RecordsRequest,
 )
+from cluster.types import Entry, EntryKind
 from node.broker.effects import Deliver, Slice
 from node.broker.queues import commands
 from node.relay import effect_codec, payload
@@ -28,9 +29,9 @@ MALFORMED_FRAMES = {
     "endless effects": payload.pack([7, 1 << 60]),
     "delivery without slices": payload.pack([7, 1, effect_codec.DELIVER, 1, 0, 0]),
     "slice without messages": payload.pack([7, 1, effect_codec.DELIVER, 1, 0, 1, 5, 18, 0, 0, 1, 0, 0]),
-    "too few records": payload.pack([], [(SPAN, memoryview(record(1)))]),
-    "too many records": payload.pack([], [(SPAN, memoryview(record(1) * 3))]),
-    "records cut off": payload.pack([], [(SPAN, memoryview(record(10) * 2))])[:-1],
+    "too few records": payload.pack([], [(SPAN, memoryview(record(1)), 0)]),
+    "too many records": payload.pack([], [(SPAN, memoryview(record(1) * 3), 0)]),
+    "records cut off": payload.pack([], [(SPAN, memoryview(record(10) * 2), 0)])[:-1],
 }
 
 
@@ -64,7 +65,7 @@ def test_answers_beyond_the_budget_wait_for_the_next_ticks() -> None:
     core, sizes = cluster.cores[1], []
     core.frontend.set_rooms(Room(0, 2), [])
 
-    def gone(_group: int, _index: int) -> bytes:
+    def gone(_group: int, _index: int) -> Entry:
         raise KeyError
 
     core.relay._read = gone
@@ -77,8 +78,8 @@ def test_answers_beyond_the_budget_wait_for_the_next_ticks() -> None:
     assert core.relay.cache.budget_bytes == 2
 
 
-def _entry(size_bytes: int) -> bytes:
-    return b"".join(commands.enqueue(0, b"", 1, [record(size_bytes)]))
+def _entry(size_bytes: int) -> Entry:
+    return Entry(5, 1, EntryKind.BATCH, 9, b"".join(commands.enqueue(0, b"", 1, [record(size_bytes)])))
 
 
 def test_large_message_is_not_pushed_with_its_delivery() -> None:

@@ -7,9 +7,10 @@ from collections.abc import Sequence
 from types import SimpleNamespace
 from typing import Any
 
+from cluster.cluster_time import Clock
 from cluster.interfaces import LostEntry
 from cluster.replication.state_machine import Meta
-from cluster.types import METADATA_GROUP, TRANSIENT_GROUP
+from cluster.types import METADATA_GROUP, TRANSIENT_GROUP, Entry, EntryKind
 from node.broker.effects import Probed, Reply
 from node.broker.metadata import changes
 from node.broker.metadata.effects import QueueDeleted, QueueEnd
@@ -60,6 +61,8 @@ class Loopback:
         self.machines[TRANSIENT_GROUP + NODE] = TransientQueueMachine(NODE)
         self.other_memory = TransientQueueMachine(OTHER_NODE)
         self.entries: dict[tuple[int, int], bytes] = {}
+        self.entry_times: dict[tuple[int, int], int] = {}
+        self.clock = Clock(1000)
         self.held: dict[int, None] = {}
         self.damaged: dict[
             int, type[Exception]
@@ -156,6 +159,10 @@ class Loopback:
             raise self.damaged[group] if (group, index) in self.entries else LostEntry
         return self.entries[group, index]
 
+    def entry_nowait(self, group: int, index: int) -> Entry:
+        data = self.entry_data(group, index)
+        return Entry(index, 0, EntryKind.BATCH, self.entry_times[group, index], data)
+
     def place(self, vhost: str, name: str, *, is_stream: bool = False) -> int:
         """Any shard."""
         return 1 + len(vhost + name) % SHARDS
@@ -215,7 +222,7 @@ class Loopback:
 
     def tick(self, time_ms: int) -> None:
         """Let time pass."""
-        self._now_ms += time_ms
+        self.clock.now_ms = self.clock.ts = self._now_ms = self._now_ms + time_ms
         self.frontend.tick()
         self._report_flows()
         self.frontend.lag_control.tick(self._now_ms)
@@ -233,7 +240,7 @@ class Loopback:
 
     def pass_time(self, time_ms: int) -> None:
         """Let time pass between two ticks."""
-        self._now_ms += time_ms
+        self.clock.now_ms = self.clock.ts = self._now_ms = self._now_ms + time_ms
         self.run()
 
     def writable(self, client: Client, *, is_writable: bool) -> None:
@@ -269,14 +276,15 @@ class Loopback:
                     self._apply_elsewhere(meta, data, parts)
                     continue
                 machine = self.machines.get(group, self.metadata)
-                self.entries[group, index] = data
+                self.entries[group, index], self.entry_times[group, index] = data, meta.ts
                 effects = machine.apply(meta, data, HEADER_BYTES)
                 self._dispatch_effects(group, effects)
                 self._drop_transient_queues(effects)
                 for dead in machine.take_dead():
-                    del self.entries[group, dead]
+                    del self.entries[group, dead], self.entry_times[group, dead]
                 if index not in machine.live():
                     self.entries.pop((group, index), None)
+                    self.entry_times.pop((group, index), None)
         if self.frontend.lag_control.controlled_uids:
             self._report_flows()
         return bool(groups)

@@ -26,15 +26,14 @@ class RemoteShards(Loopback):
         """Of a shard nobody here can know it."""
         return group > SHARDS and super().knows_queue(group, uid)
 
-    def relayed_records(self, group: int, piece: Slice) -> tuple[bytes, int]:
+    def relayed_records(self, group: int, piece: Slice) -> tuple[bytes, int, int]:
         if (group, piece.index) not in self.entries:
             raise LostEntry
         if (group, piece.index) not in self._fetched:
             raise RepairPending
         data = self.entries[group, piece.index]
-        return data, codec.skip(
-            data, commands.enqueue_layout(data, piece.command_offset)[0], piece.first_record
-        )
+        offset = codec.skip(data, commands.enqueue_layout(data, piece.command_offset)[0], piece.first_record)
+        return data, offset, self.entry_times[group, piece.index]
 
     def fetch_records(self, group: int, slices: Iterable[Slice]) -> None:
         self._awaited.update(dict.fromkeys([(group, piece.index) for piece in slices]))

@@ -153,7 +153,10 @@ ENDS: dict[str, End] = {
 @pytest.mark.parametrize("end", ENDS.values(), ids=ENDS.keys())
 def test_connection_leaves_nothing_when_it_ends_with(end: End) -> None:
     broker = Loopback()
-    broker.lose(ready(broker))
+    first = ready(broker)
+    first.publish("q", b"a queue keeps its latencies from its first delivery on")
+    first.send(1, m.BasicGet(queue="q"), m.BasicReject(delivery_tag=1, requeue=False))
+    broker.lose(first)
     end(broker, broker.connect().login().open())  # what is made once and kept is made here
     with nothing_left_of(*OF_CONNECTIONS):
         for _ in range(CONNECTIONS):

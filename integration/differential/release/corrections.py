@@ -37,7 +37,14 @@ CORRECTIONS: dict[str, list[Correction]] = {
             "the header of AMQP 1.0 was refused; now it is answered with that of SASL",
         ),
     ],
-    "0.5.0": [],
+    "0.5.0": [
+        Correction(
+            r"\.consumer_(capacity|utilisation)$",
+            r"^[01]\.0$",
+            r"^[01]\.\d+$",
+            "it is a share of the recent time, as in RabbitMQ, and was only 0 or 1",
+        ),
+    ],
 }
 """By the last release whose answer was wrong."""
 

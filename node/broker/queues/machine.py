@@ -361,6 +361,13 @@ class QueueMachine:
         queue = self._queues.get(uid)
         return queue.consumers.pause if queue is not None else None
 
+    def can_deliver(self, uid: int) -> bool | None:
+        """False: messages wait, and no consumer can take one. None: the queue has no consumer, or is paused."""
+        queue = self._queues.get(uid)
+        if queue is None or not queue.consumers.attached_count or queue.consumers.pause is not None:
+            return None
+        return bool(queue.consumers.with_credit) or not self.backlog(uid)[0]
+
     def sole_consumer(self, uid: int) -> tuple[int, int] | None:
         """The node and the id of a queue's exclusive or single active consumer."""
         queue = self._queues.get(uid)

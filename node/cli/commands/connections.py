@@ -1,11 +1,14 @@
 """`warren connections`, `channels` and `consumers`: list clients, and close their connections."""
 
 import argparse
+import time
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_group, add_list, complete
 from node.cli.http_client import RequestError
-from node.cli.output import print_line
+from node.cli.listing import chosen_columns, show
+from node.cli.output import Item, counted, print_line, print_note
+from node.cli.times import format_span
 
 _CONNECTIONS = {
     "CONNECTION": "name",
@@ -37,7 +40,22 @@ _CONSUMERS = {
     "ACKS": "ack_required",
     "ACTIVE": "active",
     "LAG": "stream.lag",
+    "STATE": "shown.state",
+    "CLIENT": "client_name",
+    "UNACKED": "messages_unacknowledged",
+    "OLDEST": "shown.oldest",
+    "ACK/S": "ack_rate",
+    "WAIT P50": "shown.p50_ms",
+    "WAIT P99": "shown.p99_ms",
 }
+_QUEUE_FIELDS = "vhost,name,state,messages_ready,head_message_timestamp,time_in_queue"
+_REASONS = {
+    "no_acks": "has acknowledged nothing for {}",
+    "requeues_all": "has requeued every message for {}",
+    "not_reading": "does not read its socket, and has made no progress for {}",
+    "blocked": "is blocked as a publisher, so no ack of it has been read for {}",
+}
+NOTES_MAX = 5
 
 
 def add_connections(commands: Commands) -> None:
@@ -59,7 +77,62 @@ def add_connections(commands: Commands) -> None:
     complete(close.add_argument("--user", metavar="NAME", help="close all connections of this user"), "users")
     close.add_argument("--reason", metavar="TEXT", help="reason that the clients get")
     add_list(commands, "channels", _CHANNELS, "list the channels of all connections", "warren channels")
-    add_list(commands, "consumers", _CONSUMERS, "list the consumers of all queues", "warren consumers")
+    text = "list the consumers of all queues, the stuck ones first, and how long messages wait"
+    consumers = add_list(commands, "consumers", _list_consumers, text, "warren consumers")
+    consumers.add_argument(
+        "--state", choices=("stuck", "slow", "healthy", "idle"), help="only those in this state"
+    )
+
+
+def _list_consumers(api: ApiClient, options: argparse.Namespace) -> None:
+    query = {"only": options.state} if options.state else {}
+    if options.columns:
+        query["columns"] = ",".join(chosen_columns(options, {}).values())
+    consumers = sorted(api.get("consumers", **query), key=lambda each: each.get("state") != "stuck")
+    if options.json or options.columns or not consumers:
+        show(options, consumers, _CONSUMERS, of="consumers")
+        return
+    queues = {(each["vhost"], each["name"]): each for each in api.get("queues", columns=_QUEUE_FIELDS)}
+
+    def queue_of(consumer: Item) -> Item:
+        return queues.get((consumer["queue"]["vhost"], consumer["queue"]["name"])) or {}
+
+    show(options, consumers, _CONSUMERS, of="consumers", derived=lambda each: _derived(each, queue_of(each)))
+    stuck = [each for each in consumers if each.get("state") == "stuck"]
+    for each in sorted(stuck, key=lambda each: -each["without_progress_ms"])[:NOTES_MAX]:
+        print_note(_stuck_text(each, queue_of(each)))
+    if len(stuck) > NOTES_MAX:
+        print_note(f"{len(stuck):,} consumers are stuck in all")
+
+
+def _derived(consumer: Item, queue: Item) -> Item:
+    state, wait = consumer.get("state"), queue.get("time_in_queue") or {}
+    if state == "idle" and queue.get("state") == "paused":
+        state = "paused"
+    elif state == "idle" and consumer.get("activity_status") == "waiting":
+        state = "waiting"
+    shown = {name: _duration(wait.get(name)) for name in ("p50_ms", "p99_ms")}
+    shown["oldest"] = _duration(consumer.get("oldest_unacked_ms"))
+    return {"shown": shown | {"state": "STUCK" if state == "stuck" else state}}
+
+
+def _stuck_text(consumer: Item, queue: Item) -> str:
+    reason = _REASONS.get(consumer["state_reason"], "has made no progress for {}")
+    text = (
+        f"stuck: {consumer['client_name'] or 'the client'} at {consumer['client_address']} holds "
+        f"{counted(consumer['messages_unacknowledged'], 'message')} of queue {consumer['queue']['name']}, and "
+        f"{reason.format(_duration(consumer['without_progress_ms']))}"
+    )
+    if oldest_s := queue.get("head_message_timestamp"):
+        waited = format_span(max(int(time.time()) - oldest_s, 0))
+        text += f"; ready in the queue: {queue['messages_ready']:,}, the oldest for {waited}"
+    return text
+
+
+def _duration(ms: float | None) -> str | None:
+    if ms is None:
+        return None
+    return f"{ms:.0f} ms" if ms < 2_000 else format_span(round(ms / 1000))
 
 
 def _close(api: ApiClient, options: argparse.Namespace) -> None:

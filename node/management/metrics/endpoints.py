@@ -15,7 +15,7 @@ from node.broker.queues.machine import QueueMachine
 from node.management.api.request import ManagedNode
 from node.management.health import own_processes
 from node.management.interfaces import StatusSource
-from node.management.metrics import links, queues, rabbitmq, streams
+from node.management.metrics import deliveries, links, queues, rabbitmq, streams
 from node.management.metrics.core import of_status
 from node.management.metrics.exposition import Parts, render
 from node.management.metrics.processes import merge
@@ -112,12 +112,15 @@ class Scrapes:
         if managed.links is not None:
             yield render("warren_", links.totals(managed.links))
         yield render("warren_", await streams.totals(core))
+        yield render("warren_", await deliveries.totals(core))
         await yield_if_due()  # the next step reads /proc, which takes a while
         yield render(PREFIX, rabbitmq.of_node(core, managed.stats.local.describe()))
         yield render("", rabbitmq.of_peers(status))
         yield render(PREFIX, rabbitmq.of_queues(await count(led_queues(core)), is_aggregated=is_aggregated))
         if not is_aggregated:
             yield queues.lines(core, PREFIX, queues.RABBITMQ, vhosts)
+            yield deliveries.capacities(core, managed.stats.local.samples, PREFIX, vhosts)
+            yield deliveries.of_queues(core, vhosts)
 
     async def _of_families(self, families: Iterable[str], vhosts: Vhosts) -> AsyncIterator[Parts]:
         if self._managed is not None:
@@ -125,6 +128,9 @@ class Scrapes:
             columns = dict.fromkeys([each for family in families for each in queues.DETAILED.get(family, ())])
             yield render(PREFIX, rabbitmq.identity(self._source.status(), "detailed"))
             yield queues.lines(self._managed.core, f"{PREFIX}detailed_", columns, vhosts)
+            if "queue_metrics" in families:
+                samples = self._managed.stats.local.samples
+                yield deliveries.capacities(self._managed.core, samples, f"{PREFIX}detailed_", vhosts)
 
     async def _of_queues_and_links(self, vhosts: Vhosts) -> AsyncIterator[Parts]:
         if self._managed is None:
@@ -135,6 +141,7 @@ class Scrapes:
             yield section
         yield queues.lines(core, "warren_", queues.HISTORY, vhosts, QueueMachine.history_summary)
         yield queues.lines(core, "warren_", queues.ORDERED, vhosts, QueueMachine.order)
+        yield deliveries.of_queues(core, vhosts)
         for section in [] if manager is None else links.sections(manager, vhosts):
             yield section
 

@@ -17,7 +17,7 @@ _SUMMED: Final = (
     "warren_memory_blocks", "warren_unfinished_message_bytes", "warren_unread_bytes", "warren_connections_waiting",
     "warren_shards_held", "warren_relay_cache_bytes",
     "warren_links", "warren_links_stalled", "warren_links_lag_messages",
-    "warren_streams_messages", "warren_streams_bytes",
+    "warren_streams_messages", "warren_streams_bytes", "warren_queues_consumers_stuck", "warren_queue_consumers_stuck",
     "warren_mqtt_connections", "warren_mqtt_sessions", "warren_mqtt_subscriptions", "warren_mqtt_backlog_bytes",
     "warren_mqtt_retained_messages", "warren_mqtt_retained_bytes",
     "warren_shards_led", "rabbitmq_connections", "rabbitmq_channels", "rabbitmq_consumers",
@@ -30,7 +30,8 @@ _HIGHEST: Final = (
     "warren_raft_log_bytes", "warren_replica_lag_entries", "rabbitmq_alarms_memory_used_watermark",
     "rabbitmq_alarms_free_disk_space_watermark", "rabbitmq_alarms_file_descriptor_limit",
     "rabbitmq_raft_entry_commit_latency_seconds", "rabbitmq_raft_commit_latency_seconds",
-    "warren_streams_max_lag_messages",
+    "warren_streams_max_lag_messages", "warren_queues_oldest_unacked_age_seconds",
+    "warren_queue_oldest_unacked_age_seconds",
 )  # fmt: skip
 COMBINE: Final[Mapping[str, Callable[[float, float], float]]] = {
     **dict.fromkeys(_SUMMED, add),

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from node.management.partial_results import require_shards
 from node.management.queries import ROWS_MAX, Queries
+from node.management.stats.deliveries import add_latencies
 from node.management.stats.local import (
     CLOSED,
     CloseConnection,
@@ -44,12 +45,15 @@ class ClusterTraffic:
         open: the numbers of connections and channels.
         held: ready, unacked and consumers of each exclusive queue, by uid.
         grown: the growth of those among them that have any; see `Samples.growth`.
+        capacities: of those among them that have one; see `read_capacity`.
     """
 
     def __init__(self) -> None:
         self.open: dict[str, int] = {"connections": 0, "channels": 0}
         self.held: dict[int, tuple[int, int, int]] = {}
         self.grown: dict[int, int] = {}
+        self.capacities: dict[int, float] = {}
+        self._latencies: dict[int, list[Sequence[int]]] = {}  # by uid, of each node that has any
         self._counted: dict[tuple[str, Any], list[Counted]] = {}  # by each node that has counted something
 
     def merge(self, rows: list[Any]) -> None:
@@ -60,6 +64,10 @@ class ClusterTraffic:
                 self.held[name] = value
             elif kind == "grown":
                 self.grown[name] = value
+            elif kind == "capacity":
+                self.capacities[name] = value
+            elif kind == "latencies":
+                self._latencies.setdefault(name, []).append(value)
             else:
                 self._counted.setdefault(key_of(kind, name), []).append(value)
 
@@ -69,6 +77,10 @@ class ClusterTraffic:
 
     def queue(self, uid: int) -> Counted:
         return add(self._counted.get(("queue", uid), []))
+
+    def latencies(self, uid: int) -> Sequence[int] | None:
+        """The recent ones of a queue, if it has any."""
+        return add_latencies(self._latencies[uid]) if uid in self._latencies else None
 
     def growth(self, key: Key) -> dict[str, float]:
         """How fast the numbers of messages change in an exclusive queue, or in those of a vhost."""

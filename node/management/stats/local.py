@@ -3,19 +3,23 @@
 from bisect import insort
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Final
 
 from cluster.roster import node_name_of
 from cluster.types import Query, transient_group_of
+from node.config.addresses import Address
 from node.core import NodeCore
 from node.management.name_search import is_found
 from node.management.queries import Queries, read_row
-from node.management.stats import replicas
+from node.management.stats import deliveries, replicas
+from node.management.stats.capacity import read_capacity
 from node.management.stats.history import History
 from node.management.stats.message_stats import churn_rates
 from node.management.stats.time_series import PROCESS, Key, Samples, key_of
 from node.management.stats.totals import own_totals
 from node.session.clients.client import ClientSession, Kind, Row
+from node.session.delivery.consumer import ClientConsumer
 from node.system.log_buffer import LogBuffer, LogQuery
 
 CLOSED: Final = "Closed via management plugin"
@@ -25,11 +29,21 @@ CONNECTION_NAMES: Final = ("user_provided_name", "client_id", "protocol", "user"
 
 
 class Clients(Query, about="clients"):
-    """Optionally only those of one `connection`, or the consumers of one `queue`: a vhost and a name."""
+    """Optionally only those of one `connection`, or the consumers of one `queue`: a vhost and a name.
+
+    With a `choice` of consumers, the first row has two counts; see `deliveries.choose`. Older releases ignore it.
+    """
 
     kind: Kind
     connection: str | None = None
     queue: Sequence[str] | None = None
+    choice: Sequence[Any] | None = None
+
+
+class DeliverySummary(Query, about="deliveries"):
+    """See `deliveries.summarize`."""
+
+    choice: Sequence[Any]
 
 
 class SessionsOf(Query, about="sessions of a connection"):
@@ -132,6 +146,7 @@ class LocalStats:
 
     def serve(self, queries: Queries) -> None:
         queries.serve(Clients, self._clients)
+        queries.serve(DeliverySummary, partial(self._of_choice, deliveries.summarize))
         queries.serve(SessionsOf, self._sessions_of)
         queries.serve(ClientsOfQueues, self._clients_of_queues)
         queries.serve(FirstConnections, self._first_connections)
@@ -165,7 +180,19 @@ class LocalStats:
             for index, changes in self.samples.changes(key_of(kind, name), query.times):
                 yield [number, index, changes]
 
+    def _of_choice(
+        self, read: Callable[..., Iterator[Any]], query: Clients | DeliverySummary
+    ) -> Iterator[Any]:
+        return read(self.core, read_row(deliveries.Choice, query.choice), self.name_of, self._consumer_row)
+
+    def _consumer_row(self, session: ClientSession, consumer: ClientConsumer) -> Row | None:
+        socket = self.socket_of(session.conn) if consumer.writer is not None else None
+        return socket and self._complete("consumers", session.consumer_row(consumer), socket)
+
     def _clients(self, query: Clients) -> Iterator[Row | None]:
+        if query.choice is not None:
+            yield from self._of_choice(deliveries.choose, query)
+            return
         kind, connection = query.kind, query.connection
         queue = None if query.queue is None else {"vhost": query.queue[0], "name": query.queue[1]}
         for session in self.core.frontend.sessions():
@@ -250,7 +277,15 @@ class LocalStats:
             }
         number = row.pop("channel_number")
         details = {"name": f"{name} ({number})", "number": number, "connection_name": name, **peer}
-        return {**row, "channel_details": {**details, **self._origin, "user": row.pop("user")}}
+        user, progress = row.pop("user"), row.pop("progress")
+        address = str(Address(peer["peer_host"], peer["peer_port"]))
+        return {
+            **row,
+            "user": user,
+            "channel_details": {**details, **self._origin, "user": user},
+            "client_address": address,
+            **progress,
+        }
 
     def _traffic(self, query: Traffic) -> Iterator[Any]:
         counters, now_ms = self.core.frontend.counters, self.core.now_ms()
@@ -265,10 +300,16 @@ class LocalStats:
             for key, traffic in list(by_key.items()):
                 counted = traffic.counted(now_ms)
                 yield [kind, key, counted] if counted else None
+        timed = counters.queue_latencies
+        for uid in list(timed) if query.queues is None else query.queues:
+            recent = timed[uid].recent(frontend.context.stopwatch.now_ms()) if uid in timed else None
+            yield recent and ["latencies", uid, recent]
         # The other nodes know of the exclusive queues of this one, but not what is in them.
         machine = self.core.queues[transient_group_of(self.core.node_id)]
         for uid in list(machine.queue_uids()):
             yield ["held", uid, machine.counts(uid)]
+            if (capacity := read_capacity(self.samples, machine, uid)) is not None:
+                yield ["capacity", uid, capacity]
             if growth := replicas.read_growth(self.samples, machine, uid, "exclusive queue"):
                 yield ["grown", uid, growth]
             yield from self._growth(("exclusive queue", uid))

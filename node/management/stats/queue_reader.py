@@ -75,7 +75,11 @@ class QueueReader:
         if (machine := self._machines.get(group)) is not None:
             found = read_queue_stats(self._core, self._stats.local.samples, machine, group, uid)
         elif owner_of(group):
-            found = QueueStats(*self.traffic.held.get(uid, (0, 0, 0)), size_bytes=None)
+            found = QueueStats(
+                *self.traffic.held.get(uid, (0, 0, 0)),
+                size_bytes=None,
+                capacity=self.traffic.capacities.get(uid),
+            )
         else:
             return None if group in self.unreachable else self._loaded.get(uid, IDLE)
         if not owner_of(group):

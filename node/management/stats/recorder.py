@@ -10,6 +10,7 @@ from typing import Final
 
 from cluster.types import owner_of
 from node.core import NodeCore
+from node.management.stats.capacity import look_forever
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.history import STEP_S, History, Row
 from node.management.stats.local import HistoryRows, LocalStats, OwnTotals
@@ -27,6 +28,7 @@ async def record(core: NodeCore, stats: ClusterStats, update_copied: Callable[[]
     """Sample the cluster's totals, and each queue, exchange and vhost, until cancelled."""
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(sample_forever(core, stats.local))
+        tasks.create_task(look_forever(core, stats.local.samples))
         await _record_totals(stats, update_copied)
 
 

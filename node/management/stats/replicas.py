@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple
 from node.broker.queues.machine import QueueMachine
 from node.core import NodeCore
 from node.management.queries import Queries
+from node.management.stats.capacity import read_capacity
 from node.management.stats.shard_queries import ShardQuery
 from node.management.stats.streams import read_cursors, read_readers, read_stream
 from node.management.stats.time_series import LENGTHS, Samples, key_of
@@ -29,6 +30,7 @@ class QueueStats(NamedTuple):
         stream: see `StreamStats`.
         retained: see `HistorySummary`.
         order: see `OrderSummary`.
+        capacity: see `read_capacity`.
     """
 
     ready: int = 0
@@ -46,6 +48,7 @@ class QueueStats(NamedTuple):
     stream: Sequence[int] | None = None
     retained: Sequence[Any] | None = None
     order: Sequence[Any] | None = None
+    capacity: float | None = None
 
 
 IDLE: Final = QueueStats()
@@ -68,6 +71,7 @@ def read_queue_stats(
         read_stream(machine, uid),
         machine.history_summary(uid),
         machine.order(uid),
+        read_capacity(samples, machine, uid),
     )
 
 

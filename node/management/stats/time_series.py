@@ -91,10 +91,14 @@ class Samples:
     """All series of a node. What has never been anything but zero has none.
 
     A round of sampling is `begin`, `record` for all that exists, and `end`.
+
+    Attributes:
+        capacities: by uid, the moving averages of capacity.py.
     """
 
     def __init__(self, budget_bytes: int = BUDGET_BYTES) -> None:
         self._budget_bytes = budget_bytes
+        self.capacities: dict[int, float] = {}
         self._series: dict[Key, TimeSeries] = {}
         self._now_s = 0  # of the round that runs
         self._complete_s = (0, 0)  # of the last two rounds that have ended

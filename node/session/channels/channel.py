@@ -41,6 +41,7 @@ from node.session.delivery.client_credit import ClientCredit
 from node.session.delivery.consumer import ClientConsumer
 from node.session.delivery.getter import Getter
 from node.session.delivery.link_consumer import LinkConsumer
+from node.session.delivery.progress import SENT_MS
 from node.session.delivery.shared_prefetch import SharedPrefetch
 from node.session.delivery.stream_reader import with_offsets
 from node.session.flow_control import charges
@@ -130,9 +131,11 @@ class ClientChannel(Sequencer[ChannelEvent]):
         """The largest content header that the client takes. 0: any."""
         return 0
 
-    def held_since_ms(self) -> dict[int, int]:
-        """When the oldest unsettled delivery of each holder was sent, if the protocol keeps track of that."""
-        return {}
+    @property
+    def held_since_ms(self) -> int | None:
+        """When its oldest unsettled delivery was sent."""
+        marks = [holder.progress.marks for holder in self.holders.values()]
+        return min([each[0][SENT_MS] for each in marks if each], default=None)
 
     def write_packed(self, consumer: ClientConsumer, count: int, packed: bytes) -> None:
         """See `DeliveryWriter`. Only a protocol with consumers that use no acks needs it."""

@@ -153,7 +153,7 @@ def _register(
     )
     traffic = (channel.traffic, of_queue, session.traffic)
     holder = channel.holders[consumer.id] = Holder(
-        group, name, traffic, options, is_single_active=is_single_active
+        group, name, traffic, options, consumer.progress, is_single_active=is_single_active
     )
     session.context.consumers.by_id[consumer.id] = consumer
     session.context.windows.add(consumer)
@@ -345,7 +345,9 @@ def _getter_of(channel: ClientChannel, record: QueueRecord) -> Getter:
         session.context.consumers, record.group, record.uid, channel.id
     )
     traffic = (channel.traffic, session.context.counters.queue(record.uid), session.traffic)
-    channel.holders[getter.id] = Holder(record.group, name, traffic, ConsumerOptions({}), getter)
+    channel.holders[getter.id] = Holder(
+        record.group, name, traffic, ConsumerOptions({}), getter.progress, getter
+    )
     return getter
 
 

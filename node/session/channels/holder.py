@@ -6,6 +6,7 @@ from node.broker.metadata.records import BindingRecord
 from node.message.field_types import Table
 from node.session.delivery.filtered_reader import RecordFilter
 from node.session.delivery.getter import Getter
+from node.session.delivery.progress import Progress
 from node.session.monitoring.counters import Traffic
 
 
@@ -29,13 +30,14 @@ class ConsumerOptions(NamedTuple):
 class Holder(NamedTuple):
     """A consumer, or the `getter` of one queue: unacked messages are held under its id.
 
-    `traffic` has the counters of the channel, the queue and the vhost.
+    `traffic` has the counters of the channel, the queue and the vhost. `progress` outlives a cancelled consumer.
     """
 
     group: int
     queue: str
     traffic: tuple[Traffic, Traffic, Traffic]
     options: ConsumerOptions
+    progress: Progress
     getter: Getter | None = None
     is_single_active: bool = False
 

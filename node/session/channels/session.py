@@ -24,6 +24,7 @@ from node.session.channels.channel import ClientChannel
 from node.session.clients import client_events
 from node.session.clients.client import ClientSession, Row
 from node.session.context import SessionContext
+from node.session.delivery.consumer import ClientConsumer
 from node.session.flow_control import charges
 from node.session.flow_control.accounting import RUN_BYTES
 from node.session.monitoring.stats import consumer_row
@@ -183,21 +184,15 @@ class SessionWithChannels(ClientSession, Generic[Channel]):
         for channel in self.channels.values():
             yield from channel.read_rights()
 
-    def consumer_rows(self) -> Iterator[Row]:
-        """Channels and consumers may come and go between two rows."""
+    def consumers(self) -> Iterator[ClientConsumer]:
         for channel in list(self.channels.values()):
-            since_ms = channel.held_since_ms()
-            for tag, consumer in list(channel.consumers.items()):
-                if channel.consumers.get(tag) is consumer:
-                    holder = channel.holders[consumer.id]
-                    yield consumer_row(
-                        self,
-                        consumer,
-                        holder.queue,
-                        holder.options,
-                        channel_number=channel.wire.number,
-                        held_since_ms=since_ms.get(consumer.id),
-                    )
+            yield from list(channel.consumers.values())
+
+    def consumer_row(self, consumer: ClientConsumer) -> Row:
+        channel = consumer.writer
+        assert isinstance(channel, ClientChannel)
+        holder = channel.holders[consumer.id]
+        return consumer_row(self, consumer, holder.queue, holder.options, channel_number=channel.wire.number)
 
     # The end
 

@@ -34,6 +34,7 @@ def ack(channel: Settler, deliveries: Deliveries) -> None:
         consumer = consumers.by_id.get(consumer_id)
         if consumer is None:
             consumers.ack_batcher.add(holder.group, consumer_id, first_id, last_id)
+            holder.progress.settled(first_id, last_id)
             if holder.getter is not None:
                 holder.getter.unacked -= count
         elif consumer.batch_ack(first_id, last_id):
@@ -71,6 +72,8 @@ def release(channel: Settler, deliveries: Deliveries, outcome: Disposition) -> N
     for consumer_id, first_id, last_id in deliveries:
         count = last_id - first_id + 1
         holder = channel.holders.get(consumer_id)
+        if holder is not None:
+            holder.progress.settled(first_id, last_id, is_returned=is_returned)
         if outcome is Disposition.ACK and holder is not None:
             for traffic in holder.traffic:
                 traffic.ack += count

@@ -19,6 +19,7 @@ from node.session.access.remote_grant import RemoteGrant
 from node.session.access.token_scopes import Grant, Identity
 from node.session.clients.connection import ClientConnection
 from node.session.context import SessionContext
+from node.session.delivery.consumer import ClientConsumer
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
 from node.session.interfaces import NO_SOCKET, Fault, LoginRefused, RequestRefused
 from node.session.pending_requests import Waiter
@@ -151,7 +152,12 @@ class ClientSession(ClientConnection):
         return ()
 
     @abstractmethod
-    def consumer_rows(self) -> Iterable[Row]: ...
+    def consumers(self) -> Iterable[ClientConsumer]:
+        """They may come and go between two items."""
+
+    @abstractmethod
+    def consumer_row(self, consumer: ClientConsumer) -> Row:
+        """Stats for the API, of one of its consumers that has a writer."""
 
     def session_rows(self) -> "Iterable[Row]":
         """Stats for the API: its sessions with their links, in a protocol that has such."""
@@ -181,7 +187,9 @@ class ClientSession(ClientConnection):
         """Stats for the API: one row for the connection, or one for each of its channels or consumers."""
         if kind == "connections":
             return [self._connection_row() | self.connection_details()]
-        return self.channel_rows() if kind == "channels" else self.consumer_rows()
+        if kind == "channels":
+            return self.channel_rows()
+        return (self.consumer_row(each) for each in self.consumers() if each.writer is not None)
 
     def _connection_row(self) -> Row:
         handshake = self.handshake

@@ -23,6 +23,7 @@ from node.errors import InternalError
 from node.session.clients.connection import ClientConnection, Flushable
 from node.session.delivery.ack_batcher import AckBatcher
 from node.session.delivery.locator import Locator
+from node.session.delivery.progress import Progress, Stopwatch
 from node.session.delivery.read_ahead import AckRate, ReadAheadBuffer
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX, OutputBudget
 from node.session.interfaces import NodeInterface
@@ -127,7 +128,8 @@ class Consumers:
     """
 
     __slots__ = (
-        "ack_batcher", "awaiting", "by_id", "fed", "getters", "locator", "node", "output_budget", "stalled", "waiting",
+        "ack_batcher", "awaiting", "by_id", "fed", "getters", "locator", "node", "output_budget", "stalled",
+        "stopwatch", "waiting",
     )  # fmt: skip
 
     def __init__(
@@ -136,11 +138,13 @@ class Consumers:
         locator: Locator,
         output_budget: OutputBudget,
         stalled: dict[int, ClientConnection],
+        stopwatch: Stopwatch,
     ) -> None:
         self.node = node
         self.locator = locator
         self.output_budget = output_budget
         self.stalled = stalled
+        self.stopwatch = stopwatch
         self.by_id: dict[int, ClientConsumer] = {}
         self.ack_batcher = AckBatcher()
         self.awaiting: dict[int, Flushable] = {}
@@ -201,8 +205,8 @@ class ClientConsumer:
 
     __slots__ = (
         "_ack_rate", "_batched_acks", "_consumers", "_depth", "_large_id", "_low_water", "_rewinds", "_runs",
-        "_settled_count", "cap", "group", "head", "id", "is_ordered", "no_ack", "prefetch", "read_ahead", "state",
-        "tag", "uid", "unacked", "window", "writer",
+        "_settled_count", "cap", "group", "head", "id", "is_ordered", "no_ack", "prefetch", "progress",
+        "read_ahead", "state", "tag", "uid", "unacked", "window", "writer",
     )  # fmt: skip
 
     reads_stream: ClassVar[bool] = False
@@ -238,6 +242,7 @@ class ClientConsumer:
         self.unacked = 0
         self.is_ordered = False
         self.read_ahead = ReadAheadBuffer()
+        self.progress = Progress(consumers.stopwatch)
         self._depth = 0  # of the read-ahead, as last submitted to the group
         self._low_water = 0  # when the buffer has fallen to so many messages, the group must refill it
         self._batched_acks = 0  # number of acks that may still be batched
@@ -314,13 +319,13 @@ class ClientConsumer:
             credit = min(credit, limit.credit, count_max)
         elif self.reads_stream:
             credit = min(credit, count_max)
-        has_sent = False
+        consumers, has_sent, now_ms = self._consumers, False, 0
         while credit > 0 and buffer.count and session.budget_bytes > 0 and session.writable:
-            piece = buffer.take(credit if credit < portion else portion)
+            piece, held = buffer.take(credit if credit < portion else portion), self.unacked
             try:
                 writer.write(self, piece)
             except LostEntry:  # settle these messages, so that those behind them go on
-                self._consumers.node.submit(self.group, commands.settle(self.id, [piece.ids]))
+                consumers.node.submit(self.group, commands.settle(self.id, [piece.ids]))
                 continue
             except PartlyLost as lost:
                 for part in reversed(lost.parts):
@@ -328,8 +333,8 @@ class ClientConsumer:
                 continue
             except RepairPending:
                 buffer.put_back(piece)
-                self._consumers.awaiting[self.id] = self
-                self._consumers.node.fetch_records(self.group, buffer.peek(max(credit, FETCH_COUNT_MIN)))
+                consumers.awaiting[self.id] = self
+                consumers.node.fetch_records(self.group, buffer.peek(max(credit, FETCH_COUNT_MIN)))
                 credit = 0
                 break
             count = piece.count
@@ -340,6 +345,8 @@ class ClientConsumer:
                 self.ack(*piece.ids)
             elif limit is not None:
                 limit.sent(self.id, count)
+            now_ms = now_ms or consumers.stopwatch.now_ms()
+            self.progress.sent(self.uid, piece, self.unacked - held, consumers.locator.due_ms, now_ms)
         if credit > 0 and buffer.count:
             self._stall(session)
         elif session.stalled:
@@ -385,6 +392,8 @@ class ClientConsumer:
         ):
             return False
         writer.write_packed(self, count, packed)
+        clock = self._consumers.stopwatch.clock
+        self.progress.sent(self.uid, (0, 0, 0, count, 0, False, 0), 0, clock.ts, clock.now_ms)  # type: ignore[arg-type]  # a plain tuple is faster
         return True
 
     # From the client to the group
@@ -402,6 +411,8 @@ class ClientConsumer:
         """
         count = last_id - first_id + 1
         self._consumers.ack_batcher.add(self.group, self.id, first_id, last_id)
+        if self.progress.marks:
+            self.progress.settled(first_id, last_id)
         self.unacked -= count
         self._settled_count += count
         if self.is_ordered:
@@ -427,7 +438,7 @@ class ClientConsumer:
     def settled(self, count: int, *, is_returned: bool) -> None:
         """Record that the client no longer holds `count` messages. The caller has submitted that to the group.
 
-        `is_returned`: they must be delivered again.
+        The caller also tells `progress`, which needs their ids. `is_returned`: they must be delivered again.
         """
         self.unacked -= count
         self._settled_count += count

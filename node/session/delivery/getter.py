@@ -8,6 +8,7 @@ from node.broker.effects import GetResult
 from node.broker.queues import commands
 from node.broker.version import Behaviour
 from node.session.delivery.consumer import Consumers
+from node.session.delivery.progress import Progress
 from node.session.delivery.read_ahead import AckRate, ReadAheadBuffer
 
 
@@ -25,7 +26,7 @@ class Getter:
 
     __slots__ = (
         "_ack_rate", "_buffer", "_consumers", "_remaining", "_sent_id", "_session", "_taken_at_tick", "_taken_count",
-        "group", "id", "peak", "uid", "unacked",
+        "group", "id", "peak", "progress", "uid", "unacked",
     )  # fmt: skip
 
     def __init__(self, consumers: Consumers, group: int, uid: int, session: int) -> None:
@@ -37,6 +38,7 @@ class Getter:
         self._taken_count = self._taken_at_tick = 0  # messages that the client has taken since the beginning
         self._sent_id = 0  # the delivery id of the last message that was sent to the client
         self.unacked = self.peak = 0
+        self.progress = Progress(consumers.stopwatch)
         self.id = consumers.node.next_id()
         self.group = group
         self.uid = uid
@@ -69,7 +71,10 @@ class Getter:
         self._consumers.node.fetch_records(self.group, (got.slice, *self._buffer.peek(self._buffer.count)))
 
     def sent(self, got: GetResult, *, no_ack: bool) -> None:
+        """The message is the one that was located last."""
         self._sent_id = got.slice.first_id
+        due_ms, now_ms = self._consumers.locator.due_ms, self._consumers.stopwatch.now_ms()
+        self.progress.sent(self.uid, got.slice, 0 if no_ack else 1, due_ms, now_ms)
         if no_ack:
             self._consumers.ack_batcher.add(self.group, self.id, *got.slice.ids)
         else:

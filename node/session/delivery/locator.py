@@ -10,11 +10,13 @@ from cluster.interfaces import LostEntry, RepairPending
 from cluster.replication.hollow import MARK
 from node.broker.effects import PartlyLost, Slice
 from node.broker.queues import commands
+from node.broker.queues.commands.due_time import due_ms
+from node.broker.queues.commands.publishing import KIND_ENQUEUE
 from node.errors import InternalError
 from node.message import codec
 from node.session.interfaces import NodeInterface
 
-_NO_ENTRY = (0, 0, b"")
+_NO_ENTRY = (0, 0, 0, b"")
 
 RUNS_MAX = 1024
 """The locator caches the positions in so many runs. It evicts the oldest first."""
@@ -26,9 +28,10 @@ class Locator:
     Attributes:
         lapsed: groups in which the node has no lease now (cluster/membership/leases.py). Their messages wait.
             So do all messages without the lease on the metadata: a consumer may have lost its right to read.
+        due_ms: when the slice that was located last began to wait in its queue. 0: an older release has relayed it.
     """
 
-    __slots__ = ("_entry", "_lease", "_node", "_runs", "lapsed")
+    __slots__ = ("_entry", "_lease", "_node", "_runs", "due_ms", "lapsed")
 
     def __init__(self, node: NodeInterface) -> None:
         self._node = node
@@ -36,7 +39,8 @@ class Locator:
         self.lapsed: Container[int] = ()
         # By run: the offset of record 0, and the number and offset of the record after the last slice.
         self._runs: dict[tuple[int, int, int], tuple[int, int, int]] = {}
-        self._entry = _NO_ENTRY  # group, index and data of the entry that was read last
+        self._entry = _NO_ENTRY  # group, index, time and data of the entry that was read last
+        self.due_ms = 0
 
     def tick(self) -> None:
         """Release the entry that was read last, which may be large."""
@@ -55,19 +59,20 @@ class Locator:
             raise RepairPending
         index, command_offset, record, count, _, _, attempts = piece
         if group in self._node.relayed:
-            data, offset = self._node.relayed_records(group, piece)
+            data, offset, self.due_ms = self._node.relayed_records(group, piece)
             return _with_attempts(data, offset, count, attempts) if attempts else (data, offset)
-        read_group, read_index, data = self._entry
+        read_group, read_index, ts, data = self._entry
         if index != read_index or group != read_group:
             try:
-                data = self._node.entry_data(group, index)
+                _, _, _, ts, data = self._node.entry_nowait(group, index)
             except LostEntry:
                 raise
             except KeyError as missing:  # an entry must stay as long as a consumer holds a message of it
                 raise InternalError(f"entry {index} of group {group} is missing") from missing
-            self._entry = (group, index, data)
+            self._entry = (group, index, ts, data)
         if data[:3] == MARK:
-            return _in_hollow_entry(data, piece)
+            return self._in_hollow_entry(data, ts, piece)
+        self.due_ms = ts if data[command_offset] == KIND_ENQUEUE else due_ms(data, command_offset, record, ts)
         key = (group, index, command_offset)
         position = self._runs.get(key)
         if position is None:
@@ -93,17 +98,15 @@ class Locator:
             start, offset = offset, codec.skip(data, offset, 1)
             yield offset - start
 
-
-def _in_hollow_entry(data: bytes, piece: Slice) -> tuple[bytes, int]:
-    _, command_offset, record, count, _, _, attempts = piece
-    found = commands.find(data, command_offset, record, count)
-    if found.messages < count:  # `LostEntry` would settle those that are still here
-        raise PartlyLost(piece, found.messages)
-    if not found.data:
-        raise LostEntry
-    return (
-        _with_attempts(found.data, found.offset, count, attempts) if attempts else (found.data, found.offset)
-    )
+    def _in_hollow_entry(self, data: bytes, ts: int, piece: Slice) -> tuple[bytes, int]:
+        _, command_offset, record, count, _, _, attempts = piece
+        found = commands.find(data, command_offset, record, count)
+        if found.messages < count:  # `LostEntry` would settle those that are still here
+            raise PartlyLost(piece, found.messages)
+        if not found.data:
+            raise LostEntry
+        data, offset, self.due_ms = found.data, found.offset, due_ms(*found[:3], ts)
+        return _with_attempts(data, offset, count, attempts) if attempts else (data, offset)
 
 
 def _with_attempts(data: bytes, offset: int, count: int, attempts: int) -> tuple[bytes, int]:

@@ -5,7 +5,7 @@ thousand. Counters start with the process and only rise. Rates come from samples
 seconds. Those of a channel are taken only when it is queried, because a node may have 100,000 idle channels.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Mapping
 from operator import attrgetter
 from typing import ClassVar, Final, TypeVar
@@ -13,6 +13,8 @@ from typing import ClassVar, Final, TypeVar
 from cluster.cluster_time import TICK_MS
 from cluster.replication.histogram import Histogram
 from node.broker.metadata.machine import MetadataMachine
+from node.broker.metadata.records import QueueRecord
+from node.session.monitoring.latencies import Latencies
 
 Counts = tuple[int, ...]
 Counted = Mapping[str, tuple[int, float]]
@@ -103,6 +105,8 @@ class NodeCounters:
         protocols: the part of them that each `protocol_label` has.
         exchanges: by vhost and name.
         queues: by uid.
+        queue_latencies: by uid, of the queues that have had deliveries here.
+        vhost_latencies: by name. They leave out streams, whose messages wait for nobody.
         churn: how often something was opened or closed, declared or deleted here.
         forced_closes: clients that the node has closed because of its own state, by cause.
         sizes: of the published messages, with their headers, in bytes. Those of a run count with their mean.
@@ -111,13 +115,15 @@ class NodeCounters:
 
     __slots__ = (
         "_collect_routes", "_labelled", "_next_ms", "_now_ms", "_samples_per_tick", "_unsampled", "churn", "exchanges",
-        "forced_closes", "protocols", "publishers", "queues", "sizes", "vhosts",
+        "forced_closes", "protocols", "publishers", "queue_latencies", "queues", "sizes", "vhost_latencies", "vhosts",
     )  # fmt: skip
 
     def __init__(self, now_ms: int, collect: Callable[[], None]) -> None:
         self.vhosts: dict[str, Traffic] = {}
         self.exchanges: dict[tuple[str, str], Traffic] = {}
         self.queues: dict[int, Traffic] = {}
+        self.queue_latencies: dict[int, Latencies] = {}
+        self.vhost_latencies: defaultdict[str, Latencies] = defaultdict(Latencies)
         self.churn = Churn(now_ms)
         self.forced_closes = {"cut_off": 0, "session_expired": 0}
         self.sizes = Histogram(SIZES_BYTES)
@@ -150,6 +156,13 @@ class NodeCounters:
     def queue(self, uid: int) -> Traffic:
         return self._of(self.queues, uid)
 
+    def latencies_of(self, queue: QueueRecord) -> Latencies:
+        if queue.uid not in self.queue_latencies:
+            self.queue(queue.uid)  # they are dropped together
+            whole = None if queue.settings.is_stream else self.vhost_latencies[queue.vhost]
+            self.queue_latencies[queue.uid] = Latencies(whole)
+        return self.queue_latencies[queue.uid]
+
     def published(self, label: str, vhost: str, exchange: str, uids: frozenset[int], count: int) -> None:
         """Count messages that were published to an exchange and routed to these queues."""
         for traffic in (self._of(self.exchanges, (vhost, exchange)), self.of_clients(label, vhost)):
@@ -176,6 +189,7 @@ class NodeCounters:
     def _drop_deleted(self, metadata: MetadataMachine) -> None:
         for uid in [uid for uid in self.queues if metadata.topology.queue_by_uid(uid) is None]:
             del self.queues[uid]
+            self.queue_latencies.pop(uid, None)
         for key in [key for key in self.exchanges if metadata.topology.exchange(*key) is None]:
             del self.exchanges[key]
 

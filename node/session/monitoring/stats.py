@@ -1,12 +1,47 @@
-"""The stats of a consumer, whatever its protocol: JSON values with RabbitMQ's field names.
+"""The stats of a consumer, whatever its protocol: JSON values, with RabbitMQ's field names where it has any.
 
-Rows are generated on demand, so the hot path only keeps `node.session.monitoring.counters`.
+Rows are generated on demand, so the hot path only keeps `node.session.monitoring.counters` and a `Progress`.
 """
+
+from typing import Final
 
 from node.message.field_types import shown
 from node.session.channels.holder import ConsumerOptions
 from node.session.clients.client import ClientSession, Row
-from node.session.delivery.consumer import ClientConsumer
+from node.session.clients.connection import ClientConnection
+from node.session.delivery.consumer import NO_CREDIT, ClientConsumer
+from node.session.delivery.progress import IDLE_MS, SENT_MS
+
+STATES: Final = ("stuck", "slow", "healthy", "idle")
+"""The worst first."""
+STUCK, SLOW, HEALTHY, IDLE = STATES
+STUCK_MS = 60_000
+PATIENCE: Final = 3
+"""A consumer is stuck without progress for `STUCK_MS`, and for so many times its longest recent job."""
+SLOW_HOLD_MS: Final = 1_000
+"""It is slow if it holds its messages for so long."""
+
+
+def state_of(consumer: ClientConsumer, session: ClientConnection, now_ms: int) -> tuple[str, int]:
+    """Its state, and for how long it has had work and has made no progress.
+
+    To ack or to reject a message is progress, and to requeue one is not. A consumer that holds nothing, perhaps because
+    it uses no acks, has work while its connection has output to read.
+    """
+    progress = consumer.progress
+    marks, is_active = progress.marks, now_ms - progress.active_ms < IDLE_MS
+    if marks or (progress.returning_ms and is_active):
+        quiet_ms = now_ms - (progress.returning_ms or progress.active_ms)
+    elif session.unread_bytes:
+        quiet_ms = now_ms - session.read_ms
+    elif is_active:
+        quiet_ms = 0
+    else:
+        return IDLE, 0
+    if quiet_ms >= STUCK_MS and quiet_ms >= PATIENCE * progress.job_ms:
+        return STUCK, quiet_ms
+    held_ms = max(now_ms - marks[0][SENT_MS] if marks else 0, progress.held_ms, quiet_ms)
+    return SLOW if held_ms >= SLOW_HOLD_MS or not session.writable else HEALTHY, quiet_ms
 
 
 def consumer_row(
@@ -16,8 +51,8 @@ def consumer_row(
     options: ConsumerOptions,
     *,
     channel_number: int = 0,
-    held_since_ms: int | None = None,
 ) -> Row:
+    held_since_ms = consumer.progress.held_since_ms
     return {
         "consumer_tag": consumer.tag,
         "consumer_id": consumer.id,
@@ -32,4 +67,35 @@ def consumer_row(
         "queue": {"name": queue, "vhost": session.vhost},
         "channel_number": channel_number,
         "user": session.user,
+        "progress": _progress_row(session, consumer),
     }
+
+
+def _progress_row(session: ClientSession, consumer: ClientConsumer) -> Row:
+    """The API puts these fields at the end of the row."""
+    progress, now_ms = consumer.progress, session.context.stopwatch.now_ms()
+    (state, quiet_ms), held_since_ms = state_of(consumer, session, now_ms), progress.held_since_ms
+    properties = session.handshake.client_properties
+    names = (properties.get("connection_name"), session.client_id, properties.get("product"))
+    return {
+        "client_name": next((name for name in names if name and isinstance(name, str)), None),
+        "state": state,
+        "state_reason": _reason_for(state, session, consumer, now_ms),
+        "ack_rate": round(progress.rate(now_ms), 3),
+        "oldest_unacked_ms": None if held_since_ms is None else max(now_ms - held_since_ms, 0),
+        "without_progress_ms": max(quiet_ms, 0),
+    }
+
+
+def _reason_for(state: str, session: ClientSession, consumer: ClientConsumer, now_ms: int) -> str | None:
+    if state == HEALTHY:
+        return None
+    if state == IDLE:
+        return "no_credit" if consumer.state is NO_CREDIT or consumer.read_ahead.count else None
+    if session.conn in session.context.pressure.paused and not session.pause_count:
+        return "blocked"
+    if not session.writable or (session.unread_bytes and now_ms - session.read_ms >= SLOW_HOLD_MS):
+        return "not_reading"
+    if consumer.progress.returning_ms and now_ms - consumer.progress.active_ms < STUCK_MS:
+        return "requeues_all"
+    return "no_acks" if state == STUCK else None

@@ -6,6 +6,7 @@ import pytest
 
 from cluster.interfaces import LostEntry
 from cluster.replication.origin import HEADER
+from cluster.types import Entry, EntryKind
 from node.broker.queues import commands
 from node.broker.queues.commands import MalformedCommand, MessageOptions, QueueConfig, hollow
 from node.broker.queues.commands.publishing import TimeColumns
@@ -79,10 +80,12 @@ def test_an_entry_of_another_length_is_not_valid():
 
 
 def test_a_late_fetch_does_not_report_live_messages_as_gone():
-    packed = payload.pack((), read_excerpts(lambda *_: HOLLOW, 1, [Span(3, FIRST, 0, 10)]))
+    packed = payload.pack(
+        (), read_excerpts(lambda *_: Entry(3, 1, EntryKind.HOLLOW, 9, HOLLOW), 1, [Span(3, FIRST, 0, 10)])
+    )
     cache = RecordCache()
     cache.add(1, packed, payload.unpack(packed)[1], 0)
-    assert read_record(*cache.locate(1, Span(3, FIRST, 5, 1)))[0].routing_key == "key5"
+    assert read_record(*cache.locate(1, Span(3, FIRST, 5, 1))[:2])[0].routing_key == "key5"
     with pytest.raises(LostEntry):
         cache.locate(1, Span(3, FIRST, 6, 4))
 

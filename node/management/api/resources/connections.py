@@ -1,15 +1,19 @@
 """`/api/connections`, `/api/channels` and `/api/consumers`: the clients of all nodes, from any node."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
+from pydantic import Field
+
 from node.broker.metadata.records import QueueRecord
 from node.management.api import errors
+from node.management.api.parsing.models import Model, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.responses.pagination import Listing, columns_as_names, rows_needed, search_text
 from node.management.queries import read_row
+from node.management.stats.deliveries import Choice, names_of
 from node.management.stats.local import CONNECTION_NAMES, Clients, SessionsOf
 from node.management.stats.message_stats import message_stats
 from node.management.stats.queue_reader import read_queues
@@ -17,9 +21,15 @@ from node.management.stats.replicas import ShardCursors
 from node.management.stats.sole_clients import SoleClients, find_sole_clients
 from node.management.stats.streams import Cursor
 from node.session.clients.client import Kind, Row
+from node.session.monitoring.stats import STATES
 from node.system.cooperative import filter_cooperatively, map_cooperatively
 
 NO_ACCESS = "User not authorised to access object"
+_RANKS = {state: rank for rank, state in enumerate(STATES)}
+
+
+class ConsumerParams(Model):
+    only: str = Field("", description=f"Only those in these states, with commas: {', '.join(STATES)}.")
 
 
 class AllConnections(Resource, path="connections"):
@@ -145,18 +155,50 @@ class ChannelsOfVhost(Resource, path="vhosts/{vhost}/channels"):
 class AllConsumers(Resource, path="consumers"):
     """Consumers on all nodes."""
 
+    @takes(query=ConsumerParams)
     async def get(self, request: ApiRequest) -> Listing[Any]:
-        """List those that the caller may see."""
-        return await _consumers(request, lambda row: request.may_enter(_vhost_of(row)))
+        """List those that the caller may see. With `sort=state`, the stuck ones come first, and then the slow ones."""
+        return await _chosen_consumers(request, visible_to(request))
 
 
 class ConsumersOfVhost(Resource, path="consumers/{vhost}"):
     """The consumers in one virtual host."""
 
+    @takes(query=ConsumerParams)
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those that the caller may see."""
-        vhost = request.vhost
-        return await _consumers(request, lambda row: _vhost_of(row) == vhost)
+        return await _chosen_consumers(request, visible_to(request)._replace(vhosts=[request.vhost]))
+
+
+def visible_to(request: ApiRequest) -> Choice:
+    return Choice(request.open_vhosts(), None if request.has_tag(Tag.MONITORING) else request.caller.name)
+
+
+async def _chosen_consumers(request: ApiRequest, visible: Choice) -> Listing[Row]:
+    """The nodes send only the rows that the answer needs. Those of older releases send all, and without a state."""
+    query, only = request.query, request.params(ConsumerParams).only
+    states = only.split(",") if only else []
+    if not set(states) <= set(STATES):
+        raise errors.bad_request(f"only must be one or more of {', '.join(STATES)}, with commas")
+    is_by_state = query.get("sort") == "state"
+    choice = visible._replace(states=states, is_by_state=is_by_state)
+    if first := rows_needed({**query, "sort": ""} if is_by_state else query):
+        choice = choice._replace(first=first, text=query.get("name", "").lower(), search=search_text(query))
+    reported, vhosts = (
+        await request.node.queries.ask_all(Clients("consumers", choice=choice)),
+        set(visible.vhosts),
+    )
+    omitted = await filter_cooperatively(lambda row: isinstance(row, list), reported.rows)
+    rows = await filter_cooperatively(
+        lambda row: isinstance(row, dict) and _may_access(request, row) and _vhost_of(row) in vhosts,
+        reported.rows,
+    )
+    return _consumer_listing(
+        request,
+        rows,
+        select=partial(filter_cooperatively, lambda row: not states or row.get("state") in states),
+        omitted=(sum([each[0] for each in omitted]), sum([each[1] for each in omitted])),
+    )
 
 
 async def consumers_of(request: ApiRequest, queue: QueueRecord) -> Listing[Row]:
@@ -179,24 +221,46 @@ async def visible_consumers(request: ApiRequest) -> dict[tuple[str, int], Row]:
 
 
 async def _consumers(request: ApiRequest, matches: Callable[[Row], bool], **narrowing: Any) -> Listing[Row]:
-    rows = await _rows(request, "consumers", matches, **narrowing)
-    single_active: dict[int, QueueRecord] = {}
-    streams: dict[int, QueueRecord] = {}
+    return _consumer_listing(request, await _rows(request, "consumers", matches, **narrowing))
 
-    def note(row: Row) -> None:
-        if (queue := _queue_of(request, row)) is not None and queue.settings.single_active:
-            single_active[queue.uid] = queue
-        elif queue is not None and queue.settings.is_stream:
-            streams[queue.uid] = queue
 
-    await map_cooperatively(note, rows)
-    reader = await read_queues(request.node.stats, single_active.values())
-    clients = await find_sole_clients(request.node.queries, reader, single_active.values())
-    cursors = await _cursors(request, streams)
+def _consumer_listing(request: ApiRequest, rows: list[Row], **options: Any) -> Listing[Row]:
+    clients: dict[int, SoleClients] = {}
+    cursors: dict[tuple[str | None, int], Cursor] = {}
+    is_loaded = False
+
+    async def load(rows: Sequence[Row]) -> None:
+        nonlocal is_loaded
+        if is_loaded:
+            return
+        is_loaded, single_active, streams = True, {}, {}
+
+        def note(row: Row) -> None:
+            if (queue := _queue_of(request, row)) is not None and queue.settings.single_active:
+                single_active[queue.uid] = queue
+            elif queue is not None and queue.settings.is_stream:
+                streams[queue.uid] = queue
+
+        await map_cooperatively(note, rows)
+        reader = await read_queues(request.node.stats, single_active.values())
+        clients.update(await find_sole_clients(request.node.queries, reader, single_active.values()))
+        cursors.update(await _cursors(request, streams))
+
+    async def prepare_sort(rows: Sequence[Row], column: str) -> None:
+        if column.startswith(("active", "activity_status", "stream")):
+            await load(rows)
+
     return Listing(
         rows,
         partial(_show_consumer, request, clients, cursors),
         lambda row: (_vhost_of(row), row["consumer_tag"]),
+        lambda column: (
+            (lambda row: _RANKS.get(row.get("state", ""), len(STATES))) if column == "state" else None
+        ),
+        load,
+        prepare_sort=prepare_sort,
+        names=names_of,
+        **options,
     )
 
 

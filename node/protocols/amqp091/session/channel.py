@@ -25,13 +25,9 @@ from node.protocols.amqp091.wire.scan_items import FRAME_OVERHEAD_BYTES
 from node.session.channels.channel import ClientChannel
 from node.session.clients.client import ClientSession
 from node.session.delivery.consumer import ClientConsumer
-from node.session.delivery.delivery_times import DeliveryTimes
 from node.session.delivery.link_consumer import LinkConsumer
 from node.session.flow_control.accounting import EVENT_BYTES
 from node.session.pending_requests import Script
-
-UNACKED_RUNS_SCANNED_MAX = 1000
-"""Bounds the search for the oldest delivery of each consumer. If a client acks out of order, some may be missed."""
 
 _RETURN = struct.pack(">HHHB", 60, 50, 312, 8) + b"NO_ROUTE"
 _NEW = b"\x00"
@@ -41,7 +37,7 @@ _REDELIVERED = (_NEW, b"\x01")  # the flag on the wire, by `Slice.redelivered`
 class AmqpChannel(ClientChannel):
     """`begin` resumes a channel that has waited for its number."""
 
-    __slots__ = ("_begin", "_connection", "_notices", "_successor", "last_queue", "sent_at")
+    __slots__ = ("_begin", "_connection", "_notices", "_successor", "last_queue")
 
     wire: AmqpHandle
 
@@ -58,7 +54,6 @@ class AmqpChannel(ClientChannel):
         super().__init__(session, wire, start, on_end)
         self._connection = connection
         self._begin = begin
-        self.sent_at = DeliveryTimes()
         self.last_queue = ""
         self._successor: AmqpChannel | None = None  # a new channel that waits for the number of this one
         self._notices: list[Method] = []  # notifications that wait for the reply to the running request
@@ -145,10 +140,6 @@ class AmqpChannel(ClientChannel):
     def header_bytes_max(self) -> int:
         return max(self._connection.frame_max - FRAME_OVERHEAD_BYTES, 0)
 
-    def held_since_ms(self) -> dict[int, int]:
-        oldest = self.wire.unacked.oldest_tags(UNACKED_RUNS_SCANNED_MAX)
-        return {holder: self.sent_at.of(tag) for holder, tag in oldest.items()}
-
     def write_records(
         self, data: bytes, offset: int, piece: Slice, head: bytes, holder: int, *, tail: bytes = b""
     ) -> None:
@@ -160,13 +151,10 @@ class AmqpChannel(ClientChannel):
         )
         wire.send_content(frames)
         self.count_output(len(frames))
-        if not holder:
+        if holder:
+            unacked.record(holder, piece.first_id, count)
+        else:
             unacked.skip(count)
-            return
-        unacked.record(holder, piece.first_id, count)
-        now_ms = self.session.node.now_ms()
-        if now_ms >= self.sent_at.next_ms:
-            self.sent_at.note(tag, now_ms, unacked.oldest_tag)
 
     def write_numbers(self, consumer: LinkConsumer, piece: Slice) -> None:
         self.wire.send(

@@ -86,6 +86,7 @@ class AmqpSession(SessionWithChannels[AmqpChannel]):
             amqp, confirms = channel.wire, channel.wire.confirms
             channel.traffic.sample_if_due(now_ms)
             limit = channel.limit.prefetch if channel.limit is not None else 0
+            held_since_ms = channel.held_since_ms if amqp.unacked.count else None
             yield {
                 "number": amqp.number,
                 "user": self.user,
@@ -95,11 +96,7 @@ class AmqpSession(SessionWithChannels[AmqpChannel]):
                 "prefetch_count": channel.prefetch,
                 "global_prefetch_count": limit,
                 "messages_unacknowledged": amqp.unacked.count,
-                **(
-                    {"held_since_ms": channel.sent_at.of(amqp.unacked.oldest_tag)}
-                    if amqp.unacked.count
-                    else {}
-                ),
+                **({} if held_since_ms is None else {"held_since_ms": held_since_ms}),
                 "messages_unconfirmed": confirms.open_count if confirms is not None else 0,
                 "messages_uncommitted": channel.transaction.message_count if channel.transaction else 0,
                 "acks_uncommitted": channel.transaction.ack_count if channel.transaction else 0,

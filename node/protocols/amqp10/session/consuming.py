@@ -1,7 +1,6 @@
 """A link on which the client consumes: one consumer, whose limit is the link's credit."""
 
 from collections.abc import Callable
-from typing import Final
 
 from node.broker.effects import PartlyLost, Slice
 from node.broker.metadata.accounts.permissions import resource_name
@@ -20,19 +19,16 @@ from node.session.channels.settle import RETURNS
 from node.session.clients.client import ClientSession
 from node.session.delivery.client_credit import ClientCredit
 from node.session.delivery.consumer import ClientConsumer
-from node.session.delivery.delivery_times import DeliveryTimes
 from node.session.pending_requests import Script
 from node.session.topology.lookup import query_state
 
-UNSETTLED_RUNS_SCANNED_MAX: Final = 1000
-"""Bounds the search for a link's oldest delivery."""
 _FLOW = CreditChange.FLOW  # enum attribute access is slow
 
 
 class ConsumingLink(LinkChannel):
     """`on_held` is called when its frames have to wait for the session window."""
 
-    __slots__ = ("_credit", "_on_held", "_sent_at")
+    __slots__ = ("_credit", "_on_held")
 
     wire: OutgoingLink
 
@@ -42,7 +38,6 @@ class ConsumingLink(LinkChannel):
         super().__init__(session, wire, on_end)
         self.limit = self._credit = ClientCredit(session, wire)
         self._on_held = on_held
-        self._sent_at = DeliveryTimes()
 
     def _attach(self, terminus: Terminus, /) -> Script:
         attach, is_settled = self.wire.attach, self.wire.is_presettled
@@ -84,7 +79,7 @@ class ConsumingLink(LinkChannel):
             self.fail(error)
 
     def write_records(self, data: bytes, offset: int, piece: Slice, head: bytes, holder: int) -> None:  # noqa: ARG002 - an override
-        wire, unsettled = self.wire, self.wire.windows.unsettled
+        wire = self.wire
         _, _, _, count, first_id, redelivered, attempts = piece
         self.count_output(
             wire.send_records(
@@ -99,18 +94,8 @@ class ConsumingLink(LinkChannel):
         )
         if wire.is_presettled:
             self._credit.presettled = piece.ids
-        elif (now_ms := self.session.node.now_ms()) >= self._sent_at.next_ms:
-            self._sent_at.note(unsettled.next_tag - count, now_ms, unsettled.oldest_tag)
         if wire.windows.held_handle is not None:
             self._on_held()
-
-    def held_since_ms(self) -> dict[int, int]:
-        oldest = (
-            self.wire.windows.unsettled.oldest_tags(UNSETTLED_RUNS_SCANNED_MAX)
-            if self.wire.unsettled_count
-            else {}
-        )
-        return {holder: self._sent_at.of(oldest[holder]) for holder in self.holders if holder in oldest}
 
     # The end
 

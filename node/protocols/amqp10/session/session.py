@@ -29,6 +29,7 @@ from node.session.channels.channel import ClientChannel
 from node.session.channels.session import SessionWithChannels
 from node.session.clients.client import Handshake, Row
 from node.session.context import SessionContext
+from node.session.delivery.consumer import ClientConsumer
 from node.session.flow_control import charges
 from node.session.pending_requests import Runner, Script
 
@@ -178,8 +179,8 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
     def connection_details(self) -> Row:
         return {"channels": len(self.core.sessions), "container_id": self.core.peer_open.container_id}
 
-    def consumer_rows(self) -> Iterator[Row]:
-        return (row | {"channel_number": 0} for row in super().consumer_rows())
+    def consumer_row(self, consumer: ClientConsumer) -> Row:
+        return super().consumer_row(consumer) | {"channel_number": 0}
 
     def session_rows(self) -> Iterable[Row]:
         return map(session_row, list(self.core.sessions.values()))

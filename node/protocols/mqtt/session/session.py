@@ -27,6 +27,7 @@ from node.protocols.mqtt.connection.events import (
 from node.protocols.mqtt.session import connecting, takeover
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.delivery.backlog import Backlog
+from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.publishing.batch import EXACTLY_ONCE, Batch
 from node.protocols.mqtt.session.publishing.publisher import Publishing
@@ -42,6 +43,7 @@ from node.session.clients import client_events
 from node.session.clients.client import EXPIRED, Row
 from node.session.clients.sequencer import Sequencer
 from node.session.context import SessionContext
+from node.session.delivery.consumer import ClientConsumer
 from node.session.flow_control import charges
 from node.session.flow_control.accounting import EVENT_BYTES
 from node.session.monitoring.stats import consumer_row
@@ -424,8 +426,10 @@ class MqttSession(MqttClient):
             "subscriptions": len(self.filters),
         }
 
-    def consumer_rows(self) -> Iterable[Row]:
-        if (subscriptions := self._subscriptions) is not None:
-            for consumer in list(subscriptions.consumers()):
-                row = consumer_row(self, consumer, consumer.queue, ConsumerOptions({}))
-                yield row | {"prefetch_count": min(consumer.window, subscriptions.outbound.window)}
+    def consumers(self) -> Iterable[ClientConsumer]:
+        return () if self._subscriptions is None else list(self._subscriptions.consumers())
+
+    def consumer_row(self, consumer: ClientConsumer) -> Row:
+        assert isinstance(consumer, QueueConsumer)
+        row = consumer_row(self, consumer, consumer.queue, ConsumerOptions({}))
+        return row | {"prefetch_count": consumer.in_flight_max}

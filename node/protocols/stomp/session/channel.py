@@ -1,6 +1,5 @@
 """The one channel of a STOMP connection: it declares the queues of SENDs, writes MESSAGEs, and ends at an error."""
 
-from collections import defaultdict
 from collections.abc import Callable
 from typing import Final
 
@@ -31,7 +30,6 @@ from node.session.channels.channel import ClientChannel
 from node.session.channels.transaction import Transaction
 from node.session.clients.client import ClientSession
 from node.session.delivery.consumer import ClientConsumer
-from node.session.delivery.delivery_times import DeliveryTimes
 from node.session.flow_control.accounting import EVENT_BYTES
 from node.session.pending_requests import Script
 from node.session.topology.destinations import ensure_queue
@@ -53,7 +51,7 @@ class StompChannel(ClientChannel):
     """
 
     __slots__ = (
-        "_declared", "_receipt_bytes", "_seq", "bound_tags", "default_prefetch", "leave", "sent_at", "subscriptions",
+        "_declared", "_receipt_bytes", "_seq", "bound_tags", "default_prefetch", "leave", "subscriptions",
         "transactions",
     )  # fmt: skip
 
@@ -76,7 +74,6 @@ class StompChannel(ClientChannel):
         self.leave = leave
         self.bound_tags: set[str] = set()
         self.transactions: dict[bytes, Transaction] = {}
-        self.sent_at: defaultdict[bytes, DeliveryTimes] = defaultdict(DeliveryTimes)
         self._seq = 0  # of the running event, for `Connection.blame`
         self._receipt_bytes = 0
         self._declared: set[bytes] = set()  # the destinations of its SENDs that name a queue
@@ -197,20 +194,11 @@ class StompChannel(ClientChannel):
                     holders.update(holder for each in settled for holder, _, _ in each.deliveries)
         return holders
 
-    def held_since_ms(self) -> dict[int, int]:
-        return {
-            consumer.id: self.sent_at[consumer.head].of(unacked.oldest_tag)
-            for consumer in self.consumers.values()
-            if (unacked := self.subscriptions.by_prefix[consumer.head].unacked).count
-        }
-
     def write_records(self, data: bytes, offset: int, piece: Slice, head: bytes, holder: int) -> None:
         subscription, count = self.subscriptions.by_prefix[head], piece.count
         unacked, template = subscription.unacked, subscription.template
         number = unacked.record(holder, piece.first_id, count) if holder else unacked.skip(count)
         self._write(message_frames(data, offset, count, template, number, is_redelivered=piece.redelivered))
-        if holder and (now_ms := self.session.node.now_ms()) >= self.sent_at[head].next_ms:
-            self.sent_at[head].note(number, now_ms, unacked.oldest_tag)
 
     def write_packed(self, consumer: ClientConsumer, count: int, packed: bytes) -> None:
         subscription = self.subscriptions.by_prefix[consumer.head]

@@ -74,7 +74,6 @@ def unsubscribe(channel: StompChannel, frame: Frame) -> Script:
     queue, is_bound = channel.holders[consumer.id].queue, tag in channel.bound_tags
     yield from cancel(channel, tag)
     channel.bound_tags.discard(tag)
-    channel.sent_at.pop(consumer.head, None)
     channel.subscriptions.end(consumer.head)
     if is_bound and is_durable(frame.headers):
         yield from declare.delete_queue(channel, queue, if_unused=False, if_empty=False)

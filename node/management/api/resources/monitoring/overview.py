@@ -9,6 +9,7 @@ from node.management.api.rate_details import SampleRange, show_lengths
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.resources.config.cluster import display_name
+from node.management.api.resources.monitoring.deliveries import show_deliveries
 from node.management.api.resources.topology.queues import count_vhost, lengths_keys, show_unreachable
 from node.management.protocol_stats import PROTOCOL_STATS
 from node.management.stats.cluster import ClusterTraffic
@@ -24,7 +25,7 @@ class Overview(Resource, path="overview"):
 
     @takes(ranges=("lengths", "msg_rates"))
     async def get(self, request: ApiRequest) -> dict[str, Any]:
-        """Get versions, object totals and message rates, for the virtual hosts that the caller can access."""
+        """Get versions, totals, rates, waiting times and stuck consumers, of what the caller can access."""
         status = request.node.status.status()
         version = node.RABBITMQ_VERSION
         traffic = await request.node.stats.traffic([])
@@ -79,7 +80,7 @@ class Overview(Resource, path="overview"):
                     if each.protocol == "http"
                 ],
             }
-        return overview
+        return overview | await show_deliveries(request)
 
 
 async def _totals(request: ApiRequest, traffic: ClusterTraffic) -> dict[str, Any]:

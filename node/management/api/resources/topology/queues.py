@@ -33,6 +33,7 @@ from node.management.consequences import Proposal
 from node.management.partial_results import check_shards_reachable
 from node.management.queries import read_row
 from node.management.stats.cluster import ClusterTraffic
+from node.management.stats.deliveries import HALVES, show_latencies
 from node.management.stats.message_stats import counter, message_stats
 from node.management.stats.queue_reader import (
     Lengths,
@@ -218,7 +219,7 @@ async def _list(request: ApiRequest, records: Iterable[QueueRecord]) -> Listing[
     # All queues of a group share their placement.
     placement = cache(partial(_placement, request.node))
     # The counters of 10,000 queues are expensive: fetch all of them only to show all, or to sort by them.
-    traffic = await stats.traffic(None if request.query.get("sort", "").startswith(STATS) else [])
+    traffic = await stats.traffic(None if request.query.get("sort", "").startswith((STATS, *HALVES)) else [])
     reader, is_loaded = QueueReader(stats, traffic), False
     clients: dict[int, SoleClients] = {}
     has_settings = request.params(ListParams).settings
@@ -299,6 +300,7 @@ def _show(
         **show_marks(request, record, reader),
         **_show_stream(record, queue_stats),
         **_show_retention(record, queue_stats),
+        **show_latencies(reader.traffic.latencies(record.uid)),
     }
 
 
@@ -346,10 +348,11 @@ def _show_order(record: QueueRecord, queue_stats: QueueStats | None) -> dict[str
 
 
 def _show_derived(record: QueueRecord, queue_stats: QueueStats) -> dict[str, Any]:
-    """Only an exclusive queue keeps its messages in memory. A message waits only if no consumer can take it."""
+    """Only an exclusive queue keeps its messages in memory. A replica of an older release measures no capacity."""
     ready, unacked = queue_stats[:2]
     has_backlog = ready and not record.settings.is_stream
     capacity = float(queue_stats.consumers > 0 and not has_backlog and queue_stats.pause is None)
+    capacity = capacity if queue_stats.capacity is None else queue_stats.capacity
     ready_in_ram, unacked_in_ram = (ready, unacked) if record.exclusive else (0, 0)
     return {
         "consumer_capacity": capacity,

@@ -53,6 +53,10 @@ class QueueConsumer(ClientConsumer, ABC):
 
     # As a consumer
 
+    @property
+    def in_flight_max(self) -> int:
+        return min(self.window, self._outbound.window)
+
     def deliver(self, slices: list[Slice], *, is_late: bool) -> None:  # noqa: ARG002 - it never reads ahead
         self.read_ahead.add(slices)
         self.flush()

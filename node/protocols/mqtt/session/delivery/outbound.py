@@ -197,6 +197,8 @@ class Outbound:
         consumer = self.held[packet_ids[0]][0]  # only the session's own queue delivers at QoS 2
         deliveries = [(self.held.pop(packet_id)[1], packet_id) for packet_id in packet_ids]
         consumer.settled(len(deliveries), is_returned=False)
+        for delivery_id, _ in deliveries:
+            consumer.progress.settled(delivery_id, delivery_id)
         session.requests.run(self._commit_release, consumer.id, deliveries, packet_ids, session=session)
 
     def _commit_release(

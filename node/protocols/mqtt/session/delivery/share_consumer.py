@@ -103,6 +103,8 @@ class ShareConsumer(QueueConsumer):
             narrowing = commands.resize(self.id, self.window) + self._rewind(0)
             self._submit(narrowing + commands.unsent(self.id, self._withheld))
             self.settled(self._withheld_count, is_returned=False)
+            for first, last in self._withheld:
+                self.progress.settled(first, last, is_returned=True)
             self._returned_count = self._withheld_count
             self._withheld, self._withheld_count, self._extra_window = [], 0, 0
 

@@ -1,0 +1,74 @@
+"""One command tells a healthy, a slow and a stuck worker apart, with real clocks and sockets."""
+
+import json
+import time
+from contextlib import ExitStack
+from typing import Any
+
+import pika
+import pytest
+
+from integration.harness import Cluster, wait_for
+from node.session.monitoring.stats import STUCK_MS
+
+JOBS_S = {"healthy": 0.02, "slow": 1.5, "stuck": None}
+
+
+def _work(cluster: Cluster, prefix: str, until: dict[str, str]) -> dict[str, Any]:
+    """Runs the workers, each at a node of its own, until they have these states. Returns their rows by name."""
+    with ExitStack() as stack:
+        workers = []
+        for node, (name, job_s) in zip(cluster.nodes, JOBS_S.items(), strict=True):
+            parameters = pika.URLParameters(node.url)
+            parameters.client_properties = {"connection_name": name}
+            connection = stack.enter_context(pika.BlockingConnection(parameters))
+            channel, queue = connection.channel(), f"{prefix}.{name}"
+            channel.queue_declare(queue, durable=True)
+            channel.basic_qos(prefetch_count=1)
+
+            def take(
+                channel: Any, method: Any, *_: Any, job_s: float | None = job_s, queue: str = queue
+            ) -> None:
+                def finish() -> None:
+                    channel.basic_ack(method.delivery_tag)
+                    channel.basic_publish("", queue, b"job")
+
+                if job_s is not None:
+                    channel.connection.call_later(job_s, finish)
+
+            channel.basic_consume(queue, take)
+            for _ in range(2):
+                channel.basic_publish("", queue, b"job")
+            workers.append(connection)
+
+        def look() -> dict[str, Any] | None:
+            end_s = time.monotonic() + 0.5
+            while time.monotonic() < end_s:
+                for worker in workers:
+                    worker.process_data_events(0.001)
+            rows = {row["client_name"]: row for row in cluster.nodes[0].api("GET", "consumers")}
+            is_reached = {name: row["state"] for name, row in rows.items()} == until and rows["slow"][
+                "ack_rate"
+            ]
+            return rows if is_reached else None
+
+        wait_for(look, STUCK_MS / 1000 + 60)
+        listed = json.loads(cluster.nodes[0].command("consumers", "--json").stdout)
+        print(*[getattr(cluster.nodes[0].command("consumers"), each) for each in ("stdout", "stderr")])
+        return {row["client_name"]: row for row in listed}
+
+
+def test_workers_are_timed_at_each_node(cluster: Cluster) -> None:
+    """Within a minute, one that acks nothing is only slow."""
+    rows = _work(cluster, "quick", {"healthy": "healthy", "slow": "slow", "stuck": "slow"})
+    assert (rows["stuck"]["ack_rate"], rows["stuck"]["oldest_unacked_ms"] >= 1_000) == (0, True)
+    healthy, slow = [cluster.nodes[0].api("GET", f"queues/%2F/quick.{name}") for name in ("healthy", "slow")]
+    assert healthy["time_at_consumer"]["mean_ms"] >= 19
+    assert slow["time_at_consumer"]["mean_ms"] >= 1_499
+    assert slow["time_in_queue"]["p99_ms"] > 1_000
+
+
+@pytest.mark.long
+def test_stuck_worker_comes_first(cluster: Cluster) -> None:
+    rows = _work(cluster, "long", {name: name for name in JOBS_S})
+    assert (next(iter(rows)), rows["stuck"]["state_reason"]) == ("stuck", "no_acks")

@@ -1,0 +1,38 @@
+"""When a stored message was due, for measuring how long it has waited since. `apply` does not use this."""
+
+import struct
+from typing import Final
+
+from node.broker.queues.commands.fields import U32
+from node.broker.queues.commands.publishing import (
+    ENQUEUE,
+    KIND_ENQUEUE,
+    KIND_ENQUEUE_COLUMNS,
+    OPTIONS,
+    OPTIONS_LENGTH,
+    UID_BYTES,
+)
+
+_TIME: Final = struct.Struct(">q")
+
+
+def due_ms(data: bytes, command_offset: int, record: int, ts: int) -> int:
+    """Of one message of an enqueue command that was applied, in an entry of the time `ts`.
+
+    It takes the same time however many messages the command has. So columns behind dedup ids are not read.
+    """
+    kind = data[command_offset]
+    if kind == KIND_ENQUEUE:
+        return ts
+    at = command_offset + ENQUEUE.size + UID_BYTES * ENQUEUE.unpack_from(data, command_offset)[-1]
+    at += OPTIONS_LENGTH.size
+    _, *times, _, _, _, dedup_ids = OPTIONS.unpack_from(data, at)
+    if kind == KIND_ENQUEUE_COLUMNS and not dedup_ids:
+        at += OPTIONS.size
+        for column in range(len(times)):
+            (count,) = U32.unpack_from(data, at)
+            if count:
+                (times[column],) = _TIME.unpack_from(data, at + U32.size + record * _TIME.size)
+            at += U32.size + count * _TIME.size
+    _, delay_ms, deliver_at_ms = times
+    return int(max(ts, ts + delay_ms, deliver_at_ms))

@@ -1,0 +1,121 @@
+"""The metrics of waiting times and of stuck consumers. The node of a consumer exports them, not the queue's leader."""
+
+from collections.abc import AsyncIterator, Collection, Sequence
+from itertools import accumulate
+from typing import Final, NamedTuple
+
+from cluster.replication.histogram import Histogram
+from node.core import NodeCore
+from node.management.interfaces import HistogramMetric, Metric
+from node.management.metrics import queues
+from node.management.metrics.exposition import Column, Parts, label, series
+from node.management.stats.capacity import read_capacity
+from node.management.stats.deliveries import add_latencies, scan
+from node.management.stats.time_series import Samples
+from node.session.monitoring.latencies import AT_CONSUMER, BOUNDS_MS, IN_QUEUE, NOTHING, SUM, Latencies
+from node.session.monitoring.stats import STUCK
+from node.system.cooperative import map_cooperatively, yield_if_due
+
+_HISTOGRAMS: Final = (
+    ("wait_seconds", "Time from the enqueue, or the end of a delay, to the first delivery.", IN_QUEUE),
+    ("processing_seconds", "Time from a delivery to its ack, rejection or requeue.", AT_CONSUMER),
+)
+_BUCKETS: Final = [(at, str(BOUNDS_MS[at] / 1000)) for at in range(0, BOUNDS_MS.index(3 * 3_600_000) + 1, 2)]
+"""A single queue has only every second bound, up to three hours: each is a series for each queue."""
+
+
+class _Held(NamedTuple):
+    stuck: int = 0
+    oldest_ms: int = 0
+
+
+_GAUGES: Final[tuple[Column[_Held], ...]] = (
+    Column("consumers_stuck", "Consumers at this node that make no progress.", lambda each: each.stuck),
+    Column(
+        "oldest_unacked_age_seconds",
+        "For how long a consumer at this node has held its oldest message, or 0.",
+        lambda each: each.oldest_ms / 1000,
+    ),
+)
+_CAPACITY: Final = [
+    Column[tuple[float]](
+        name, "Share of the time in which a message could be delivered at once.", lambda each: each[0]
+    )
+    for name in ("queue_consumer_capacity", "queue_consumer_utilisation")
+]
+
+
+async def totals(core: NodeCore) -> list[Metric | HistogramMetric]:
+    """They name no queue, because /metrics needs no login. The histograms leave out streams."""
+    held = (await _held_by_queue(core)).values()
+    total = _Held(sum([each.stuck for each in held]), max([each.oldest_ms for each in held], default=0))
+    metrics: list[Metric | HistogramMetric] = [
+        Metric.gauge(f"queues_{each.name}", each.help, each.read(total) or 0) for each in _GAUGES
+    ]
+    numbers: Sequence[int] = NOTHING
+    for of_vhost in list(core.frontend.context.counters.vhost_latencies.values()):
+        numbers = add_latencies([numbers, of_vhost.numbers])
+        await yield_if_due()
+    for name, text, at in _HISTOGRAMS:
+        histogram = Histogram(BOUNDS_MS)
+        histogram.counts, histogram.total = list(numbers[at : at + SUM]), numbers[at + SUM]
+        metrics.append(HistogramMetric(f"queues_{name}", text, histogram, 0.001))
+    return metrics
+
+
+async def of_queues(core: NodeCore, vhosts: Collection[str] | None) -> Parts:
+    """The series of each queue in `vhosts` (None: all) that has had a delivery at this node."""
+    held = await _held_by_queue(core)
+    rows: list[tuple[str, Latencies]] = []
+    gauges: list[tuple[str, _Held]] = []
+
+    def note(queue: tuple[int, Latencies]) -> None:
+        record = core.metadata.topology.queue_by_uid(queue[0])
+        if record is not None and (vhosts is None or record.vhost in vhosts):
+            labels = f"{label('vhost', record.vhost)},{label('queue', record.name)}"
+            rows.append((labels, queue[1]))
+            gauges.append((labels, held.get(record.uid) or _Held()))
+
+    await map_cooperatively(note, core.frontend.context.counters.queue_latencies.copy().items())
+    for section in (
+        series("warren_queue_", _GAUGES, gauges),
+        *[_histogram(f"warren_queue_{name}", text, at, rows) for name, text, at in _HISTOGRAMS],
+    ):
+        async for part in section:
+            yield part
+
+
+def capacities(core: NodeCore, samples: Samples, prefix: str, vhosts: Collection[str] | None) -> Parts:
+    """Under RabbitMQ's names. These two come from the leader."""
+    return queues.lines(
+        core, prefix, _CAPACITY, vhosts, lambda *queue: (read_capacity(samples, *queue) or 0.0,)
+    )
+
+
+async def _histogram(
+    name: str, text: str, at: int, rows: list[tuple[str, Latencies]]
+) -> AsyncIterator[bytes]:
+    def lines_of(row: tuple[str, Latencies]) -> str:
+        labels, numbers = row[0], row[1].numbers
+        below = list(accumulate(numbers[at : at + SUM]))
+        lines = [f'{name}_bucket{{{labels},le="{bound}"}} {below[bucket]}\n' for bucket, bound in _BUCKETS]
+        return (
+            f'{"".join(lines)}{name}_bucket{{{labels},le="+Inf"}} {below[-1]}\n'
+            f"{name}_count{{{labels}}} {below[-1]}\n{name}_sum{{{labels}}} {numbers[at + SUM] / 1000}\n"
+        )
+
+    yield f"# HELP {name} {text}\n# TYPE {name} histogram\n".encode()
+    for start in range(0, len(rows), 50):
+        yield "".join(await map_cooperatively(lines_of, rows[start : start + 50])).encode(errors="replace")
+
+
+async def _held_by_queue(core: NodeCore) -> dict[int, _Held]:
+    held: dict[int, _Held] = {}
+    for batch in scan(core, with_idle=False):
+        now_ms = core.frontend.context.stopwatch.now_ms()
+        for _, consumer, state, _ in batch:
+            stuck, oldest_ms = held.get(consumer.uid, (0, 0))
+            age_ms = now_ms - (consumer.progress.held_since_ms or now_ms)
+            held[consumer.uid] = _Held(stuck + (state == STUCK), max(oldest_ms, age_ms))
+        await yield_if_due()
+    return held

@@ -1,0 +1,47 @@
+"""`consumer_capacity`: the share of the time in which a queue could deliver a message at once, as in RabbitMQ.
+
+Each node looks at its replicas at random moments, and keeps a moving average. So it costs a message nothing.
+"""
+
+import asyncio
+import random
+from typing import Final
+
+from node.broker.queues.machine import QueueMachine
+from node.core import NodeCore
+from node.management.stats.time_series import Samples
+from node.management.stats.totals import queues_in
+from node.system.cooperative import map_cooperatively
+
+HALF_LIFE_S: Final = 5.0
+PAUSE_S_MIN: Final = 0.25
+PAUSE_S_PER_QUEUE: Final = 0.001
+"""The mean time between two looks grows with the number of queues, so that their share of the processor does not."""
+
+
+def read_capacity(samples: Samples, machine: QueueMachine, uid: int) -> float | None:
+    """None: the queue has no consumer, or is paused."""
+    can_deliver = machine.can_deliver(uid)
+    return None if can_deliver is None else round(samples.capacities.get(uid, float(can_deliver)), 3)
+
+
+async def look_forever(core: NodeCore, samples: Samples) -> None:
+    queue_count = 0
+    while True:
+        pause_s = max(PAUSE_S_MIN, queue_count * PAUSE_S_PER_QUEUE) * random.uniform(0.5, 1.5)  # noqa: S311 - no secret
+        await asyncio.sleep(pause_s)
+        queue_count = await look(core, samples, pause_s)
+
+
+async def look(core: NodeCore, samples: Samples, passed_s: float) -> int:
+    """Returns the number of queues."""
+    kept, before, averages = 0.5 ** (passed_s / HALF_LIFE_S), samples.capacities, {}
+
+    def note(queue: tuple[QueueMachine, int]) -> None:
+        machine, uid = queue
+        if (can_deliver := machine.can_deliver(uid)) is not None:
+            averages[uid] = kept * before.get(uid, can_deliver) + (1 - kept) * can_deliver
+
+    queues = await map_cooperatively(note, queues_in(core, list(core.queues)))
+    samples.capacities = averages
+    return len(queues)

@@ -1,0 +1,174 @@
+"""How consumers get on, and how long messages wait. Only the node of a consumer knows either.
+
+A node may have 100,000 consumers, and a row takes far longer than a state. So it chooses before it makes rows.
+"""
+
+from bisect import bisect_left, insort
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import accumulate
+from typing import Any, Final, NamedTuple
+
+from node.core import NodeCore
+from node.management.name_search import is_found
+from node.session.clients.client import ClientSession, Row
+from node.session.delivery.consumer import ClientConsumer
+from node.session.monitoring.latencies import AT_CONSUMER, BOUNDS_MS, IN_QUEUE, NOTHING, SUM
+from node.session.monitoring.stats import STATES, STUCK, state_of
+
+SCAN_BATCH: Final = 20
+"""Consumers or queues between two checks of the time slice."""
+WORST_MAX: Final = 5
+"""Of stuck consumers and of waits, in the overview."""
+LONG_WAIT_MS: Final = 1_000
+HALVES: Final = {"time_in_queue": IN_QUEUE, "time_at_consumer": AT_CONSUMER}
+PERCENTILES: Final = (50, 90, 99)
+
+Describe = Callable[[ClientSession, ClientConsumer], Row | None]
+"""The complete row of a consumer. None: it has gone, or is not listed."""
+
+
+class Choice(NamedTuple):
+    """Some of the consumers that a caller may see: those in `vhosts`, of `user` (None: all).
+
+    Args:
+        states: empty: all.
+        text, search: a part of the tag, in lower case; a part of any name, see `names_of`.
+        first: only so many, by vhost and tag. None: all.
+        is_by_state: the state comes first in that order.
+    """
+
+    vhosts: Sequence[str]
+    user: str | None
+    states: Sequence[str] = ()
+    text: str = ""
+    search: str = ""
+    first: int | None = None
+    is_by_state: bool = False
+
+
+class Seen(NamedTuple):
+    """A consumer at one moment; see `state_of`."""
+
+    session: ClientSession
+    consumer: ClientConsumer
+    state: str
+    quiet_ms: int
+
+
+def scan(core: NodeCore, *, with_idle: bool) -> Iterator[list[Seen]]:
+    """The consumers of this node, in batches. Without `with_idle`, most of those that have no work are left out."""
+    context = core.frontend.context
+    consumers = list(context.consumers.by_id.values())
+    for start in range(0, len(consumers), SCAN_BATCH):
+        now_ms = context.stopwatch.now_ms()
+        yield [
+            Seen(session, each, *state_of(each, session, now_ms))  # type: ignore[arg-type]  # all are sessions
+            for each in consumers[start : start + SCAN_BATCH]
+            if each.writer is not None
+            and not (session := each.writer.session).ended
+            and (with_idle or each.progress.marks or each.progress.returning_ms or session.unread_bytes)
+        ]
+
+
+def _visible(choice: Choice, name_of: Callable[[int], str]) -> Callable[[Seen], bool]:
+    """An internal client has no name, and is not listed."""
+    vhosts = set(choice.vhosts)
+    return lambda seen: bool(
+        seen.session.vhost in vhosts
+        and choice.user in (None, seen.session.user)
+        and name_of(seen.session.conn)
+    )
+
+
+def choose(
+    core: NodeCore, choice: Choice, name_of: Callable[[int], str], describe: Describe
+) -> Iterator[Any]:
+    """How many further consumers match, and how many do not; and then the rows of the chosen ones."""
+    chosen: list[tuple[int, str, str, int, Seen]] = []
+    matching, others, is_visible = 0, 0, _visible(choice, name_of)
+    for batch in scan(core, with_idle=True):
+        for seen in filter(is_visible, batch):
+            session, consumer, state, _ = seen
+            is_match = state in (choice.states or STATES) and choice.text in consumer.tag.lower()
+            if is_match and choice.search:
+                yield None
+                row = describe(session, consumer)
+                is_match = row is not None and is_found(choice.search, session.vhost, *names_of(row))
+            if not is_match:
+                others += 1
+                continue
+            item = (choice.is_by_state * STATES.index(state), session.vhost, consumer.tag, consumer.id, seen)
+            if choice.first is None:
+                chosen.append(item)
+                continue
+            insort(chosen, item)
+            if len(chosen) > choice.first:
+                chosen.pop()
+                matching += 1
+        yield None
+    yield [matching, others]
+    for *_, seen in chosen:
+        yield describe(seen.session, seen.consumer)
+
+
+def names_of(consumer: Row) -> tuple[str | None, ...]:
+    """By which a search finds it."""
+    channel = consumer["channel_details"]
+    names = (consumer["consumer_tag"], consumer["queue"]["name"], consumer.get("client_name"))
+    return *names, channel["name"], channel["user"], channel["node"]
+
+
+def summarize(
+    core: NodeCore, choice: Choice, name_of: Callable[[int], str], describe: Describe
+) -> Iterator[Any]:
+    """One row: the node, how many consumers are stuck, the worst, the recent latencies, and the longest waits."""
+    worst: list[tuple[int, int, Seen]] = []
+    count, is_visible = 0, _visible(choice, name_of)
+    for batch in scan(core, with_idle=False):
+        for seen in batch:
+            if seen.state == STUCK and is_visible(seen):
+                count += 1
+                insort(worst, (-seen.quiet_ms, seen.consumer.id, seen))
+                del worst[WORST_MAX:]
+        yield None
+    counters, now_ms = core.frontend.context.counters, core.frontend.context.stopwatch.now_ms()
+    recent: Sequence[int] = NOTHING
+    wholes = {counters.vhost_latencies.get(vhost) for vhost in choice.vhosts}
+    for whole in filter(None, wholes):
+        recent = add_latencies([recent, whole.recent(now_ms) or NOTHING])
+        yield None
+    longest: list[tuple[float, int]] = []
+    queues = list(counters.queue_latencies.items())
+    for start in range(0, len(queues), SCAN_BATCH):
+        for uid, each in queues[start : start + SCAN_BATCH]:
+            if each.whole and each.whole in wholes and (mean_ms := each.mean_wait_ms(now_ms)) >= LONG_WAIT_MS:
+                insort(longest, (-mean_ms, uid))
+                del longest[WORST_MAX:]
+        yield None
+    rows = [row for *_, seen in worst if (row := describe(seen.session, seen.consumer))]
+    yield [core.node_name, count, rows, recent, [uid for _, uid in longest]]
+
+
+def add_latencies(parts: Iterable[Sequence[int]]) -> Sequence[int]:
+    return list(map(sum, zip(NOTHING, *parts, strict=True)))
+
+
+def show_latencies(numbers: Sequence[int] | None) -> dict[str, Any]:
+    """The count, the mean and some percentiles of each half; None for one that has counted nothing."""
+    return {
+        name: numbers and _show_half(numbers[at : at + SUM], numbers[at + SUM]) for name, at in HALVES.items()
+    }
+
+
+def _show_half(counts: Sequence[int], total_ms: int) -> dict[str, float] | None:
+    """A percentile is interpolated within its bucket, as Prometheus does."""
+    below = list(accumulate(counts))
+    if not below[-1]:
+        return None
+    shown = {"count": below[-1], "mean_ms": round(total_ms / below[-1], 1)}
+    for percent in PERCENTILES:
+        rank = below[-1] * percent / 100
+        at = bisect_left(below, rank)
+        low_ms, high_ms = BOUNDS_MS[at - 1] if at else 0, BOUNDS_MS[min(at, len(BOUNDS_MS) - 1)]
+        shown[f"p{percent}_ms"] = round(high_ms - (high_ms - low_ms) * (below[at] - rank) / counts[at], 1)
+    return shown

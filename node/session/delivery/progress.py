@@ -1,0 +1,171 @@
+"""What a consumer or getter was sent when, and how it gets on with it. It is measured by the run.
+
+A message waits in its queue from the time of its entry, or from the end of its delay, until it is first written to a
+client. It is at the consumer from each such write until the client settles it. A redelivery has no time in the queue:
+nothing records when the message came back.
+"""
+
+from bisect import bisect_right
+from collections.abc import Callable
+from operator import itemgetter
+from typing import Final
+
+from node.broker.effects import Slice
+from node.session.interfaces import NodeInterface
+from node.session.monitoring.counters import RATE_MS_MIN, SAMPLE_MS, NodeCounters
+from node.session.monitoring.latencies import AT_CONSUMER, IN_QUEUE, Latencies
+
+IDLE_MS: Final = 10_000
+"""A consumer that has held nothing for so long is idle."""
+JOB_MEMORY: Final = 10
+"""A long job is remembered for so many times its length."""
+MARKS_MAX: Final = 256
+THIN_RATIO: Final = 8
+"""When there are `MARKS_MAX` marks, those become one whose ages differ by less than one part in so many."""
+
+FIRST_ID, END_ID, UNSETTLED, SENT_MS = range(4)
+"""The positions in a mark, which stands for deliveries that were sent at one time."""
+_END_ID: Final = itemgetter(END_ID)
+
+
+class Stopwatch:
+    """What all `Progress` objects of a node share.
+
+    Attributes:
+        now_ms: the shell replaces it by the clock of the process. The time of the last turn may be a tick behind when
+            an ack arrives, and most acks cause no turn.
+    """
+
+    __slots__ = ("_counters", "_node", "clock", "now_ms")
+
+    def __init__(self, node: NodeInterface, counters: NodeCounters) -> None:
+        self._node = node
+        self._counters = counters
+        self.clock = node.clock
+        self.now_ms: Callable[[], int] = node.now_ms
+
+    def latencies_of(self, uid: int) -> Latencies:
+        """Nobody reads those of direct replies, or of a queue that is gone."""
+        record = self._node.metadata.topology.queue_by_uid(uid)
+        return Latencies() if record is None else self._counters.latencies_of(record)
+
+
+class Progress:
+    """Of one holder of messages, whose delivery ids rise as long as it holds any.
+
+    Attributes:
+        marks: of the unsettled deliveries, the oldest first.
+        active_ms: when the client last settled a message, or was sent one while it held none.
+        returning_ms: since when it has only returned messages; 0: it has not.
+        held_ms: for how long it held the message that it settled last, unless it has been idle since.
+    """
+
+    __slots__ = (
+        "_done", "_job_ms", "_job_until_ms", "_latencies", "_newer", "_older", "_stopwatch", "active_ms", "held_ms",
+        "marks", "returning_ms",
+    )  # fmt: skip
+
+    def __init__(self, stopwatch: Stopwatch) -> None:
+        self._stopwatch = stopwatch
+        self._latencies: Latencies | None = None  # a queue gets them with its first delivery
+        self.marks: list[list[int]] = []
+        self.active_ms = -IDLE_MS
+        self.returning_ms = self.held_ms = self._job_ms = self._job_until_ms = 0
+        self._done = 0  # messages that were settled for good
+        self._older = self._newer = (0, 0)  # samples of the time and of `_done`
+
+    def sent(self, uid: int, piece: Slice, unsettled: int, due_ms: int, now_ms: int) -> None:
+        """A slice of the queue `uid` is written, and the client is to settle so many of its messages.
+
+        `due_ms` is when they began to wait, by the cluster's time; 0: that is not known.
+        """
+        _, _, _, count, first_id, is_redelivered, _ = piece
+        latencies, marks = self._latencies, self.marks
+        if latencies is None:
+            latencies = self._latencies = self._stopwatch.latencies_of(uid)
+        if due_ms and not is_redelivered:
+            latencies.add(IN_QUEUE, now_ms - self._stopwatch.clock.ahead_ms - due_ms, count, now_ms)
+        if not marks:
+            if now_ms - self.active_ms >= IDLE_MS:
+                self.returning_ms = self.held_ms = 0
+                self._older = self._newer = (now_ms, self._done)
+            self.active_ms = now_ms
+            if unsettled:
+                self.marks = [[first_id, first_id + count, unsettled, now_ms]]
+        elif unsettled and (last := marks[-1])[SENT_MS] == now_ms:
+            last[END_ID] = first_id + count
+            last[UNSETTLED] += unsettled
+        elif unsettled:
+            marks.append([first_id, first_id + count, unsettled, now_ms])
+            if len(marks) >= MARKS_MAX:
+                self._thin_out(now_ms)
+        if unsettled < count:
+            self._done += count - unsettled
+            if now_ms - self._newer[0] >= SAMPLE_MS:
+                self._older, self._newer = self._newer, (now_ms, self._done)
+
+    def settled(self, first_id: int, last_id: int, *, is_returned: bool = False) -> None:
+        """Ids above all that `sent` has named are ignored: their messages did not wait for the client."""
+        marks, latencies = self.marks, self._latencies
+        if not marks or first_id >= marks[-1][END_ID]:
+            return
+        assert latencies is not None
+        now_ms, count = self._stopwatch.now_ms(), 0
+        at = 0 if first_id < marks[0][END_ID] else bisect_right(marks, first_id, key=_END_ID)
+        is_last = False
+        while not is_last:
+            mark = marks[at]
+            start, end, unsettled, sent_ms = mark
+            is_last = last_id < end or mark is marks[-1]
+            part = (last_id + 1 if last_id < end else end) - (first_id if first_id > start else start)
+            if part <= 0:
+                break
+            count += part
+            self.held_ms = now_ms - sent_ms
+            latencies.add(AT_CONSUMER, now_ms - sent_ms, part, now_ms)
+            if part >= unsettled:
+                del marks[at]
+            else:
+                mark[UNSETTLED] = unsettled - part
+                at += 1
+        job_ms = now_ms - self.active_ms
+        if job_ms > self._job_ms or now_ms >= self._job_until_ms:
+            self._job_ms = latencies.job_ms = job_ms
+            self._job_until_ms = now_ms + JOB_MEMORY * job_ms
+        if is_returned:
+            self.returning_ms = self.returning_ms or self.active_ms
+        else:
+            self.returning_ms = 0
+            self._done += count
+        self.active_ms = now_ms
+        if now_ms - self._newer[0] >= SAMPLE_MS:
+            self._older, self._newer = self._newer, (now_ms, self._done)
+
+    @property
+    def held_since_ms(self) -> int | None:
+        """When its oldest unsettled message was sent. With many unsettled runs, it may be a little earlier."""
+        return self.marks[0][SENT_MS] if self.marks else None
+
+    @property
+    def job_ms(self) -> int:
+        """The longest recent time that it has held messages without settling one. A newcomer has its queue's."""
+        return self._job_ms if self._job_until_ms or self._latencies is None else self._latencies.job_ms
+
+    def rate(self, now_ms: int) -> float:
+        """Messages that it settles for good in a second. Those that need no ack count when they are sent."""
+        if now_ms - self.active_ms >= max(IDLE_MS, 2 * self._job_ms):
+            return 0.0
+        since_ms, before = self._older
+        return (self._done - before) * 1000 / max(now_ms - since_ms, RATE_MS_MIN)
+
+    def _thin_out(self, now_ms: int) -> None:
+        """The ages that stay differ by a fixed factor at least, so those of a whole year are fewer than `MARKS_MAX`."""
+        kept = self.marks[:1]
+        for mark in self.marks[1:]:
+            last = kept[-1]
+            if (mark[SENT_MS] - last[SENT_MS]) * THIN_RATIO > now_ms - mark[SENT_MS]:
+                kept.append(mark)
+            else:
+                last[END_ID] = mark[END_ID]
+                last[UNSETTLED] += mark[UNSETTLED]
+        self.marks = kept
