@@ -20,6 +20,7 @@ from cluster.replication.turn import Turn
 from cluster.roster import Roster, node_name_of
 from cluster.types import METADATA_GROUP, Entry, owner_of, transient_group_of
 from node.broker.effects import Reply, Slice
+from node.broker.metadata.audit.trail import Audited
 from node.broker.metadata.effects import QueueDeleted
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues import commands
@@ -27,6 +28,7 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.transient import TransientQueueMachine, decode_rejection
 from node.broker.version import Behaviour
 from node.control.alarms import propagate_alarms
+from node.control.auditor import Auditor
 from node.control.drain import drain_clients
 from node.control.exit_counts import ExitCounts
 from node.control.flows import QueueFlows
@@ -100,6 +102,7 @@ class NodeCore:
         self._answers = HeldAnswers(self.metadata, self.host.invalidations)
         self._followed_changes: object = None  # `MetadataMachine.change_count`, as the services know it
         self.frontend = Frontend(sessions, self)
+        self.auditor = Auditor(self.frontend.context)
         self.frontend.watch_leases(self.host.health.leases.lapsed)
         self.relay = RelayEndpoint(
             self.host.messenger,
@@ -142,7 +145,7 @@ class NodeCore:
             detector, messenger, host.groups[METADATA_GROUP], frontend, host.windows
         )
         self._placement = QueuePlacement(host.handles, membership, metadata)
-        self._reconciler = Reconciler(directory, metadata, queues)
+        self._reconciler = Reconciler(directory, metadata, queues, self.auditor)
         self.leader_tasks = LeaderTaskRunner(
             directory, queues, self._reconciler, frontend.context, active=host.open.active
         )
@@ -181,6 +184,8 @@ class NodeCore:
         """
         if group in self.host.open.turn.resets:
             return
+        if group == METADATA_GROUP:
+            parts = self.auditor.attribute(parts)
         self.host.submit(group, parts, is_deferred=is_deferred)
         if group in self.host.transients.proxies and (request_ids := commands.request_ids(parts)):
             # Another node's transient group replies only locally. Here, "applied" stands in for the reply.
@@ -345,6 +350,7 @@ class NodeCore:
             self._placement.recount()
             self.usage_reports.report()
             self._reconciler.start_pass()
+            self.auditor.start_pass(self.host.roster)
             for service in self._services:
                 service.start_pass()
             self.mover.sweep()
@@ -431,7 +437,7 @@ class NodeCore:
                 service.on_metadata()
         for group, effects in turn.effects:
             if group == METADATA_GROUP:
-                self._follow_deletions(effects)
+                self._follow_metadata(effects)
                 effects = self._answers.hold_replies(effects)
             elif group in self.host.transients.proxies:
                 effects = list(map(decode_rejection, effects))
@@ -449,10 +455,12 @@ class NodeCore:
             if has_news and self.lease.is_valid:
                 frontend.on_lease()
 
-    def _follow_deletions(self, effects: list[object]) -> None:
+    def _follow_metadata(self, effects: list[object]) -> None:
         for effect in effects:
             if isinstance(effect, QueueDeleted) and self._reconciler.on_queue_deleted(effect.record):
                 self.frontend.count_deleted_queue()  # by its leader only, so that the cluster counts it once
+            elif isinstance(effect, Audited):
+                self.auditor.on_audited(effect)
 
     def _on_barrier(self, request_id: int) -> None:
         if request_id in self._queue_queries:

@@ -108,3 +108,7 @@ HEARTBEATS_MISSED_MAX: Final = 2
 """Intervals of silence after which the client counts as dead (AMQP 4.2.7)."""
 NEVER_MS: Final = 1 << 62
 """A deadline that does not come."""
+
+AUDIT_BYTES_MAX: Final = 32 << 20
+AUDIT_AGE_S_MAX: Final = 90 * 86_400
+"""The default bounds of the audit trail."""

@@ -28,6 +28,7 @@ from node.config.auth_backends import Step, check_url, parse_steps
 from node.config.link_targets import ANYWHERE, parse_link_targets
 from node.config.origins import parse_origins
 from node.config.sizes import parse_loose_size
+from node.limits import AUDIT_AGE_S_MAX, AUDIT_BYTES_MAX
 
 ENV_PREFIX = "WARREN_"
 PROCESSES_MAX = 16
@@ -293,6 +294,15 @@ class Config(BaseSettings):
         True,
         description="only users with the tag monitoring or administrator may bind to amq.rabbitmq.event, "
         "which shows what happens in all virtual hosts, and to amq.rabbitmq.trace, which shows all messages of one",
+    )
+    audit_bytes_max: SizeField = Field(
+        AUDIT_BYTES_MAX,
+        ge=1 << 20,
+        le=1 << 30,
+        description="size of the audit trail, compressed; half of it is for declarations and temporary queues",
+    )
+    audit_age_s_max: int = Field(
+        AUDIT_AGE_S_MAX, ge=60, le=10**9, description="how long the audit trail keeps a change"
     )
 
     oauth_resource_server_id: str = Field(

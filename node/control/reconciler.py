@@ -9,11 +9,12 @@ from collections.abc import Mapping
 
 from cluster.multiraft.directory import GroupDirectory
 from cluster.types import METADATA_GROUP
-from node.broker.metadata import changes
+from node.broker.metadata.audit.commands import delete_ended
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import OUTSIDE_METADATA, QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
+from node.control.auditor import Auditor
 from node.control.ended_queues import EndedQueues
 from node.control.recovery import adopt_command
 from node.session.topology.queue_creation import arguments_command, create_command
@@ -35,8 +36,13 @@ class Reconciler:
     """
 
     def __init__(
-        self, directory: GroupDirectory, metadata: MetadataMachine, queues: Mapping[int, QueueMachine]
+        self,
+        directory: GroupDirectory,
+        metadata: MetadataMachine,
+        queues: Mapping[int, QueueMachine],
+        auditor: Auditor,
     ) -> None:
+        self._auditor = auditor
         self._directory = directory
         self._metadata = metadata
         self._topology = metadata.topology
@@ -111,7 +117,7 @@ class Reconciler:
                 continue  # it has just moved here
             self._deleting.add(uid)
             if record is not None:
-                self._directory[METADATA_GROUP].submit(changes.delete_queue(0, uid))
+                self._change(delete_ended(0, record, self._queues[group].messages_at_expiry(uid)))
             else:
                 self._directory[group].submit(_delete_command(uid))
 
@@ -126,7 +132,7 @@ class Reconciler:
         ]
         for uid in orphans:
             if uid in self._metadata.uid_gaps and (current := machine.arguments_of(uid)) is not None:
-                self._directory[METADATA_GROUP].submit(adopt_command(uid, group, current[0]))
+                self._change(adopt_command(uid, group, current[0]))
             else:
                 self._submit(group, _delete_command(uid))
         return len(orphans)
@@ -143,6 +149,9 @@ class Reconciler:
         """Whether the group has applied all that earlier passes submitted, so that nothing is submitted twice."""
         pipeline = self._directory[group].pipeline
         return (pipeline.epoch, pipeline.applied) >= self._last_submitted.get(group, (0, 0))
+
+    def _change(self, command: commands.Parts) -> None:
+        self._directory[METADATA_GROUP].submit(self._auditor.attribute(command))
 
     def _submit(self, group: int, command: commands.Parts) -> None:
         self._directory[group].submit(command)

@@ -14,8 +14,11 @@ from cluster.membership.roster_requests import Change, Outcome
 from cluster.roster import Roster
 from cluster.types import METADATA_GROUP
 from node.broker.argument_tables import check_unframed
+from node.broker.effects import Rejection
 from node.broker.events import INTERNAL_USER
 from node.broker.metadata import changes
+from node.broker.metadata.audit import commands as audit
+from node.broker.metadata.audit.commands import NO_SESSION, TEXT_SIZE_MAX, Actor, Detail
 from node.broker.metadata.effects import PolicyChanged
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import QueueRecord
@@ -46,8 +49,6 @@ SUBMIT_BATCH_MAX = 200
 """Commands submitted in one batch; clients wait while it is applied."""
 NO_QUEUE = 0
 """No queue has this uid."""
-LOGGED_MAX = 500
-"""Characters of a change that are logged; an argument may have a megabyte."""
 METADATA_WAIT_S_MAX = 1.0
 """How long a request waits for this node's metadata to catch up."""
 VERSION_S_MAX = REQUEST_TIMEOUT_MS / 1000
@@ -57,8 +58,9 @@ ROSTER_S_MAX = REQUEST_TIMEOUT_MS / 1000
 POLL_S = TICK_MS / 1000
 NOT_CURRENT = "no quorum responded, so nothing was changed"
 ACCOUNTS_CHANGED = "users or permissions have changed while this node was cut off: repeat the request"
-NO_SESSION = 0
-"""No session has this number, so closing it is a no-op command, which serves as a barrier."""
+IMPORTED = Detail(cause="imported definitions")
+
+Count = Callable[[Any], int]
 
 
 class Administration:
@@ -71,6 +73,7 @@ class Administration:
         self._core = core
         self._queries = queries
         self._wake = wake
+        core.auditor.write = _log
         self.drain_watch = DrainWatch(core.host.membership, core.host.clock)
 
     def caller(self, identity: Identity) -> Caller:
@@ -133,6 +136,7 @@ class Administration:
         had_links = bool(self._core.metadata.links)
         value = await self.submit(caller, text, METADATA_GROUP, command)
         if isinstance(value, AmqpError):
+            logger.info("user %r was refused a change: %s: %s", caller.name, text[:TEXT_SIZE_MAX], value.text)
             raise value
         await self._spread([value], had_links=had_links)
         return value
@@ -145,12 +149,13 @@ class Administration:
         *,
         is_growth: bool = False,
     ) -> list[Any]:
-        """Like `change` for many commands, in order. An AmqpError among the replies is returned, not raised.
+        """Like `change` for imported definitions, in order. An AmqpError among the replies is returned, not raised.
 
         With `is_growth`, each command is charged as a new queue. Raises ResourceError at the first that has no room.
         """
-        logger.info("user %r requested a change: %s", caller.name, text[:LOGGED_MAX])
         await self._confirm_rights(caller)
+        if batch:
+            await self.record(caller, Detail("definitions", "imported", text=text))
         had_links = bool(self._core.metadata.links)
         replies: list[Any] = []
         for start in range(0, len(batch), SUBMIT_BATCH_MAX):
@@ -161,7 +166,7 @@ class Administration:
                 )
             pending = []
             for command in batch[start : start + SUBMIT_BATCH_MAX]:
-                pending.append(self._request(METADATA_GROUP, command, caller.name))
+                pending.append(self._request_as(caller, IMPORTED, command))
                 await yield_if_due()  # a command with large arguments takes milliseconds
             replies += await asyncio.gather(*pending)
         await self._spread(replies, had_links=had_links)
@@ -238,31 +243,80 @@ class Administration:
                 group, lambda request_id: (*parts, *arguments_command(metadata, last, request_id))
             )
 
-    async def submit(self, caller: Caller, change: str, group: int, command: Command) -> object:
-        """Commit a command in any group and return its reply. `change` describes it for the log."""
-        logger.info("user %r requested a change: %s", caller.name, change[:LOGGED_MAX])
+    async def submit(
+        self,
+        caller: Caller,
+        change: str,
+        group: int,
+        command: Command,
+        *,
+        subject: Detail = Detail("shard", "changed"),  # noqa: B008 - it is immutable
+        count: Count | None = None,
+    ) -> object:
+        """Commit a command in any group, and return its reply once the audit trail has the change.
+
+        Args:
+            change: describes it in words.
+            subject: what a command for a shard does to what. The metadata sees that by itself.
+            count: tells from the reply how many messages the command has affected.
+        """
         await self._confirm_rights(caller)
-        return await self._request(group, command, caller.name)
+        if group == METADATA_GROUP:
+            return await self._request_as(caller, Detail(text=change), command)
+        reply = await self._request(group, command, caller.name)
+        if not (isinstance(reply, Rejection) or reply is False):
+            detail = subject._replace(text=change)
+            await self.record(caller, detail if count is None else detail._replace(messages=count(reply)))
+        return reply
+
+    async def record(self, caller: Caller, detail: Detail) -> None:
+        """Enter a change into the audit trail that no command has made."""
+        await self._request_as(caller, detail, _no_op)
+
+    def record_eventually(self, caller: Caller, detail: Detail) -> None:
+        """`record`, for a request that must not wait for a quorum."""
+        self._core.auditor.note_eventually(self._actor(caller), detail)
+        self._wake()
+
+    def _actor(self, caller: Caller) -> Actor:
+        return Actor(self._core.node_name, caller.name, caller.address, "HTTP API" if caller.address else "")
+
+    def _request_as(self, caller: Caller, detail: Detail, command: Command) -> asyncio.Future[object]:
+        prefix = audit.by(self._actor(caller)) + audit.detailed(detail)
+        return self._request(METADATA_GROUP, lambda request_id: prefix + command(request_id), caller.name)
 
     async def submit_to_queue(
-        self, caller: Caller, change: str, record: QueueRecord, command: Command
+        self,
+        caller: Caller,
+        change: str,
+        record: QueueRecord,
+        command: Command,
+        *,
+        action: str = "changed",
+        count: Count | None = None,
     ) -> object:
         """Like `submit`. A shard learns of a queue on its first use, so the queue may have to be created there."""
         core = self._core
         is_deleted = core.metadata.topology.queue_by_uid(record.uid) is None
         is_new = not (is_deleted or core.knows_queue(record.group, record.uid))
         before = create_command(core.metadata, record) if is_new else ()
+        subject = Detail("queue", action, record.vhost, record.name)
         return await self.submit(
-            caller, change, record.group, lambda request_id: before + command(request_id)
+            caller,
+            change,
+            record.group,
+            lambda request_id: before + command(request_id),
+            subject=subject,
+            count=count,
         )
 
     async def read(self, group: int, command: Command) -> object:
-        """Like `submit`, for a command that changes nothing, and so is not logged."""
+        """Like `submit`, for a command that changes nothing, and so is not audited."""
         return await self._request(group, command)
 
     def send(self, command: commands.Parts) -> None:
-        """Submit a metadata command without waiting for its reply. It commits once there is a quorum."""
-        self._core.submit(METADATA_GROUP, command)
+        """Submit a change that the configuration asks for, without waiting. It commits once there is a quorum."""
+        self._core.submit(METADATA_GROUP, audit.detailed(Detail(cause="the configuration")) + command)
         self._wake()
 
     async def await_metadata(self, timeout_s: float = METADATA_WAIT_S_MAX) -> bool:
@@ -302,7 +356,6 @@ class Administration:
 
     async def change_roster(self, caller: Caller, text: str, change: Change) -> Roster:
         """Commit a change of the members, and return a roster that has it. Also raises ChangeRefused."""
-        logger.info("user %r requested a change: %s", caller.name, text[:LOGGED_MAX])
         host = self._core.host
         if not host.health.availability.has_majority:
             raise UnansweredError(
@@ -323,6 +376,7 @@ class Administration:
             raise UnansweredError(NO_QUORUM)
         if isinstance(outcome := done.result(), ChangeRefused):
             raise outcome
+        await self.record(caller, Detail("cluster", "changed", text=text))
         return outcome
 
     def watch_drain(self, draining: Collection[int]) -> None:
@@ -331,7 +385,7 @@ class Administration:
 
     async def catch_up(self) -> None:
         """Wait until this node has applied all metadata committed so far."""
-        await self._request(METADATA_GROUP, lambda request_id: changes.close_session(request_id, NO_SESSION))
+        await self._request(METADATA_GROUP, _no_op)
 
     async def catch_up_eventually(self) -> None:
         """`catch_up`, however long a majority of the nodes takes to respond."""
@@ -373,3 +427,11 @@ class Administration:
         if not result.done():
             self._wake()
         return result
+
+
+def _no_op(request_id: int) -> changes.Parts:
+    return changes.close_session(request_id, NO_SESSION)
+
+
+def _log(line: str, is_minor: bool) -> None:
+    logger.log(logging.DEBUG if is_minor else logging.INFO, "%s", line)

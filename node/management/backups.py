@@ -28,9 +28,9 @@ class Backups:
         self.cluster_id = cluster_id
 
     async def stream(
-        self, user: str, base: Base | None, ancestors: Sequence[Ancestor] = ()
+        self, user: str, base: Base | None, ancestors: Sequence[Ancestor], on_cut: Callable[[str], None]
     ) -> AsyncGenerator[bytes, None]:
-        """The frames of a backup. Close the generator to release it.
+        """The frames of a backup. Close the generator to release it. `on_cut` gets the words for the audit trail.
 
         Raises:
             BackupFailed: only before the first frame. A later failure is the last frame.
@@ -42,7 +42,7 @@ class Backups:
         sent_bytes, failure = 0, "its client has gone, or has stopped reading"
         try:
             while (record := await self._read(backup, progress)) is not None:
-                _log(user, record)
+                _report(record, on_cut)
                 frame = encode(record._replace(ancestors=ancestors) if isinstance(record, Header) else record)
                 sent_bytes += len(frame)
                 yield frame
@@ -75,11 +75,9 @@ class Backups:
                     await progress.wait()
 
 
-def _log(user: str, record: Record) -> None:
+def _report(record: Record, on_cut: Callable[[str], None]) -> None:
     if isinstance(record, Header):
         kind = "an incremental" if record.is_incremental else "a full"
-        logger.info(
-            "user %r takes %s backup; its cut paused publishers for %d ms", user, kind, record.pause_ms
-        )
+        on_cut(f"takes {kind} backup; its cut paused publishers for {record.pause_ms} ms")
     elif isinstance(record, Lost):
         logger.warning("the backup lacks entry %d of group %d: no node has it", record.index, record.group)

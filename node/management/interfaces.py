@@ -254,12 +254,14 @@ class Caller(NamedTuple):
     Args:
         grant: what its token or a server allows; None: the stored permissions apply.
         stale_accounts: the `accounts_version` by which it was let in, if the node lacked its lease on the metadata.
+        address: of its HTTP request; empty if it has made none.
     """
 
     name: str
     tags: tuple[str, ...]
     grant: Grant | RemoteGrant | None = None
     stale_accounts: object = None
+    address: str = ""
 
 
 Command = Callable[[int], Parts]

@@ -7,6 +7,7 @@ from node.management import recovery
 from node.management.api.request import ManagedNode
 from node.management.api.resources.messages.keys import ShardKeys, answer_keys
 from node.management.api.resources.messages.remote_search import MessageSearch, answer_search
+from node.management.audit_search import AuditPages, answer_pages
 from node.management.links import LinksBehind, ListLinks, answer_behind
 from node.management.metrics.endpoints import Scrape, Scrapes
 from node.management.protocol_stats import PROTOCOL_STATS
@@ -18,6 +19,7 @@ def serve_queries(managed: ManagedNode, wake: Callable[[], None]) -> None:
     queries, core = managed.queries, managed.core
     queries.serve(MessageSearch, partial(answer_search, core))
     queries.serve(ShardKeys, partial(answer_keys, core))
+    queries.serve(AuditPages, partial(answer_pages, core, managed.changes))
     queries.serve(ReadTap, partial(answer_tap, core))
     queries.serve(Scrape, Scrapes(managed.status, managed).answer)
     if (links := managed.links) is not None:

@@ -7,7 +7,7 @@ from cluster.replication.envelope import FREEZE_MS_MAX
 from cluster.timeouts import FAILOVER_MS_MAX
 from cluster.types import transient_group_of
 from node.broker.events import EVENT_EXCHANGE, TRACE_EXCHANGE
-from node.limits import REQUEST_TIMEOUT_MS, SUBMITTED_BYTES_MAX
+from node.limits import AUDIT_AGE_S_MAX, AUDIT_BYTES_MAX, REQUEST_TIMEOUT_MS, SUBMITTED_BYTES_MAX
 from node.session.access.login_tickets import LoginTickets
 from node.session.access.readers import Readers
 from node.session.clients.closes import Closes
@@ -56,6 +56,7 @@ class SessionOptions:
         takes_tokens: True: clients may log in with a token in place of a password.
         has_remote_users: True: a server decides the permissions of some users, who need not be stored.
         events_need_tag: False: the permission to read the event exchange is enough to bind to it.
+        audit_bytes_max, audit_age_s_max: the bounds of the audit trail.
         cluster_id: tells this cluster from others of its name. Clients see it before they log in.
     """
 
@@ -68,6 +69,8 @@ class SessionOptions:
     takes_tokens: bool = False
     has_remote_users: bool = False
     events_need_tag: bool = True
+    audit_bytes_max: int = AUDIT_BYTES_MAX
+    audit_age_s_max: int = AUDIT_AGE_S_MAX
     cluster_id: str = ""
 
 

@@ -40,7 +40,6 @@ AREAS = {
             "node.management.backups",
             "node.runtime.default_user",
             "node.management.definitions",
-            "node.management.stats",
             "node.runtime.load_definitions",
         ),
     ),

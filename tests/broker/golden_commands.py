@@ -8,6 +8,7 @@ from cluster.replication.origin import HEADER
 from node.broker.argument_tables import encode_table
 from node.broker.events import EVENT_EXCHANGE, TRACE_EXCHANGE
 from node.broker.metadata import changes
+from node.broker.metadata.audit import commands as audit
 from node.broker.metadata.mqtt import changes as mqtt_changes
 from node.broker.metadata.records import (
     LinkAction,
@@ -462,6 +463,14 @@ CHANGES: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (1, lambda rng: changes.clear_parameter(1, "/", "shovel", _name(rng))),
     (1, lambda _: changes.skip_uids()),
     (1, _move_queues),
+    (2, lambda rng: audit.note(1, audit.Detail("queue", "purged", "/", _name(rng), messages=3))),
+    (1, lambda rng: audit.drop_archived(1, rng.randint(0, 2), rng.randint(1, 200) << 16)),
+    (
+        1,
+        lambda rng: changes.set_parameter(
+            1, "/", "shovel", _name(rng), {"uri": "amqp://u:p@h/v?k=s", "token": 1}
+        ),
+    ),
     (5, _subscribe),
     (5, _link),
     (1, lambda rng: mqtt_changes.join_mqtt(1, rng.randint(1, 3))),
@@ -481,5 +490,6 @@ def make_command(rng: random.Random, ts: int) -> Parts:
 
 
 def make_change(rng: random.Random) -> Parts:
-    """Any command for the metadata."""
-    return _make(rng, CHANGES)
+    """Any command for the metadata. Most are audited."""
+    actor = audit.by(audit.Actor("n1", _name(rng), "10.0.0.1:5", "AMQP 0-9-1")) if rng.random() < 0.8 else ()
+    return actor + _make(rng, CHANGES)

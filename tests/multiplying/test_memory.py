@@ -40,6 +40,7 @@ WITHOUT_A_ROW = {
     },
     "it is what stays of a connection or a queue, which was charged more": {"closes", RowKind.TOMBSTONE},
     "it lasts for a request, which back-pressure counts": {"dirty", "outputs", "requests"},
+    "the audit trail bounds its outboxes and its tallies": {RowKind.AUDIT_RECORD, RowKind.AUDIT_TALLY},
     "it is a cache or a backlog with a bound of its own": {"events", "firehose", "locator", "topics"},
 }
 """Entries of the code's tables that nobody can multiply, by the reason."""

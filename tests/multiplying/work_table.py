@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 from node.broker.argument_tables import decode_table, encode_table
 from node.broker.metadata import changes
+from node.broker.metadata.audit import commands as audit
 from node.broker.metadata.changes import ChangeKind
 from node.broker.metadata.mqtt import changes as mqtt_changes
 from node.broker.metadata.records import LinkAction, LinkProgress, LinkRecord, Scope, VhostMetadata
@@ -283,6 +284,7 @@ def _move(replica: Replica, steps: int) -> Parts:
 
 
 C = ChangeKind
+_BY_ANN = audit.by(audit.Actor("n1", "ann"))
 _RECORD = LinkRecord("v", "shovel", "s", LINK)
 
 METADATA_ROWS = (
@@ -342,6 +344,15 @@ METADATA_ROWS = (
     Row(C.SAVE_LINK, lambda _: changes.save_link(1, _RECORD, "s", LinkProgress(1, 0, 0, None, ""))),
     Row(C.FORGET_LINK, lambda _: changes.forget_link(_RECORD, "s")),
     Row(C.END_LINK, lambda _: changes.end_link(1, _RECORD)),
+    Row(
+        C.ACTOR,
+        lambda _: _BY_ANN + changes.delete_vhost(1, "v"),
+        {"records": EACH, "policies": EACH},
+    ),
+    Row(C.DETAIL, lambda _: _BY_ANN + audit.note(1, audit.Detail("queue", "purged", "v", "q"))),
+    Row(
+        C.DROP_ARCHIVED, lambda _: _BY_ANN + changes.add_vhost(1, "new") + audit.drop_archived(1, 0, 1 << 60)
+    ),
     Row(None, Replica.end_node, {"exclusive queues": EACH, "connections": EACH}, "a node dies"),
     Row(None, Replica.save, {}, "a checkpoint"),
     Row(None, Replica.start, {"records": LOAD, "policies": LOAD}, "a start"),

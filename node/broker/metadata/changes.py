@@ -79,6 +79,9 @@ class ChangeKind(IntEnum):
     SAVE_LINK = 50
     FORGET_LINK = 51
     END_LINK = 52
+    ACTOR = 56
+    DETAIL = 57
+    DROP_ARCHIVED = 58
 
 
 FIELDS: dict[int, str] = {
@@ -122,13 +125,16 @@ FIELDS: dict[int, str] = {
     ChangeKind.SAVE_LINK: "QsssQQsQQQQs",
     ChangeKind.FORGET_LINK: "QsssQs",
     ChangeKind.END_LINK: "QsssQQ",
+    ChangeKind.ACTOR: "Qsssss",
+    ChangeKind.DETAIL: "QssssssQ",
+    ChangeKind.DROP_ARCHIVED: "QQQ",
 }
 """The fields of each kind, one letter for each: Q u64, B bool, s string, x bytes (for tables see `argument_tables`)."""
 
 PRIORITY_BIAS = 1 << 31
 """Added to the priority of a policy, which may be negative."""
 NO_COUNT = (1 << 64) - 1
-"""Stands for a `LinkProgress.remaining` of None."""
+"""Stands for a count of None, such as `LinkProgress.remaining`."""
 
 _HEAD = struct.Struct(">BI")
 _LONG = struct.Struct(">Q")
@@ -468,6 +474,11 @@ def end_move(request_id: int, uid: int, move: int) -> Parts:
 def command(kind: ChangeKind, *values: Any) -> Parts:
     body = pack_fields(FIELDS[kind], values)
     return (_HEAD.pack(kind, len(body)) + body,)
+
+
+def request_id_of(encoded: bytes) -> int:
+    request_id: int = _LONG.unpack_from(encoded, _HEAD.size)[0]
+    return request_id
 
 
 def pack_fields(fields: str, values: tuple[Any, ...]) -> bytes:

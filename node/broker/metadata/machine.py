@@ -13,11 +13,12 @@ from cluster.replication.state_machine import LiveEntries, Meta, Row
 from node.broker.effects import Reply
 from node.broker.errors import UnknownCommand
 from node.broker.metadata.accounts.passwords import GUEST_HASH, GUEST_SALT
+from node.broker.metadata.audit.commands import PREFIXES
 from node.broker.metadata.changes import ChangeKind, are_valid, decode_commands
 from node.broker.metadata.effects import QueueEnd, RowsChanged, UserChanged, VhostDeleted
 from node.broker.metadata.parts import MetadataParts
 from node.broker.metadata.records import UID_INDEX_SHIFT, Owner, Scope
-from node.broker.metadata.rows import FORMAT_VERSION, HeaderRow, RowKind, decode_rows
+from node.broker.metadata.rows import FORMAT_VERSION, HeaderRow, RowChange, RowKind, decode_rows
 from node.broker.version import NEWEST
 from node.errors import AmqpError
 
@@ -128,20 +129,26 @@ class MetadataMachine(MetadataParts):
 
     def apply(self, meta: Meta, data: bytes, offset: int) -> list[Any]:
         """Run the commands in `data[offset:]`. Raises UnknownCommand before any of them has run."""
-        context, is_local = self._context, meta.origin == self._local_node
+        context, audit, is_local = self._context, self.audit, meta.origin == self._local_node
         context.version, context.effects = self.version, []
         if self._changed_index is None:
             self._changed_index = meta.index - 1
         for kind, (request_id, *fields) in decode_commands(data, offset):
+            if kind in PREFIXES:
+                self._handlers[kind](meta, *fields)
+                continue
             change_count, context.found_uid = context.rows.change_count, 0
-            if is_local and (kind in _BINDS or self.topology.has_event_bindings):
+            if audit.actor or (is_local and (kind in _BINDS or self.topology.has_event_bindings)):
                 context.rows.change_log = []
             try:
                 value = self._handlers[kind](meta, *fields)
             except AmqpError as error:
                 error.class_id, error.method_id = METHODS.get(kind, (0, 0))
                 value = error.with_traceback(None)
-            self._emit_row_changes(meta, request_id)
+            audit.end_command(meta, kind, self._take_row_changes(meta, request_id, is_told=is_local))
+            if audit.effects:
+                context.effects += audit.effects if is_local else ()
+                audit.effects.clear()
             if has_changed := context.rows.change_count != change_count:
                 self._changed_index = meta.index
             if request_id and is_local:
@@ -151,19 +158,19 @@ class MetadataMachine(MetadataParts):
                     # What changes nothing may repeat a change that is not answered yet.
                     found = context.found_uid
                     self.dependencies[request_id] = self.index_of(found) if found else self._changed_index
+        audit.forget_prefixes()
         return self._take_effects()
 
     def origin_gone(self, meta: Meta) -> list[Any]:
         """End all sessions of `meta.origin`."""
         self._context.version = self.version
-        if self.topology.has_event_bindings:
-            self._context.rows.change_log = []
+        self._context.rows.change_log = []
         change_count = self._context.rows.change_count
         for part in self._parts:
             part.drop_node(meta.origin)
         if self._context.rows.change_count != change_count:
             self._changed_index = meta.index
-        self._emit_row_changes(meta, 0, is_everywhere=True)
+        self.audit.record_loss(meta, self._take_row_changes(meta, 0, is_told=True, is_everywhere=True))
         return self._take_effects()
 
     def serves(self) -> bool:
@@ -219,11 +226,15 @@ class MetadataMachine(MetadataParts):
         self.accounts.apply_set_permissions(start, "guest", "/", ".*", ".*", ".*")
         self._context.effects = []
 
-    def _emit_row_changes(self, meta: Meta, request_id: int, *, is_everywhere: bool = False) -> None:
+    def _take_row_changes(
+        self, meta: Meta, request_id: int, *, is_told: bool, is_everywhere: bool = False
+    ) -> list[RowChange]:
+        """With `is_told`, they are also an effect, if anything wants their events."""
         rows = self._context.rows
         changes, rows.change_log = rows.change_log, None
-        if changes and self.topology.has_event_bindings:
+        if changes and is_told and self.topology.has_event_bindings:
             self._context.effects.append(RowsChanged(changes, request_id, meta.ts, is_everywhere))
+        return changes or []
 
     def _take_effects(self) -> list[Any]:
         effects, self._context.effects = self._context.effects, []

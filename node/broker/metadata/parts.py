@@ -1,5 +1,6 @@
 """The table of the parts of the metadata. A new part adds its folder, and its lines here."""
 
+from node.broker.metadata.audit.trail import AuditTrail
 from node.broker.metadata.mqtt.handlers import MqttCommands
 from node.broker.metadata.mqtt.state import Subscribers
 from node.broker.metadata.state.accounts import Accounts
@@ -35,6 +36,7 @@ class MetadataParts:
         self.uid_gaps = UidGaps(context, self.vhosts, self.topology, self.accounts)
         self.subscribers = Subscribers(context, self.topology)
         self.moves = Moves(context, self.topology, is_bound=self.subscribers.is_session_queue)
+        self.audit = AuditTrail(context, self.topology)
         self._parts: tuple[MetadataPart, ...] = (
             self.vhosts,
             self.topology,
@@ -47,6 +49,7 @@ class MetadataParts:
             self.uid_gaps,
             self.moves,
             self.subscribers,
+            self.audit,
             TopologyCommands(context, self.topology, self.limits),
             MqttCommands(context, self.topology, self.limits, self.subscribers),
         )

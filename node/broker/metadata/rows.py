@@ -56,6 +56,8 @@ class RowKind(IntEnum):
     SUBSCRIPTION = 43
     LINK = 48
     LINK_PROGRESS = 49
+    AUDIT_RECORD = 56
+    AUDIT_TALLY = 57
 
 
 BOOKKEEPING = frozenset(
@@ -66,6 +68,8 @@ BOOKKEEPING = frozenset(
         RowKind.MOVE,
         RowKind.TOMBSTONE,
         RowKind.LINK_PROGRESS,
+        RowKind.AUDIT_RECORD,
+        RowKind.AUDIT_TALLY,
     )
 )
 """No node routes or checks a right by these rows."""
@@ -158,6 +162,8 @@ FIELDS: dict[int, str] = {
     RowKind.SUBSCRIPTION: "QsQ",
     RowKind.LINK: "sssQsQQBBBQQ",
     RowKind.LINK_PROGRESS: "ssssQQQQs",
+    RowKind.AUDIT_RECORD: "QQs",
+    RowKind.AUDIT_TALLY: "sssBQQQQQQQsss",
 }
 """The fields of each kind of row, in the letters of `changes.FIELDS`."""
 
@@ -227,8 +233,7 @@ class MetadataRows:
     next checkpoint may be hours away.
 
     Attributes:
-        change_log: collects each change for the events (events.py). None while nothing is bound to the event
-            exchange.
+        change_log: collects each change for the events (events.py) and the audit trail. None if neither needs it.
         change_counts: by kind. Not replicated.
         change_count: of all kinds but `BOOKKEEPING`.
     """

@@ -26,7 +26,7 @@ _EXPIRED = 0  # the checksum of a queue that has ended by itself
 
 
 def checksums(
-    queues: Mapping[int, Queue], expired: Mapping[int, None], start: int, size: int
+    queues: Mapping[int, Queue], expired: Mapping[int, object], start: int, size: int
 ) -> tuple[dict[int, int], int]:
     """Make checksums of at most `size` queues, from the uid `start` on; see `StateMachine.checksums`."""
     uids = sorted({*queues, *expired} if expired else queues)

@@ -38,7 +38,8 @@ class Engine:
     Attributes:
         now: the time of the present entry.
         slices_left: of its `ASSIGN_SLICES_MAX`.
-        expired: uids of queues that ended by themselves, and are still in the metadata.
+        expired: uids of queues that ended by themselves, and are still in the metadata. The values are not
+            replicated: see `QueueMachine.messages_at_expiry`.
         ended: the outboxes of queues that have ended, each in an otherwise empty `Queue`. No client reaches them.
         departed: uids of queues that have moved to another shard.
         timers: by uid. Between entries, a queue whose `next_due()` is not 0 has `0 < due_ts <= next_due()`. In a busy
@@ -74,7 +75,7 @@ class Engine:
         """Replace the queues, and build their indexes."""
         queues = self.queues = {uid: queue for uid, queue in stored.items() if not queue.has_ended}
         self.ended = {uid: queue for uid, queue in stored.items() if queue.has_ended}
-        self.expired = dict.fromkeys(expired)
+        self.expired: dict[int, int | None] = dict.fromkeys(expired)
         for queue in stored.values():
             queue.observers = self.observers
         self.consumers = ConsumerRegistry(self.effects.local_node, queues.values())
@@ -287,8 +288,8 @@ class Engine:
 
     def expire_queue(self, queue: Queue) -> None:
         """End a queue without a command. It appears empty until it is deleted from the metadata."""
+        self.expired[queue.uid] = queue.waiting_count
         self.end(queue)
-        self.expired[queue.uid] = None
         self.dirty.expire(queue.uid)
 
     def end(self, queue: Queue) -> None:

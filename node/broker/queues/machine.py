@@ -11,6 +11,7 @@ lists the entries that must be kept. The commands of each node arrive exactly on
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, KeysView, Mapping
+from collections.abc import Set as AbstractSet
 from functools import partial
 from typing import NamedTuple, TypeVar
 
@@ -26,6 +27,7 @@ from node.broker.queues.browse import (
 )
 from node.broker.queues.commands import CommandKind, MalformedCommand, framing, hollow
 from node.broker.queues.commands.publishing import are_valid
+from node.broker.queues.commands.special_ids import AUDIT_STREAMS
 from node.broker.queues.consumer_summary import ConsumerSummary, summarize
 from node.broker.queues.effect_buffer import EffectBuffer
 from node.broker.queues.engine import Engine
@@ -285,9 +287,14 @@ class QueueMachine:
         queue = self._queues.get(uid)
         return summarize(queue, priority) if queue is not None else None
 
-    def queue_uids(self) -> KeysView[int]:
-        """Return the uids of all queues but the expired ones, as a live view in no order."""
-        return self._queues.keys()
+    def queue_uids(self) -> AbstractSet[int]:
+        """Return the uids of the clients' queues but the expired ones, in no order. Do not keep them."""
+        uids = self._queues.keys()
+        return uids if uids.isdisjoint(AUDIT_STREAMS) else uids - AUDIT_STREAMS
+
+    def messages_at_expiry(self, uid: int) -> int | None:
+        """How many messages went with a queue that has ended by itself. None: this replica was loaded since."""
+        return self._engine.expired.get(uid)
 
     def ended_uids(self) -> KeysView[int]:
         """Like `queue_uids`, for the ended queues whose outboxes are still here."""

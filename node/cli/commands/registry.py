@@ -3,6 +3,7 @@
 import argparse
 
 from node.cli.arguments import Commands
+from node.cli.commands.audit import add_audit
 from node.cli.commands.backup import add_backup
 from node.cli.commands.bench import add_bench
 from node.cli.commands.browse import add_browse
@@ -32,7 +33,17 @@ COMMANDS = (
     *(add_members, add_queues, add_streams, add_exchanges, add_bindings),
     *(add_messages, add_browse, add_message_ops, add_replay),
     *(add_connections, add_mqtt, add_top, add_users, add_permissions, add_vhosts, add_limits, add_policies),
-    *(add_links, add_definitions, add_migrate, add_backup, add_recover, add_logs, add_bench, add_completion),
+    *(
+        add_links,
+        add_definitions,
+        add_migrate,
+        add_backup,
+        add_recover,
+        add_logs,
+        add_audit,
+        add_bench,
+        add_completion,
+    ),
 )
 
 

@@ -98,7 +98,7 @@ class Api:
             if isinstance(identity, TryLater):
                 raise errors.undecided()
             raise errors.ApiError(401, "not_authorized", "Login failed")
-        caller = self._node.changes.caller(identity)
+        caller = self._node.changes.caller(identity)._replace(address=address)
         request = ApiRequest(self._node, method, caller, login[1], address, names, http.query, http.headers)
         request.require_tag(Tag.MANAGEMENT)
         request.require_tag(resource.read_tag if method == "GET" else resource.write_tag)

@@ -1,7 +1,6 @@
 """Combines the statistics of all nodes. Unreachable nodes are left out, and reported by name."""
 
 import asyncio
-import logging
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
@@ -9,7 +8,6 @@ from node.management.partial_results import require_shards
 from node.management.queries import ROWS_MAX, Queries
 from node.management.stats.deliveries import add_latencies
 from node.management.stats.local import (
-    CLOSED,
     CloseConnection,
     CloseUser,
     FirstConnections,
@@ -25,9 +23,6 @@ from node.session.clients.client import Row
 from node.session.monitoring.counters import Counted
 from node.system.cooperative import filter_cooperatively, yield_if_due
 
-logger = logging.getLogger(__name__)
-
-LOGGED_MAX: Final = 500
 """Characters of a reason that the log has."""
 TRAFFIC_S: Final = 2.0
 """How long the cluster's counters are cached."""
@@ -115,17 +110,15 @@ class ClusterStats:
         rows = await filter_cooperatively(lambda row: isinstance(row, dict), reported.rows)
         return rows, (sum([each[0] for each in omitted]), sum([each[1] for each in omitted]))
 
-    async def close(self, connection: str, reason: str, user: str) -> bool:
+    async def close(self, connection: str, reason: str) -> bool:
         """Close a connection by name; False if no reachable node has it.
 
-        The client gets `reason`, or RabbitMQ's text if that is empty. `user` is for the log.
+        The client gets `reason`, or RabbitMQ's text if that is empty.
         """
-        logger.info("user %r closes connection %r: %s", user, connection, (reason or CLOSED)[:LOGGED_MAX])
         return bool((await self.queries.ask_all(CloseConnection(connection, reason))).rows)
 
-    async def close_all(self, owner: str, reason: str, user: str) -> list[str]:
+    async def close_all(self, owner: str, reason: str) -> list[str]:
         """Like `close` for all connections of `owner`, in one pass. Returns their names. Older releases close none."""
-        logger.info("user %r closes the connections of %r: %s", user, owner, (reason or CLOSED)[:LOGGED_MAX])
         return (await self.queries.ask_all(CloseUser(owner, reason))).rows
 
     async def traffic(self, queues: Sequence[int] | None = None) -> ClusterTraffic:

@@ -17,6 +17,7 @@ from node.broker.argument_tables import encode_table
 from node.broker.effects import QueueState, Rejection
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata import changes
+from node.broker.metadata.audit.commands import Detail, delete_ended, detailed, note
 from node.broker.metadata.effects import QueueDeclared
 from node.broker.metadata.records import BindingRecord
 from node.broker.queue_arguments import read_settings
@@ -156,7 +157,7 @@ def inspect_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, Que
         session.context.queue_creator.renew(record)
         state = yield from query_state(script, record.group, record.uid)
         if state is None:  # it has ended in its group. After the 404, no message may be routed to it
-            yield from _change(script, changes.delete_queue, record.uid)
+            yield from _change(script, delete_ended, record)
     elif name != direct_reply.QUEUE:
         target = direct_reply.target(session.node, name)
         if target is None or (yield from query_state(script, *target)) is None:
@@ -182,8 +183,13 @@ def delete_queue(
     )
     if not isinstance(value, int) and value is not Rejection.NO_QUEUE:
         raise rejection_error(session, value, name)
-    yield from _change(script, changes.delete_queue, record.uid)
-    return value if isinstance(value, int) else 0
+    if not isinstance(value, int):
+        yield from _change(script, changes.delete_queue, record.uid)
+        return 0
+    # Another client may find the queue gone from its group, and take it out of the metadata first.
+    detail = detailed(Detail("queue", "deleted", record.vhost, record.name, messages=value))
+    yield from _change(script, lambda request_id: detail + changes.delete_queue(request_id, record.uid))
+    return value
 
 
 def purge_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, int]:
@@ -194,6 +200,8 @@ def purge_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, int]:
     value: int | Rejection = yield from script.ask(record.group, commands.purge, record.uid)
     if isinstance(value, Rejection):
         raise rejection_error(session, value, name)
+    if value:
+        yield from _change(script, note, Detail("queue", "purged", record.vhost, record.name, messages=value))
     return value
 
 
@@ -284,7 +292,7 @@ def _state_of(script: Sequencer[Any], declared: QueueDeclared) -> Generator[None
     context.queue_creator.renew(record)
     state = yield from query_state(script, record.group, record.uid)
     if state is None:
-        yield from _change(script, changes.delete_queue, record.uid)
+        yield from _change(script, delete_ended, record)
     return state
 
 

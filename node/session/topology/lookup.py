@@ -6,8 +6,8 @@ from typing import Any
 
 from cluster.types import METADATA_GROUP
 from node.broker.effects import QueueState, Rejection
-from node.broker.metadata import changes
 from node.broker.metadata.accounts.permissions import resource_name
+from node.broker.metadata.audit.commands import delete_ended
 from node.broker.metadata.records import Owner, QueueRecord
 from node.broker.queues.streams.readers import NAMES_MAX
 from node.errors import AccessRefused, AmqpError, InternalError, NotFound, PreconditionFailed
@@ -62,7 +62,7 @@ def forget_if_ended(script: AnyRunner, node: NodeInterface, record: QueueRecord)
     """
     node.query_queue(record.group, record.uid, script.request(record.group))
     if (yield) is Rejection.NO_QUEUE:
-        yield from script.ask(METADATA_GROUP, changes.delete_queue, record.uid)
+        yield from script.ask(METADATA_GROUP, delete_ended, record)
 
 
 def find_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, QueueRecord]:

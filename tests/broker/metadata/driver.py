@@ -27,13 +27,13 @@ class MetadataDriver:
 
     def __init__(self) -> None:
         self.machine = MetadataMachine(NODE)
-        self.index = 0
+        self.index = self.now_ms = 0
         self.effects: list[Any] = []
 
     def run(self, *command: tuple[bytes, ...], origin: int = NODE) -> list[Any]:
         self.index += 1
         data = HEADER + b"".join(part for parts in command for part in parts)
-        self.effects = self.machine.apply(Meta(self.index, 0, origin), data, len(HEADER))
+        self.effects = self.machine.apply(Meta(self.index, self.now_ms, origin), data, len(HEADER))
         return [effect.value for effect in self.effects if isinstance(effect, Reply)]
 
     def one(self, command: tuple[bytes, ...], origin: int = NODE) -> Any:

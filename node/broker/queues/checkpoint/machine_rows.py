@@ -42,7 +42,7 @@ class DirtyQueues:
         self.touched.pop(queue.uid, None)
 
     def changed_rows(
-        self, queues: Mapping[int, Queue], expired: Mapping[int, None], version: int
+        self, queues: Mapping[int, Queue], expired: Mapping[int, object], version: int
     ) -> list[Row]:
         """Return the rows that differ from the store, in the layout of a version. The caller must write them."""
         in_blocks = version >= Behaviour.RELEASE_0_4
@@ -62,7 +62,7 @@ class DirtyQueues:
         return list(rows.items())
 
     def all_rows(
-        self, queues: Mapping[int, Queue], expired: Mapping[int, None], version: int
+        self, queues: Mapping[int, Queue], expired: Mapping[int, object], version: int
     ) -> list[tuple[bytes, bytes]]:
         """Return all rows in the order of their keys. The caller must replace the rows in the store by them."""
         in_blocks = version >= Behaviour.RELEASE_0_4
@@ -79,7 +79,7 @@ class DirtyQueues:
         self.touched, self._expired, self._gone = {}, {}, {}
 
 
-def state_bytes(queues: Mapping[int, Queue], expired: Mapping[int, None]) -> bytes:
+def state_bytes(queues: Mapping[int, Queue], expired: Mapping[int, object]) -> bytes:
     """Return all rows as one string of bytes. Each key and each value has its length before it."""
     return b"".join([pack_blob(part) for row in _all_rows(queues, expired, in_blocks=False) for part in row])
 
@@ -158,7 +158,7 @@ def _foreign_row(key: bytes) -> ValueError:
 
 
 def _all_rows(
-    queues: Mapping[int, Queue], expired: Mapping[int, None], *, in_blocks: bool
+    queues: Mapping[int, Queue], expired: Mapping[int, object], *, in_blocks: bool
 ) -> list[tuple[bytes, bytes]]:
     rows = [(VERSION_KEY, bytes((ROW_VERSION,)))]
     rows += [(EXPIRED_KEY.pack(b"X", uid), b"") for uid in expired]

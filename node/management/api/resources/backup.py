@@ -8,6 +8,7 @@ from cluster.backup.manager import STALLED_MS_MAX
 from cluster.backup.merge import Base
 from cluster.cluster_time import CLOSE_MS
 from node.broker.metadata.ancestors import ancestors_of
+from node.broker.metadata.audit.commands import Detail
 from node.broker.metadata.last_backup import last_backup_ms, set_last_backup
 from node.broker.version import Behaviour
 from node.management.api import errors
@@ -48,7 +49,13 @@ class Backup(Resource, path="backup", write_tag=ADMINISTRATOR):
         """
         base = _base(request.body(BackupBody))
         await request.require(Behaviour.RELEASE_0_4)
-        frames = request.node.backups.stream(request.caller.name, base, ancestors_of(request.metadata))
+
+        def on_cut(text: str) -> None:
+            request.node.changes.record_eventually(request.caller, Detail("backup", "taken", text=text))
+
+        frames = request.node.backups.stream(
+            request.caller.name, base, ancestors_of(request.metadata), on_cut
+        )
         return ByteStream(await anext(frames), frames, STALLED_MS_MAX / 1000)
 
 

@@ -6,6 +6,7 @@ from typing import Any
 
 from pydantic import Field
 
+from node.broker.metadata.audit.commands import Detail
 from node.broker.metadata.records import QueueRecord
 from node.management.api import errors
 from node.management.api.parsing.models import Model, takes
@@ -14,7 +15,7 @@ from node.management.api.resource import Resource
 from node.management.api.responses.pagination import Listing, columns_as_names, rows_needed, search_text
 from node.management.queries import read_row
 from node.management.stats.deliveries import Choice, names_of
-from node.management.stats.local import CONNECTION_NAMES, Clients, SessionsOf
+from node.management.stats.local import CLOSED, CONNECTION_NAMES, Clients, SessionsOf
 from node.management.stats.message_stats import message_stats
 from node.management.stats.queue_reader import read_queues
 from node.management.stats.replicas import ShardCursors
@@ -57,10 +58,12 @@ class ConnectionsOfUser(Resource, path="connections/username/{user}"):
 
     async def delete(self, request: ApiRequest) -> None:
         """Close them all."""
-        user, caller = request["user"], request.caller.name
+        user = request["user"]
         if not request.may_act_for(user, Tag.ADMINISTRATOR):
             return
-        closed = set(await request.node.stats.close_all(user, request.headers.get("X-Reason", ""), caller))
+        closed = set(await request.node.stats.close_all(user, request.headers.get("X-Reason", "")))
+        if closed:
+            await _record(request, user, f"closes the connections of {user!r}")
         for row in await _rows(request, "connections"):  # those of older releases remain
             if row["user"] == user and row["name"] not in closed:
                 await _close(request, row["name"])
@@ -362,4 +365,12 @@ def _shown(row: Row) -> Row:
 
 
 async def _close(request: ApiRequest, name: str) -> bool:
-    return await request.node.stats.close(name, request.headers.get("X-Reason", ""), request.caller.name)
+    is_closed = await request.node.stats.close(name, request.headers.get("X-Reason", ""))
+    if is_closed:
+        await _record(request, name, f"closes connection {name!r}")
+    return is_closed
+
+
+async def _record(request: ApiRequest, name: str, text: str) -> None:
+    text = f"{text}: {request.headers.get('X-Reason') or CLOSED}"
+    await request.node.changes.record(request.caller, Detail("connection", "closed", name=name, text=text))

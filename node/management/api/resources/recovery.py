@@ -4,6 +4,7 @@ import logging
 from typing import Any
 
 from cluster.recovery import coordinator
+from node.broker.metadata.audit.commands import Detail
 from node.control.recovery import repairs
 from node.management import recovery
 from node.management.api import errors
@@ -51,6 +52,8 @@ class Recovery(
         plan = await recovery.run(
             coordinator.recover(core.survivor, _names(body), body.plan, repairs), request.node.queries
         )
+        text = f"recover the cluster without the nodes {body.lost}"
+        request.node.changes.record_eventually(request.caller, Detail("cluster", "recovered", text=text))
         for group, source, (_, index), _, loss in plan.restarts:
             logger.warning(
                 "user %r has recovered group %d without %s: it goes on from entry %d of %s (possible loss: %s)",

@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection
 from node.broker.metadata import changes
+from node.broker.metadata.audit.commands import Detail, detailed
 from node.broker.metadata.records import BindingRecord, QueueRecord
 from node.broker.queues import commands
 from node.broker.topics.names import TEMPORARY_KEY_PREFIX
@@ -94,7 +95,10 @@ class Terminus:
         if record is not None:
             submit = self._channel.session.node.submit
             submit(record.group, commands.delete_queue(0, record.uid, if_unused=False, if_empty=False))
-            submit(METADATA_GROUP, changes.delete_queue(0, record.uid))
+            submit(
+                METADATA_GROUP,
+                detailed(Detail(cause="its link has ended")) + changes.delete_queue(0, record.uid),
+            )
 
     # Targets
 

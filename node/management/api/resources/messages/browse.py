@@ -2,6 +2,7 @@
 
 import sys
 from base64 import b64encode
+from collections.abc import Callable
 from contextlib import aclosing
 from dataclasses import fields, replace
 from typing import Any
@@ -9,6 +10,7 @@ from typing import Any
 from pydantic import Field
 
 from cluster.roster import node_name_of
+from node.broker.metadata.audit.commands import Detail
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.browse import MessageState
 from node.broker.version import Behaviour
@@ -109,10 +111,21 @@ async def open_queue(request: ApiRequest, *, action: str = "read", name: str | N
     return record
 
 
-async def change_messages(request: ApiRequest, record: QueueRecord, text: str, command: Command) -> object:
-    """Commit a command in the shard of a queue that `open_queue` has returned. `text` describes it for the log."""
+async def change_messages(
+    request: ApiRequest,
+    record: QueueRecord,
+    text: str,
+    command: Command,
+    *,
+    action: str,
+    count: Callable[[Any], int] | None = None,
+) -> object:
+    """Commit a command in the shard of a queue that `open_queue` has returned. See `Administration.submit`."""
     text = f"queue {record.name!r} in vhost {record.vhost!r}: {text}"
-    return await request.node.changes.submit(request.caller, text, record.group, command)
+    subject = Detail("queue", action, record.vhost, record.name)
+    return await request.node.changes.submit(
+        request.caller, text, record.group, command, subject=subject, count=count
+    )
 
 
 def search_in(

@@ -165,7 +165,12 @@ async def _submit(
     ranges = _ranges(matches)
     text = f"{action.name.lower()} {len(matches)} messages{to}"
     reply: Any = await change_messages(
-        request, record, text, lambda request_id: message_op(request_id, record.uid, action, value, ranges)
+        request,
+        record,
+        text,
+        lambda request_id: message_op(request_id, record.uid, action, value, ranges),
+        action=f"{action.name.lower()}_messages",
+        count=int,
     )
     return 0 if isinstance(reply, Rejection) else reply  # refused: the queue has just been deleted
 

@@ -65,12 +65,18 @@ class QueueReplay(Resource, path="queues/{vhost}/{queue}/replay"):
         until = "now" if body.until_ms is None else _format(body.until_ms)
         text = f"replay what was acknowledged from {_format(body.since_ms)} to {until}"
         command = partial(command, token=_token(body.id), by=request.caller.name)
-        return _answer(await change_messages(request, record, text, command))
+        return _answer(await change_messages(request, record, text, command, action="replayed", count=int))
 
     async def delete(self, request: ApiRequest) -> None:
         """Cancel the replay, if one runs. What it has not delivered stays retained."""
         record = await _open(request, is_change=True)
-        await change_messages(request, record, "cancel the replay", partial(cancel_replay, uid=record.uid))
+        await change_messages(
+            request,
+            record,
+            "cancel the replay",
+            partial(cancel_replay, uid=record.uid),
+            action="replay_cancelled",
+        )
 
 
 class QueueRetained(Resource, path="queues/{vhost}/{queue}/retained"):
@@ -86,7 +92,14 @@ class QueueRetained(Resource, path="queues/{vhost}/{queue}/retained"):
         period = _period(ReplayBody(since_ms=0, until_ms=until_ms))
         until = "now" if until_ms is None else _format(until_ms)
         command = partial(drop_history, uid=record.uid, period=period)
-        reply = await change_messages(request, record, f"drop what was retained until {until}", command)
+        reply = await change_messages(
+            request,
+            record,
+            f"drop what was retained until {until}",
+            command,
+            action="history_dropped",
+            count=int,
+        )
         return {"deleted": _answer(reply)["messages"]}
 
 

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from pydantic import Field
 
+from node.broker.metadata.audit.commands import Detail
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.pages import decode_retained_page, decode_topics
 from node.broker.topics.names import SHARE_PREFIX, has_wildcards, is_valid_filter
@@ -83,6 +84,7 @@ class RetainedMessage(Resource, path="mqtt/retained/{vhost}/{topic}", is_long=Tr
             f"delete the retained message of topic {topic!r} in vhost {vhost!r}",
             topics.shard,
             lambda request_id: store_command(service, request_id, vhost, [(Header(topic), b"")]),
+            subject=Detail("retained_message", "deleted", vhost, topic),
         )
 
 

@@ -14,6 +14,7 @@ from operator import attrgetter, itemgetter
 from typing import Any, Final
 
 from cluster.roster import node_name_of
+from node.broker.metadata.audit.commands import Detail
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.pages import SessionInfo, decode_sessions
 from node.broker.queues.mqtt.queries import PAGE_BYTES_MAX, PAGE_ITEMS_MAX
@@ -78,6 +79,7 @@ class MqttSession(Resource, path="mqtt/sessions/{vhost}/{client_id}"):
             f"delete the MQTT session {client_id!r} in vhost {vhost!r}",
             core.service(MqttService).shard_of(vhost, client_id),
             partial(mqtt_commands.delete_session, vhost=session.vhost, client_id=client_id),
+            subject=Detail("mqtt_session", "deleted", vhost, request["client_id"]),
         ):
             raise errors.not_found()
 

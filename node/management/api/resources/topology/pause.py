@@ -36,6 +36,7 @@ async def _set(request: ApiRequest, *, is_paused: bool) -> None:
         text,
         record,
         lambda request_id: pause_queue(request_id, record.uid, is_paused=is_paused, by=request.caller.name),
+        action="paused" if is_paused else "resumed",
     )
     if isinstance(reply, Rejection):
         raise errors.not_found()  # it was deleted at the same time

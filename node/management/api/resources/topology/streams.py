@@ -1,5 +1,6 @@
 """`.../readers` and `.../truncate`: what only a stream has. Changes need the permission to read, as a purge does."""
 
+from collections.abc import Callable
 from typing import Annotated, Any, Final
 
 from pydantic import Field, PlainValidator, WithJsonSchema
@@ -113,6 +114,8 @@ class TruncateStream(Resource, path="queues/{vhost}/{queue}/truncate"):
             record,
             f"truncate before {_describe(place)}",
             lambda request_id: streams.truncate(request_id, record.uid, place),
+            action="truncated",
+            count=int,
         )
         return {"deleted": deleted}
 
@@ -166,9 +169,19 @@ def _describe(place: Seek) -> str:
     return word if word in PLACES else f"{word} {place.value}"
 
 
-async def _submit(request: ApiRequest, record: QueueRecord, text: str, command: Command) -> object:
+async def _submit(
+    request: ApiRequest,
+    record: QueueRecord,
+    text: str,
+    command: Command,
+    *,
+    action: str = "reader_changed",
+    count: Callable[[Any], int] | None = None,
+) -> object:
     text = f"stream {record.name!r} in vhost {record.vhost!r}: {text}"
-    reply = await request.node.changes.submit_to_queue(request.caller, text, record, command)
+    reply = await request.node.changes.submit_to_queue(
+        request.caller, text, record, command, action=action, count=count
+    )
     if reply is Rejection.IN_USE:
         raise errors.bad_request(f"reader '{request['name']}' is attached: stop its consumers first")
     if reply is Rejection.TOO_MANY_NAMES:

@@ -75,7 +75,7 @@ def test_messages_are_deleted_by_a_search_up_to_a_limit(
     publish(api, "a1", "b", "a2", "a3", "c", "a4")
     with caplog.at_level(logging.INFO):
         answer = operate(api, "delete", {"text": "a", "limit": 2})
-    assert "user 'guest' requested a change: queue 'jobs' in vhost '/': delete 2 messages" in caplog.messages
+    assert "user 'guest' requested a change: queue 'jobs' in vhost '/': delete 2 messages" in caplog.text
     assert (answer["deleted"], texts(api)) == (2, ["b", "a3", "c", "a4"])
     assert operate(api, "delete", {"text": "a", "from": answer["next"]})["deleted"] == 2
     assert texts(api) == ["b", "c"]

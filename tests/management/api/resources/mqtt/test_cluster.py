@@ -97,6 +97,7 @@ def test_session_is_shown_and_deleted_from_another_node(fleet: Fleet, api: ApiDr
     fleet.wait(500)
     assert (kinds(device.take()), watcher.messages()) == ([("DISCONNECT", 0x98)], [("gone", b"bye")])
     assert api("GET", "mqtt/sessions/%2F/a%2Fb").status == 404
+    assert [each["kind"] for each in api("GET", "audit?name=a/b").json["items"]] == ["mqtt_session"]
 
 
 def test_kept_session_without_a_connection(fleet: Fleet, api: ApiDriver) -> None:
@@ -192,6 +193,7 @@ def test_retained_messages_by_filter_and_as_a_tree(
     assert shown["properties"] == {"content_type": "x/y", "user_properties": [["k", "v"]]}
     assert 0 < shown["expires_at_ms"] - fleet.cores[1].cluster_ms() <= 60_000
     assert [api("DELETE", "mqtt/retained/%2F/a%2Fb.c").status for _ in range(2)] == [204, 404]
+    assert [each["kind"] for each in api("GET", "audit?name=a/b.c").json["items"]] == ["retained_message"]
     fleet.wait()
     assert device.messages() == fleet.subscriber("a/+", node=2).messages() == []
 

@@ -1,0 +1,1 @@
+"""The audit trail: who has changed what. See docs/internals/audit.md."""

@@ -1,0 +1,83 @@
+"""The commands of the audit trail (`Behaviour.RELEASE_1_0`). An actor and a detail are prefixes of the next command."""
+
+from typing import Final, NamedTuple
+
+from node.broker.metadata import changes
+from node.broker.metadata.changes import NO_COUNT, ChangeKind, Parts
+from node.broker.metadata.records import QueueRecord
+from node.broker.topics.subscriptions import SESSION_QUEUE_PREFIX, SHARE_QUEUE_PREFIX
+
+TEXT_SIZE_MAX: Final = 500
+"""Characters of each field. A request's text may quote an argument of a megabyte."""
+NO_SESSION: Final = 0
+"""No session has this number, so closing it is a no-op command."""
+PREFIXES: Final = (ChangeKind.ACTOR, ChangeKind.DETAIL)
+MQTT_PREFIXES: Final = (SESSION_QUEUE_PREFIX, SHARE_QUEUE_PREFIX)
+
+
+class Actor(NamedTuple):
+    """Who makes a change, and from where. Without a user it is the broker itself."""
+
+    node: str = ""
+    user: str = ""
+    address: str = ""
+    protocol: str = ""
+    connection: str = ""
+
+
+class Detail(NamedTuple):
+    """What the rows that a command changes cannot tell.
+
+    With a `kind`, it describes a change outside the metadata, which is recorded if the command changes no row.
+
+    Args:
+        text: the request in words.
+        messages: how many the change has affected; `NO_COUNT`: unknown.
+    """
+
+    kind: str = ""
+    action: str = ""
+    vhost: str = ""
+    name: str = ""
+    text: str = ""
+    cause: str = ""
+    messages: int = NO_COUNT
+
+
+def by(actor: Actor) -> Parts:
+    """Only a command that has this prefix is audited."""
+    return changes.command(ChangeKind.ACTOR, 0, *map(_fit, actor))
+
+
+def detailed(detail: Detail) -> Parts:
+    return changes.command(ChangeKind.DETAIL, 0, *map(_fit, detail[:-1]), detail.messages)
+
+
+def note(request_id: int, detail: Detail) -> Parts:
+    """Record a change that was made outside the metadata. Reply: None."""
+    return detailed(detail) + changes.close_session(request_id, NO_SESSION)
+
+
+def drop_archived(request_id: int, stream: int, last_id: int) -> Parts:
+    """A stream has the records of its outbox up to this one. Reply: None."""
+    return changes.command(ChangeKind.DROP_ARCHIVED, request_id, stream, last_id)
+
+
+def delete_ended(request_id: int, record: QueueRecord, messages: int | None = None) -> Parts:
+    """`changes.delete_queue` for one that its group has ended. Whoever has noticed that is not the actor."""
+    causes = ["auto-delete"] * record.auto_delete + ["x-expires"] * bool(record.settings.expires_ms)
+    if record.name.startswith(MQTT_PREFIXES):
+        causes = ["its MQTT subscribers are gone"]
+    detail = Detail(cause=" or ".join(causes) or "it had ended in its shard")
+    detail = detail if messages is None else detail._replace(messages=messages)
+    return by(Actor()) + detailed(detail) + changes.delete_queue(request_id, record.uid)
+
+
+def _fit(text: str) -> str:
+    """A name from JSON may have a lone surrogate, which no command can carry."""
+    text = text[:TEXT_SIZE_MAX]
+    try:
+        text.encode("utf-8", "surrogateescape")
+    except UnicodeEncodeError:
+        return text.encode("utf-8", "backslashreplace").decode()
+    return text

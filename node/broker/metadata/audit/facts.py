@@ -1,0 +1,225 @@
+"""Turns the rows that one command has changed into facts for the audit trail.
+
+This runs in `apply`, and its results are stored. So a change of it needs a behaviour version.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, Final, NamedTuple
+
+from node.broker.argument_tables import decode_table
+from node.broker.metadata.audit.commands import MQTT_PREFIXES
+from node.broker.metadata.audit.redaction import redacted
+from node.broker.metadata.changes import ChangeKind
+from node.broker.metadata.graph import Binding
+from node.broker.metadata.policies.parameter import Parameter
+from node.broker.metadata.policies.policy import Policy
+from node.broker.metadata.records import RESERVED_PREFIX, ExchangeRecord, LinkRecord, QueueRecord, Scope
+from node.broker.metadata.rows import BOOKKEEPING, RowChange, RowKind
+from node.broker.metadata.state.topology import Topology
+
+SINGLE_MAX: Final = 20
+"""Things of a kind that go with something else, and still get a record each."""
+NAMES_MAX: Final = 200
+"""Names in a record for many things."""
+SILENT: Final = BOOKKEEPING | {
+    RowKind.HOME_SHARDS,
+    RowKind.SUBSCRIBER_NODE,
+    RowKind.SUBSCRIBER_QUEUE,
+    RowKind.SUBSCRIPTION,
+}
+"""Rows of any other kind are audited, also if `_SUBJECTS` does not know them."""
+_TARGETS: Final[dict[int, tuple[RowKind | None, str]]] = {
+    ChangeKind.DELETE_QUEUE: (RowKind.QUEUE, "its queue was deleted"),
+    ChangeKind.DELETE_EXCHANGE: (RowKind.EXCHANGE, "its exchange was deleted"),
+    ChangeKind.DELETE_VHOST: (RowKind.VHOST, "its vhost was deleted"),
+    ChangeKind.DELETE_USER: (RowKind.USER, "its user was deleted"),
+    ChangeKind.UNBIND_QUEUE: (RowKind.BINDING, "its exchange was deleted"),
+    ChangeKind.UNBIND_EXCHANGE: (RowKind.BINDING, "its exchange was deleted"),
+    ChangeKind.CLOSE_SESSION: (None, "its connection has ended"),
+    ChangeKind.END_LINK: (None, "its link has done its work"),
+    ChangeKind.ADOPT_QUEUE: (None, "a recovery"),
+}
+"""For commands with side effects: the kind of the row that they aim at, and the cause of the other changes."""
+
+View = dict[str, Any]
+
+
+class Fact(NamedTuple):
+    """One change, or `total` of a kind.
+
+    Args:
+        uid: of the queue, exchange or binding; else 0.
+        cause: empty for what the command aims at.
+    """
+
+    kind: str
+    action: str
+    vhost: str
+    name: str
+    before: View | None = None
+    after: View | None = None
+    uid: int = 0
+    is_temporary: bool = False
+    cause: str = ""
+    total: int = 1
+    names: Sequence[str] = ()
+
+
+def facts_of(command: int, changed: Sequence[RowChange], topology: Topology) -> list[Fact]:
+    """The fact that the command aims at comes first. A row that is put again as it was is no change."""
+    rows = [row for row in changed if row.kind not in SILENT and row.old != row.new]
+    target, cause = _TARGETS.get(command, (None, ""))
+    if command == ChangeKind.CHANGE_QUEUE:
+        return [_arguments_changed(rows, topology)] if rows else []
+    groups: dict[tuple[RowKind, bool], list[RowChange]] = {}
+    facts: list[Fact] = []
+    for row in rows:
+        if row.kind is target and not facts:
+            facts.append(_fact(row))
+        elif row.kind is not RowKind.ONLINE and (row.kind is not RowKind.LINK or len(rows) == 1):
+            groups.setdefault((row.kind, is_temporary(row.new or row.old)), []).append(row)
+    if facts and facts[0].before and rows[0].kind is RowKind.ONLINE and target is RowKind.QUEUE:
+        facts[0].before["online_arguments"] = redacted(decode_table(rows[0].old.arguments))
+    # The order in which rows are dropped may depend on whether the replica was loaded from a checkpoint.
+    for (kind, _), group in sorted(groups.items()):
+        group.sort(key=lambda row: getattr(row.new or row.old, "uid", 0))
+        is_unbound = kind is RowKind.EXCHANGE and target is not RowKind.VHOST and group[0].new is None
+        own = _together(group) if len(group) > SINGLE_MAX else map(_fact, group)
+        facts += [fact._replace(cause="auto-delete" if is_unbound else cause) for fact in own]
+    return facts
+
+
+def is_temporary(entity: object) -> bool:
+    """Whether it is of the things that clients make and leave all day."""
+    if isinstance(entity, QueueRecord):
+        is_named_by_node = entity.name.startswith((RESERVED_PREFIX, *MQTT_PREFIXES))
+        return entity.auto_delete or not entity.durable or is_named_by_node
+    if isinstance(entity, Binding):
+        return is_temporary(entity.destination.record) or is_temporary(entity.source.record)
+    return isinstance(entity, ExchangeRecord) and (entity.auto_delete or not entity.durable)
+
+
+def _fact(row: RowChange) -> Fact:
+    kind, old, new = row
+    subject = _SUBJECTS.get(kind, lambda entity: _unknown(kind, entity))
+    *names, view = subject(new or old)
+    if old is None or new is None:
+        action, before, after = ("created", None, view) if old is None else ("deleted", view, None)
+    else:
+        action, before, after = "changed", subject(old)[3], view
+        if kind is RowKind.USER:
+            after["is_password_set_anew"] = new.password_hash != old.password_hash
+        elif kind is RowKind.LINK and old.is_paused != new.is_paused:
+            action = "paused" if new.is_paused else "resumed"
+        elif kind is RowKind.LINK and old.restarts != new.restarts:
+            action = "restarted"
+    if kind is RowKind.TRACING:
+        action = "stopped" if new is None else "started"
+    uid = (new or old).uid if kind in (RowKind.QUEUE, RowKind.EXCHANGE, RowKind.BINDING) else 0
+    return Fact(names[0], action, names[1], names[2], before, after, uid, is_temporary(new or old))
+
+
+def _together(rows: list[RowChange]) -> Iterator[Fact]:
+    """A vhost may have 100,000 queues, and no turn may take long. So these facts have only names, and bindings none."""
+    first = _fact(rows[0])._replace(name="", before=None, after=None)
+    if rows[0].kind is RowKind.BINDING:
+        yield first._replace(total=len(rows))
+        return
+    for start in range(0, len(rows), NAMES_MAX):
+        part = rows[start : start + NAMES_MAX]
+        names = [getattr(row.old, "name", None) or _fact(row).name for row in part]
+        yield first._replace(total=len(names), names=names)
+
+
+def _arguments_changed(rows: list[RowChange], topology: Topology) -> Fact:
+    """The queue's former row is dropped, if it had one, and a new one is put."""
+    record = topology.queue_by_uid(rows[-1].new.queue_uid)
+    assert record is not None, "the command has changed it"
+    declared = record.arguments if record.table else {}
+    old = decode_table(rows[0].old.arguments) if rows[0].old else {}
+    before, after = [
+        {"arguments": redacted({**declared, **online})} for online in (old, decode_table(record.online))
+    ]
+    return Fact(
+        "queue", "changed", record.vhost, record.name, before, after, record.uid, is_temporary(record)
+    )
+
+
+# What a record says of each kind of row: its kind, vhost and name, and how it was.
+
+Subject = tuple[str, str, str, View]
+
+
+def _queue(record: QueueRecord) -> Subject:
+    """Without `online`: whether the record in a row has that differs between replicas."""
+    flags = {"durable": record.durable, "auto_delete": record.auto_delete, "exclusive": record.exclusive}
+    arguments = redacted(record.arguments if record.table else {})
+    return "queue", record.vhost, record.name, {"type": record.type, **flags, "arguments": arguments}
+
+
+def _exchange(record: ExchangeRecord) -> Subject:
+    flags = {"durable": record.durable, "auto_delete": record.auto_delete, "internal": record.internal}
+    view = {"type": record.type, **flags, "arguments": redacted(record.arguments)}
+    return "exchange", record.vhost, record.name, view
+
+
+def _binding(binding: Binding) -> Subject:
+    view = {
+        "source": binding.source.record.name,
+        "destination_type": "exchange" if binding.to_exchange else "queue",
+        "routing_key": binding.routing_key,
+        "arguments": redacted(decode_table(binding.arguments)),
+    }
+    return "binding", binding.source.record.vhost, binding.destination.record.name, view
+
+
+def _policy(policy: Policy) -> Subject:
+    view = {"pattern": policy.pattern, "apply-to": policy.apply_to, "priority": policy.priority}
+    kind = "operator_policy" if policy.is_operator else "policy"
+    return kind, policy.vhost, policy.name, view | {"definition": redacted(policy.definition)}
+
+
+def _parameter(parameter: Parameter) -> Subject:
+    """One with a component and no vhost is the broker's own record of something."""
+    _, vhost, component, name, _ = parameter
+    view = {"component": component, "value": redacted(parameter.value, "" if component else name)}
+    return component if component and not vhost else "parameter", vhost, name, view
+
+
+def _link(record: LinkRecord) -> Subject:
+    view = {"component": record.component, "is_paused": record.is_paused, "creator": record.creator}
+    return "link", record.vhost, record.name, view
+
+
+def _unknown(kind: RowKind, entity: object) -> Subject:
+    """Without its fields: they may be secret."""
+    return kind.name.lower(), str(getattr(entity, "vhost", "")), str(getattr(entity, "name", "")), {}
+
+
+_SUBJECTS: Final[dict[RowKind, Callable[[Any], Subject]]] = {
+    RowKind.QUEUE: _queue,
+    RowKind.EXCHANGE: _exchange,
+    RowKind.BINDING: _binding,
+    RowKind.POLICY: _policy,
+    RowKind.PARAMETER: _parameter,
+    RowKind.LINK: _link,
+    RowKind.VHOST: lambda name: ("vhost", name, name, {}),
+    RowKind.TRACING: lambda vhost: ("firehose", vhost, vhost, {}),
+    RowKind.VHOST_METADATA: lambda row: (
+        *("vhost_metadata", row.vhost, row.vhost),
+        {"description": redacted(row.metadata.description), "tags": row.metadata.tags},
+    ),
+    RowKind.USER: lambda user: (
+        *("user", "", user.name),
+        {"tags": user.tags, "has_password": bool(user.password_hash)},
+    ),
+    RowKind.PERMISSION: lambda row: ("permission", row.vhost, row.user, row.permission._asdict()),
+    RowKind.TOPIC_PERMISSION: lambda row: (
+        *("topic_permission", row.vhost, row.user),
+        {"exchange": row.exchange, **row.permission._asdict()},
+    ),
+    RowKind.LIMITS: lambda row: (
+        *(f"{row.scope}_limits", row.name if row.scope is Scope.VHOST else "", row.name),
+        dict(row.limits),
+    ),
+}

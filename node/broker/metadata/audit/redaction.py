@@ -1,0 +1,50 @@
+"""Makes a value fit for an audit record: JSON, short, and without secrets. In doubt, a part is hidden."""
+
+import json
+import re
+from collections.abc import Mapping
+from typing import Any, Final
+
+from node.broker.metadata.policies.parameter import JsonText
+from node.message.field_types import shown
+
+HIDDEN: Final = "***"
+VALUE_SIZE_MAX: Final = 4_000
+"""Characters of a value in JSON. Of a longer one, so many are kept as a text."""
+DEPTH_MAX: Final = 8
+
+_SECRET_NAME: Final = re.compile(
+    r"pass|pwd|secret|token|credential|auth|cookie|hash$|(?<!routing.)(?<!exchange.)key",
+    re.IGNORECASE | re.ASCII,
+)
+_BROKER_URI: Final = re.compile(
+    r"((?:amqp|mqtt)s?://)(?:[^/?#@\s]*@)?((?:\[[0-9a-f:.]+\]|[\w.-]*)(?::[0-9]{1,5})?(?:/[^?#@\s]*)?)(?:\?[^@]*)?",
+    re.IGNORECASE | re.ASCII,
+)
+
+
+def redacted(value: Any, name: str = "") -> Any:
+    """`name`: that of the value, which may show that it is a secret."""
+    safe = _redacted(value, name, 0)
+    if isinstance(safe, dict | list | str) and len(text := json.dumps(safe, sort_keys=True)) > VALUE_SIZE_MAX:
+        return f"{text[:VALUE_SIZE_MAX]}..."
+    return safe
+
+
+def _redacted(value: Any, name: str, depth: int) -> Any:
+    if depth > DEPTH_MAX or isinstance(value, JsonText) or _SECRET_NAME.search(name):
+        return HIDDEN
+    if isinstance(value, Mapping):
+        return {_text(key): _redacted(each, key, depth + 1) for key, each in value.items()}
+    if isinstance(value, list):
+        return [_redacted(each, "", depth + 1) for each in value]
+    value = value if isinstance(value, str) else shown(value)
+    return _text(value) if isinstance(value, str) else value
+
+
+def _text(text: str) -> str:
+    """A broker's URI loses its user, password and query. Of anything else like a URI, any part may be the secret."""
+    if "@" not in text and "://" not in text:
+        return text
+    match = _BROKER_URI.fullmatch(text)
+    return HIDDEN if match is None else match[1] + match[2]

@@ -1,0 +1,79 @@
+"""`warren audit`: who has changed or deleted what."""
+
+import argparse
+
+from node.cli.api_client import ApiClient
+from node.cli.arguments import Commands, add_list, count
+from node.cli.listing import show_fields
+from node.cli.output import Item, cell, print_note
+from node.cli.times import MOMENT_HELP, format_moment, moment_ms
+
+PAGE_MAX = 1000
+_COLUMNS = {
+    "TIME": "time",
+    "USER": "actor",
+    "CHANGE": "text",
+    "FROM": "origin",
+    "NODE": "node",
+    "BEFORE": "was",
+}
+
+
+def add_audit(commands: Commands) -> None:
+    parser = add_list(
+        commands, "audit", _list, "show who has changed or deleted what", "warren audit orders --since 2d"
+    )
+    parser.add_argument("name", nargs="?", help="only this queue, exchange, policy, user or other thing")
+    parser.add_argument("--vhost", metavar="NAME", default=argparse.SUPPRESS, help="only this virtual host")
+    parser.add_argument("--user", help="only the changes that this user has made")
+    parser.add_argument("--kind", help="such as queue, binding, policy or user")
+    parser.add_argument("--action", help="such as created, changed, deleted or purged")
+    parser.add_argument("--text", help="a part of a name, an address or any other value")
+    parser.add_argument("--since", type=moment_ms, metavar="TIME", help=MOMENT_HELP)
+    parser.add_argument("--until", type=moment_ms, metavar="TIME", help="as --since")
+    parser.add_argument("--count", type=count, default=100, help="the newest so many (default: 100)")
+    parser.add_argument(
+        "--no-temporary", action="store_true", help="without exclusive, auto-delete and similar things"
+    )
+
+
+def _list(api: ApiClient, options: argparse.Namespace) -> None:
+    given = {name: getattr(options, name) for name in ("name", "vhost", "user", "kind", "action", "text")}
+    given |= {
+        "since_ms": options.since,
+        "until_ms": options.until,
+        "temporary": options.no_temporary and "false",
+    }
+    query = {name: str(value) for name, value in given.items() if value}
+    items: list[Item] = []
+    cursor, is_complete = "", True
+    while True:
+        page = api.get("audit", **query, count=str(min(options.count - len(items), PAGE_MAX)), cursor=cursor)
+        items += page["items"]
+        cursor, is_complete = page["next"], is_complete and page["is_complete"]
+        if not cursor or len(items) >= options.count:
+            break
+    if options.json:
+        show_fields(options, items, _COLUMNS, of="changes")
+    else:
+        show_fields(
+            options, [{**each, **_derived(each, options.name)} for each in items], _COLUMNS, of="changes"
+        )
+    if cursor:
+        print_note("there may be older changes: raise --count, or use --until")
+    if not is_complete:
+        print_note("older changes are out of reach, because their shard does not answer: see `warren status`")
+    if not page["is_recording"]:
+        print_note("changes are recorded once all nodes run the newest release: until then, search the log")
+
+
+def _derived(item: Item, name: str | None) -> Item:
+    connection = item["connection"] and repr(item["connection"])
+    before = {field: value for field, value in (item["before"] or {}).items() if value not in (False, {}, "")}
+    return {
+        "time": format_moment(item["at_ms"]),
+        "actor": item["user"] or "(broker)",
+        "text": item["text"] + (f", among them {name!r}" if name in item["names"] else ""),
+        "origin": " ".join(filter(None, (item["address"], item["protocol"], connection))),
+        "was": cell(before),
+    }

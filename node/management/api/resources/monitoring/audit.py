@@ -1,0 +1,69 @@
+"""`/api/audit`: who has changed what."""
+
+from typing import Any, Final
+
+from pydantic import Field
+
+from node.broker.metadata.audit.trail import Record
+from node.broker.metadata.audit.wording import sentence
+from node.management.api import errors
+from node.management.api.parsing.models import Count, Flag, LongCount, Model, is_number, takes
+from node.management.api.request import ApiRequest, Tag
+from node.management.api.resource import Resource
+from node.management.audit_search import NO_ID, AuditFilter, search
+
+COUNT_MAX: Final = 1000
+_EXACT: Final = ("user", "vhost", "kind", "action", "name")
+_EMPTY: Final[Record] = {
+    **dict.fromkeys(("id", "at_ms", "until_ms", "kind", "action", "vhost", "name", "text", "cause")),
+    **dict.fromkeys(("user", "address", "protocol", "connection", "node", "messages", "before", "after")),
+    "count": 1,
+    "names": (),
+    "is_temporary": False,
+}
+
+
+class AuditParams(Model):
+    count: Count = Field(100, description=f"Items of a page, from 1 to {COUNT_MAX}.")
+    cursor: str = Field("", description="`next` of the page before.")
+    since_ms: LongCount = 0
+    until_ms: LongCount = 0
+    user: str = ""
+    vhost: str = ""
+    kind: str = Field("", description="Such as queue, binding, policy or user.")
+    action: str = Field("", description="Such as created, changed, deleted or purged.")
+    name: str = Field("", description="The whole name. A binding has the names of both its ends.")
+    text: str = Field("", description="A part of any value of a record, in any case.")
+    temporary: Flag = Field(True, description="false: without exclusive, auto-delete and similar things.")
+
+
+class Audit(Resource, path="audit", read_tag=Tag.ADMINISTRATOR):
+    """The audit trail of the cluster."""
+
+    @takes(query=AuditParams)
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """List the changes, newest first. Returns `items`, and the cursor `next`; a page before the last may be empty.
+
+        `is_recording` is false until all nodes are upgraded. `is_complete` is false if older records are out of reach.
+        """
+        params, core = request.params(AuditParams), request.node.core
+        if not 1 <= params.count <= COUNT_MAX:
+            raise errors.bad_request(f"count must be from 1 to {COUNT_MAX}")
+        if params.cursor and not is_number(params.cursor, 20):
+            raise errors.bad_request("cursor must be `next` of an earlier answer")
+        wanted = AuditFilter(
+            {field: value for field in _EXACT if (value := getattr(params, field))},
+            params.text.lower(),
+            max(params.since_ms, core.cluster_ms() - core.frontend.context.options.audit_age_s_max * 1000),
+            params.until_ms or NO_ID,
+            params.temporary,
+        )
+        found = await search(request.node.stats, wanted, int(params.cursor or NO_ID), params.count)
+        return {
+            "items": [
+                _EMPTY | each | {"id": str(each["id"]), "text": sentence(each)} for each in found.records
+            ],
+            "next": str(found.next_id) if found.next_id else None,
+            "is_recording": core.auditor.is_recording,
+            "is_complete": found.is_complete,
+        }

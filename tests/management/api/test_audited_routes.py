@@ -1,0 +1,152 @@
+"""Each route that changes something leaves an audit record. A new route or queue command fails until it is listed."""
+
+from typing import Any
+
+from node.broker.queues.commands import CommandKind
+from node.management.api.resource import Resource, find
+from node.protocols.amqp091.wire import methods
+from tests.management.api.client import ApiDriver
+
+SHOVEL = {"value": {"src-uri": "amqp://", "src-queue": "a", "dest-uri": "amqp://", "dest-queue": "b"}}
+POLICY = {"pattern": "^p", "definition": {"max-length": 1}}
+RIGHTS = {"configure": "", "write": "", "read": ""}
+Q, S = "queues/%2F/q", "queues/%2F/s"
+
+STEPS: tuple[tuple[str, Any, str], ...] = (
+    ("PUT vhosts/v", None, "vhost created"),
+    ("PUT vhosts/v", {"tracing": True}, "firehose started"),
+    ("POST vhosts/v/deletion/protection", None, "parameter created"),
+    ("DELETE vhosts/v/deletion/protection", None, "parameter deleted"),
+    ("PUT vhost-limits/v/max-queues", {"value": 1}, "vhost_limits created"),
+    ("DELETE vhost-limits/v/max-queues", None, "vhost_limits deleted"),
+    ("PUT users/u", {"password_hash": "", "tags": ""}, "user created"),
+    ("PUT user-limits/u/max-channels", {"value": 1}, "user_limits created"),
+    ("DELETE user-limits/u/max-channels", None, "user_limits deleted"),
+    ("PUT permissions/v/u", RIGHTS, "permission created"),
+    ("PUT topic-permissions/v/u", RIGHTS | {"exchange": "a"}, "topic_permission created"),
+    ("DELETE topic-permissions/v/u/a", None, "topic_permission deleted"),
+    ("PUT topic-permissions/v/u", RIGHTS | {"exchange": "a"}, "topic_permission created"),
+    ("DELETE topic-permissions/v/u", None, "topic_permission deleted"),
+    ("DELETE permissions/v/u", None, "permission deleted"),
+    ("DELETE users/u", None, "user deleted"),
+    ("POST definitions", {"users": [{"name": "w", "password_hash": "", "tags": ""}]}, "user created"),
+    ("POST users/bulk-delete", {"users": ["w"]}, "user deleted"),
+    ("POST definitions/v", {"queues": [{"name": "i", "durable": True}]}, "queue created"),
+    ("DELETE vhosts/v", None, "vhost deleted"),
+    ("PUT policies/%2F/p", POLICY, "policy created"),
+    ("DELETE policies/%2F/p", None, "policy deleted"),
+    ("PUT operator-policies/%2F/p", POLICY, "operator_policy created"),
+    ("DELETE operator-policies/%2F/p", None, "operator_policy deleted"),
+    ("PUT global-parameters/g", {"value": 1}, "parameter created"),
+    ("DELETE global-parameters/g", None, "parameter deleted"),
+    ("PUT cluster-name", {"name": "c"}, "parameter created"),
+    ("PUT parameters/shovel/%2F/s", SHOVEL, "parameter created"),
+    ("PUT links/%2F/shovel/s/pause", None, "link paused"),
+    ("DELETE links/%2F/shovel/s/pause", None, "link resumed"),
+    ("POST links/%2F/shovel/s/restart", None, "link restarted"),
+    ("DELETE shovels/vhost/%2F/s/restart", None, "link restarted"),
+    ("DELETE shovels/vhost/%2F/s", None, "parameter deleted"),
+    ("PUT parameters/shovel/%2F/s", SHOVEL, "parameter created"),
+    ("DELETE parameters/shovel/%2F/s", None, "parameter deleted"),
+    ("PUT exchanges/%2F/x", {"type": "direct"}, "exchange created"),
+    ("PUT queues/%2F/b", {"durable": True}, "queue created"),
+    ("POST bindings/%2F/e/x/q/b", {"routing_key": "k"}, "binding created"),
+    ("DELETE bindings/%2F/e/x/q/b/k", None, "binding deleted"),
+    ("DELETE exchanges/%2F/x", None, "exchange deleted"),
+    (f"PATCH {Q}", {"arguments": {"x-retain-acked": "1h"}}, "queue changed"),
+    (f"PUT {Q}/pause", None, "queue paused"),
+    (f"DELETE {Q}/pause", None, "queue resumed"),
+    (f"POST {Q}/messages/delete", {"all": True, "limit": 1}, "queue delete_messages"),
+    (f"POST {Q}/messages/move", {"all": True, "limit": 1, "to": "b"}, "queue move_messages"),
+    (
+        f"POST {Q}/messages/reschedule",
+        {"state": "ready", "all": True, "limit": 1, "delay_ms": 9_000},
+        "queue delay_messages",
+    ),
+    (f"POST {Q}/replay", {"since_ms": 0}, "queue replayed"),
+    (f"DELETE {Q}/replay", None, "queue replay_cancelled"),
+    (f"DELETE {Q}/retained", None, "queue history_dropped"),
+    (f"DELETE {Q}/contents", None, "queue purged"),
+    (f"DELETE {Q}", None, "queue deleted"),
+    (f"PUT {S}/readers/r", {"offset": 1}, "queue reader_changed"),
+    (f"DELETE {S}/readers/r", None, "queue reader_changed"),
+    (f"POST {S}/truncate", {"before_offset": 1}, "queue truncated"),
+    ("DELETE connections/client%200", None, "connection closed"),
+    ("DELETE connections/username/guest", None, "connection closed"),
+    ("POST backup", {}, "backup taken"),
+    ("PUT backup/last", {"lineage": "c1/0", "time_ms": 1}, "backup created"),
+)
+"""A request, its body, and the kind and action of a record that it must leave."""
+
+WITHOUT_A_STEP = {
+    "it changes nothing": (
+        *("PUT dry-run/policies/v/p", "DELETE dry-run/policies/v/p", "PATCH dry-run/queues/v/q"),
+        *("PUT dry-run/operator-policies/v/p", "DELETE dry-run/operator-policies/v/p"),
+        *(
+            "POST exchanges/v/x/route",
+            "POST exchanges/v/x/tap",
+            "POST mqtt/tap/v",
+            "POST whoami/permissions/v",
+        ),
+        *("POST cluster/recovery/plan", "PUT feature-flags/f/enable", "POST rebalance/queues"),
+    ),
+    "it publishes or consumes, as any client does": (
+        *("POST exchanges/v/x/publish", "POST mqtt/publish/v", "POST queues/v/q/get"),
+    ),
+    "it reaches the trail through the same function as a step": (
+        *("POST queues/v/q/messages/redrive", "DELETE federation-links/vhost/v/i/n/restart"),
+    ),
+    "it changes the roster, as the drain in tests/sim/scenarios/test_audit.py": (
+        *("PUT cluster/members", "POST cluster/drain", "PUT cluster/members/n/drain"),
+        *("DELETE cluster/members/n/drain", "PUT cluster/replicas"),
+    ),
+    "it needs a cluster, and its own test looks for the record": (
+        *("DELETE mqtt/sessions/v/c", "DELETE mqtt/retained/v/t", "POST cluster/recovery"),
+    ),
+}
+
+QUEUE_COMMANDS_MAX = 66
+"""The highest kind so far. If a client can send a new one to change or drop what others rely on, it needs a record."""
+
+
+def route_of(request: str) -> tuple[str, str]:
+    method, path = request.split()
+    found = find(path.split("/"))
+    assert found is not None, request
+    return method, "/".join(found[0].parts)
+
+
+def test_each_route_that_changes_something_is_listed() -> None:
+    routes = {
+        (method, "/".join(resource.parts))
+        for resource in Resource.registered
+        for method in set(resource.allowed) - {"GET", "HEAD", "OPTIONS"}
+    }
+    listed = [step[0] for step in STEPS] + [each for group in WITHOUT_A_STEP.values() for each in group]
+    assert routes == set(map(route_of, listed))
+
+
+def test_each_command_for_queues_was_considered() -> None:
+    """Those of the metadata, and all that `Administration` submits, are audited unless somebody exempts them."""
+    assert max(CommandKind) == QUEUE_COMMANDS_MAX
+
+
+def test_each_step_leaves_its_record() -> None:
+    api = ApiDriver()
+    api.use_real_status()
+    client, _ = api.connect(), api.connect()
+    for name, arguments in (("q", {}), ("s", {"x-queue-type": "stream"})):
+        client.call(
+            methods.QueueDeclare(queue=name, durable=True, arguments=arguments), methods.QueueDeclareOk
+        )
+        client.publish(name, b"1", b"2", b"3", b"4")
+    faults = []
+    for request, body, expected in STEPS:
+        seen = max(uid for outbox in api.core.metadata.audit.outboxes for uid in outbox)
+        answer = api(*request.split(), body)
+        items = [each for each in api("GET", "audit?count=5").json["items"] if int(each["id"]) > seen]
+        actors = {(each["user"], each["address"], each["protocol"]) for each in items}
+        made = [f"{each['kind']} {each['action']}" for each in items]
+        if expected not in made or actors != {("guest", "127.0.0.1", "HTTP API")}:
+            faults.append((request, answer.status, answer.body[:200], made, actors))
+    assert not faults, "\n".join(map(str, faults))

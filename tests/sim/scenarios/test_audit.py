@@ -1,0 +1,105 @@
+"""The audit trail across the loss of nodes, and beside an older release."""
+
+import pytest
+
+from cluster.types import METADATA_GROUP
+from node.broker.metadata import changes
+from node.broker.queues.commands.special_ids import AUDIT_STREAMS
+from node.broker.version import Behaviour
+from node.control import auditor
+from node.control.auditor import AUDIT_SHARD
+from node.protocols.amqp091.wire import methods
+from tests.management.api.simulated import apis_of
+from tests.sim.cluster import SimClient, SimCluster
+from tests.sim.scenarios.test_partitions import client_of, declare, publish, started, wait
+
+
+def audit_at(cluster: SimCluster, node: int, query: str = "") -> list[dict]:
+    page = apis_of(cluster)[node]("GET", f"audit?count=1000&{query}").json
+    assert page["is_complete"] and page["next"] is None
+    return page["items"]
+
+
+def leader_of(cluster: SimCluster, group: int) -> int:
+    return next(node for node in cluster.running() if cluster.cores[node].leads(group))
+
+
+def await_answer(cluster: SimCluster, client: SimClient, kind: type) -> None:
+    client.flush()
+    deadline_ms = cluster.world.now_ms + 1_000
+    while not any(isinstance(getattr(event, "method", None), kind) for event in client.events):
+        assert cluster.world.now_ms < deadline_ms
+        cluster.world.run(steps=1)
+
+
+@pytest.mark.parametrize(
+    ("action", "answer"), [("delete", methods.QueueDeleteOk), ("purge", methods.QueuePurgeOk)]
+)
+def test_answered_change_has_its_record_although_its_node_dies_at_once(action: str, answer: type) -> None:
+    cluster = started(shards=1)
+    node = leader_of(cluster, METADATA_GROUP)
+    client = client_of(cluster, node)
+    declare(cluster, client, "orders", durable=True)
+    assert publish(cluster, client, "orders", 3) == [True] * 3
+    getattr(client.amqp, action)(1, "orders")
+    await_answer(cluster, client, answer)
+    cluster.crash(node)
+    wait(cluster, 3_000)
+    for other in cluster.running():
+        (record,) = audit_at(cluster, other, f"name=orders&action={action}d")
+        assert (record["user"], record["messages"], record["node"]) == ("guest", 3, f"n{node}")
+
+
+def test_page_that_is_stored_twice_by_two_leaders_shows_once_also_without_a_replica(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The first leader dies when the stream has its page, and the outbox still has it too."""
+    monkeypatch.setattr(auditor, "PAGE_BYTES", 1_000)
+    cluster = started(nodes=5, shards=1)
+    first, names = leader_of(cluster, METADATA_GROUP), [f"v{number}" for number in range(40)]
+    for name in names:
+        cluster.cores[first].submit(METADATA_GROUP, changes.add_vhost(0, name))
+    cluster.world.wake(cluster.world.nodes[first])
+    replicas, deadline_ms = cluster.replicas(AUDIT_SHARD).values(), cluster.world.now_ms + 3_000
+    while not any(group.machine.has_queue(AUDIT_STREAMS[0]) for group in replicas):
+        assert cluster.world.now_ms < deadline_ms
+        cluster.world.run(steps=1)
+    assert all(len(core.metadata.audit.outboxes[0]) in (0, 40) for core in cluster.cores.values())
+    cluster.crash(first)
+    wait(cluster, 5_000)
+    assert set(cluster.gateways(AUDIT_SHARD)) & set(cluster.running())
+    for node in cluster.running():
+        assert len(cluster.cores[node].metadata.audit.outboxes[0]) < 12
+        assert [each["name"] for each in audit_at(cluster, node)] == names[::-1]
+
+
+def test_drain_and_removal_of_a_node_are_recorded() -> None:
+    cluster = started(nodes=4, shards=1)
+    assert apis_of(cluster)[1]("PUT", "cluster/members/n4/drain").status == 204
+    deadline_ms = cluster.world.now_ms + 60_000
+    while cluster.cores[1].host.roster.named("n4") is not None:
+        assert cluster.world.now_ms < deadline_ms
+        wait(cluster, 500)
+    wait(cluster, 2_000)
+    assert [(each["user"], each["text"]) for each in audit_at(cluster, 1)] == [
+        (None, "node 'n4': removed (drained)"),
+        ("guest", "drain the nodes ['n4']"),
+    ]
+
+
+def test_cluster_with_an_older_release_only_logs() -> None:
+    cluster = SimCluster(1, 3, 1, is_upgraded=True, old_version=Behaviour.RELEASE_0_5)
+    wait(cluster, 1_500)
+    lines: list[str] = []
+    cluster.cores[1].auditor.write = lambda line, _is_minor: lines.append(line)
+    client = client_of(cluster, 1)
+    declare(cluster, client, "orders", durable=True)
+    client.amqp.delete(1, "orders")
+    await_answer(cluster, client, methods.QueueDeleteOk)
+    (line,) = lines
+    assert line.startswith(
+        "user 'guest' requested a change: queue 'orders' in vhost '/': deleted, with 0 messages"
+    )
+    entries = cluster.replicas(METADATA_GROUP)[1]
+    assert not any(entries.machine.audit.outboxes)
+    assert cluster.cores[1].auditor.attribute(changes.add_vhost(0, "v")) == changes.add_vhost(0, "v")
