@@ -290,7 +290,7 @@ class Topology(MetadataPart):
             uids, reason = [uid for owned in sessions.values() for uid in owned], QueueEnd.ORIGIN_GONE
         else:
             uids, reason = list(sessions.get(session, ())), QueueEnd.SESSION_CLOSED
-        for uid in uids:
+        for uid in sorted(uids):  # the order of the sessions differs after a restore
             self.drop_queue(uid, reason)
 
     def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
