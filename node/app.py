@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import logging
+import os
 import signal
 from collections.abc import Coroutine, Mapping, Sequence
 from dataclasses import replace
@@ -139,6 +140,7 @@ class Node:
         self._stop = asyncio.Event()
         self._creating_user: asyncio.Task[None] | None = None
         self._participant: Participant | None = None
+        self._last_steps = contextlib.AsyncExitStack()  # of the shutdown, when the store is closed
         self._tasks: list[asyncio.Task[None]] = []  # cancelled at shutdown
         self._out_of_memory = OutOfMemory(resources.directory.path)
         self._bootstrap = Bootstrap(config, resources.directory, resources.tls)
@@ -378,6 +380,7 @@ class Node:
 
     async def _serve(self) -> None:
         """Start the cluster port, then HTTP, then those for clients, and wait for the stop signal."""
+        self._start_export()
         await self._start_network()
         self._alarms.start()
         self._driver.start()
@@ -395,6 +398,20 @@ class Node:
         if await self._logins.wait_for_users(self._stop):
             await self._serve_clients()
         await self._stop.wait()
+
+    def _start_export(self) -> None:
+        """Unlike OpenTelemetry's SDKs, a node has no default endpoint."""
+        if any(
+            os.environ.get(f"OTEL_EXPORTER_OTLP_{each}", "").strip()
+            for each in ("ENDPOINT", "TRACES_ENDPOINT")
+        ):
+            from node.runtime.otlp.exporter import start_export  # noqa: PLC0415 - most nodes never need it
+
+            tracer = self._core.frontend.context.tracer
+            if (
+                exporter := start_export(os.environ, tracer, self._status.spans, self._config.name)
+            ) is not None:
+                self._last_steps.push_async_callback(exporter.close)
 
     def _participate(self) -> None:
         participant = self._participant = Participant(
@@ -494,6 +511,7 @@ class Node:
             self._resync_task.close()
             self._environment.begin_above(self._later_boot)
             self._environment.close()
+        await self._last_steps.aclose()
 
     # -- callbacks of the parts -------------------------------------------------------------------------
 

@@ -92,6 +92,7 @@ class CoreStatus:
         self._refusals = refusals
         self._warnings = warnings
         self._metrics = CoreMetrics(core, flushes_ms)
+        self.spans = self._metrics.spans
         self._started_s = time.monotonic()
         self._names = core.names
         self._members = Members(

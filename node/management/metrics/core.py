@@ -2,6 +2,7 @@
 
 import sys
 from collections.abc import Callable
+from dataclasses import dataclass
 
 from cluster.membership.moves import MoveKind
 from cluster.replication.histogram import LATENCIES_MS, Histogram
@@ -13,16 +14,46 @@ from node.management.interfaces import HistogramMetric, Metric, NodeStatus, Samp
 from node.management.protocol_stats import PROTOCOL_STATS
 
 
+@dataclass(slots=True)
+class SpanCounts:
+    """The exporter of spans counts here."""
+
+    exported: int = 0
+    dropped: int = 0
+
+
 class CoreMetrics:
     def __init__(self, core: NodeCore, flushes_ms: Histogram) -> None:
         self._core = core
         self._flushes_ms = flushes_ms
+        self.spans = SpanCounts()
         self._confirms, self._commits = _Cumulative(), _Cumulative()
 
     def collect(self) -> list[Metric | HistogramMetric]:
         core = self._core
         of_protocols = [metric for protocol in PROTOCOL_STATS for metric in protocol.metrics(core)]
-        return [*_node(core), *_replication(core), *_relay(core), *of_protocols, *self._latencies()]
+        return [
+            *_node(core),
+            *_replication(core),
+            *_relay(core),
+            *of_protocols,
+            *self._latencies(),
+            *self._exports(),
+        ]
+
+    def _exports(self) -> list[Metric]:
+        copies = self._core.frontend.context.firehose.sender.dropped
+        return [
+            Metric.counter(
+                "spans_exported", "Spans that the OpenTelemetry collector has taken.", self.spans.exported
+            ),
+            Metric.counter(
+                "spans_dropped", "Spans that it has refused, or not taken in time.", self.spans.dropped
+            ),
+            Metric.counter(
+                "firehose_dropped", "Copies of the firehose that were not made or not stored.", copies
+            ),
+        ]
 
     def _latencies(self) -> list[HistogramMetric]:
         host = self._core.host

@@ -3,7 +3,7 @@
 The message path only puts the records aside. The copies are made at the next ticks, so no turn gets long.
 
 A copy is never copied, or each delivery of one would make the next. It is known by its headers, because it loses its
-exchange when it becomes a dead letter, passes a shovel, or goes to an MQTT client.
+exchange when it becomes a dead letter, passes a shovel, or goes to a subscriber of topics.
 """
 
 from collections import deque

@@ -1,0 +1,162 @@
+"""Sends spans to the collector in batches, one request at a time.
+
+Nobody waits for the collector: a turn only appends a note to a bounded queue. Invariant: each sampled span is counted
+once, as exported or as dropped, unless it still waits.
+"""
+
+import asyncio
+import logging
+import random
+from collections import deque
+from collections.abc import Mapping
+from itertools import islice
+from typing import Final
+
+from cluster.backoff import Backoff
+from node import __version__
+from node.management.metrics.core import SpanCounts
+from node.runtime.discovery import pause
+from node.runtime.otlp.settings import OtlpSettings, UnusableSettings, read_settings
+from node.runtime.otlp.spans import encode_request, is_sampled, rejected_count
+from node.runtime.otlp.transports import ExportFailed, GrpcTransport, HttpTransport
+from node.session.tracing.notes import Note
+from node.session.tracing.tracer import Tracer
+
+logger = logging.getLogger(__name__)
+
+WAITING_MAX = 8192
+"""Spans that wait for the collector. Further ones are dropped."""
+BATCH_MAX: Final = 128
+"""A request is encoded within one turn."""
+DELAY_S = 1.0
+"""So long a batch may fill."""
+ATTEMPTS_MAX: Final = 6
+BACKOFF_MS_MIN = 1_000
+BACKOFF_MS_MAX: Final = 30_000
+CLOSE_S = 0.5
+"""At shutdown, the longest wait for the last spans."""
+REPORT_S: Final = 60
+"""Between two warnings."""
+
+
+def start_export(
+    environment: Mapping[str, str], tracer: Tracer, counts: SpanCounts, node_name: str
+) -> "Exporter | None":
+    """None: the variables switch the export off, or cannot be used. The log says which."""
+    try:
+        settings = read_settings(environment)
+        if settings is None:
+            logger.info("no spans are exported: the variables OTEL_* switch that off")
+            return None
+        return Exporter(settings, tracer, counts, node_name)
+    except UnusableSettings as error:
+        logger.warning("no spans are exported: %s", error)
+        return None
+
+
+class Exporter:
+    """It runs from its creation until `close`."""
+
+    def __init__(self, settings: OtlpSettings, tracer: Tracer, counts: SpanCounts, node_name: str) -> None:
+        self._settings = settings
+        self._counts = counts
+        self._transport = GrpcTransport(settings) if settings.is_grpc else HttpTransport(settings)
+        own = {"service.name": "warren", "service.version": __version__, "service.instance.id": node_name}
+        self._resource = own | settings.resource
+        self._waiting: deque[Note] = deque()  # a span stays here until its request has ended
+        self._has_work, self._closing = asyncio.Event(), asyncio.Event()
+        self._backoff = Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
+        self._report_s = 0.0
+        self._has_warned = False
+        self._task = asyncio.create_task(self._run())
+        tracer.subscribe(self._add, settings.share)
+        logger.info(
+            "spans are exported to %s over %s", settings.address, "gRPC" if settings.is_grpc else "HTTP"
+        )
+
+    async def close(self) -> None:
+        """Try once to send what waits, unless the collector is known to fail."""
+        self._closing.set()
+        self._has_work.set()
+        if not self._backoff.delay_ms:
+            await asyncio.wait([self._task], timeout=CLOSE_S)
+        self._task.cancel()
+        await asyncio.wait([self._task])
+        await self._transport.close()
+        if self._waiting:
+            self._counts.dropped += len(self._waiting)
+            logger.warning(
+                "%d spans are dropped: the node stops before the collector has them", len(self._waiting)
+            )
+
+    def _add(self, note: Note) -> None:
+        if not is_sampled(note):
+            return
+        if len(self._waiting) < WAITING_MAX:
+            self._waiting.append(note)
+            self._has_work.set()
+        else:
+            self._counts.dropped += 1
+            self._warn("it takes them too slowly")
+
+    async def _run(self) -> None:
+        waiting = self._waiting
+        while waiting or not self._closing.is_set():
+            await self._has_work.wait()
+            if len(waiting) < BATCH_MAX:
+                await pause(self._closing, DELAY_S)
+            batch = list(islice(waiting, BATCH_MAX))
+            try:
+                taken = await self._export(batch) if batch else 0
+            except Exception:
+                logger.exception("%d spans are dropped", len(batch))
+                taken = 0
+            self._counts.exported += taken
+            self._counts.dropped += len(batch) - taken
+            for _ in batch:
+                waiting.popleft()
+            if not (waiting or self._closing.is_set()):
+                self._has_work.clear()
+
+    async def _export(self, batch: list[Note]) -> int:
+        """Returns how many spans the collector has taken. A repeated request has the same ids."""
+        request, after_ms = encode_request(self._resource, batch), 0
+        for _ in range(ATTEMPTS_MAX):
+            delay_ms = self._backoff.delay_ms * random.uniform(0.5, 1)  # noqa: S311 - jitter
+            await asyncio.sleep(max(delay_ms, min(after_ms, BACKOFF_MS_MAX)) / 1000)
+            try:
+                rejected = min(rejected_count(await self._send(request)), len(batch))
+            except ExportFailed as failure:
+                self._warn(str(failure))
+                self._backoff.grow()
+                if not failure.is_transient:
+                    break
+                after_ms = failure.after_ms
+                continue
+            self._backoff.reset()
+            if rejected:
+                self._warn(f"it has rejected {rejected} of {len(batch)}; see its log")
+            elif self._has_warned:
+                self._has_warned = False
+                logger.info("the collector at %s takes spans again", self._settings.address)
+            return len(batch) - rejected
+        return 0
+
+    async def _send(self, request: bytes) -> bytes:
+        timeout_ms = self._settings.timeout_ms
+        try:
+            async with asyncio.timeout(timeout_ms / 1000):
+                return await self._transport.send(request)
+        except TimeoutError:
+            raise ExportFailed(f"it does not answer in {timeout_ms} ms", is_transient=True) from None
+
+    def _warn(self, reason: str) -> None:
+        now_s = self._task.get_loop().time()
+        if now_s >= self._report_s:
+            self._report_s, self._has_warned = now_s + REPORT_S, True
+            logger.warning(
+                "the collector at %s does not take all spans (%d dropped so far): %s",
+                self._settings.address,
+                self._counts.dropped,
+                reason,
+            )
