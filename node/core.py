@@ -26,6 +26,7 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.transient import TransientQueueMachine, decode_rejection
+from node.broker.queues.witness import Sightings
 from node.broker.version import Behaviour
 from node.control.alarms import propagate_alarms
 from node.control.auditor import Auditor
@@ -41,6 +42,7 @@ from node.control.queue_moves.policy import MovePolicy
 from node.control.queue_placement import QueuePlacement
 from node.control.quotas import StorageQuotas
 from node.control.reconciler import Reconciler
+from node.control.sightings import SightingReader
 from node.control.usage_reports import DiskGauges, UsageReports
 from node.relay.endpoint import RelayEndpoint
 from node.relay.frames import FrameCodec
@@ -90,6 +92,8 @@ class NodeCore:
         self._transient = TransientQueueMachine(options.node)
         self.exit_counts = ExitCounts(self.leads)
         self.exit_counts.watch(transient_group_of(options.node), self._transient)
+        self._sightings = Sightings()
+        self._transient.report_to(self._sightings, transient_group_of(options.node))
         self.shards: dict[int, QueueMachine] = {}
         self.queues: dict[int, QueueMachine] = {transient_group_of(options.node): self._transient}
         shards = {gid: QueueMachine(options.node) for gid in range(1, options.roster.shard_count + 1)}
@@ -114,6 +118,9 @@ class NodeCore:
             budget_bytes=lambda: self.frontend.context.memory.own_room.budget_bytes,
         )
         self.hollower = Hollower(self.host.groups, store, self.host.clock, write=self.host.open.write)
+        self.sightings = SightingReader(
+            self._sightings, self.host.directory, store, self.frontend.context.tracer
+        )
         self._open_control_loops(disk, moves_queues=moves_queues)
         self._services = tuple(services(self))
         self._draw_bytes = draw_bytes
@@ -170,6 +177,7 @@ class NodeCore:
         if isinstance(handle, Group) and isinstance(handle.machine, QueueMachine):
             self.shards[handle.id] = self.queues[handle.id] = handle.machine
             self.exit_counts.watch(handle.id, handle.machine)
+            handle.machine.report_to(self._sightings, handle.id)
         else:
             self.shards.pop(handle.id, None)
             self.queues.pop(handle.id, None)
@@ -334,6 +342,7 @@ class NodeCore:
             propagate_alarms(host.health, host.membership, self.frontend)
             self.relay.tick()
         self.frontend.tick()
+        self.sightings.tick()
         for service in self._services:
             service.tick()
         if not host.is_resting:
@@ -413,6 +422,8 @@ class NodeCore:
         outputs = self.take_output()
         if self.host.health.has_stalled:
             outputs = self.revoke_stale(outputs, now_ms)
+        if self._sightings.losses or self._sightings.steps:
+            self.sightings.read()
         self.host.transients.own.evict_dead()
         turn = self.host.close_turn()
         turn.resets, turn.outputs = resets, outputs
@@ -433,6 +444,7 @@ class NodeCore:
             self._reset(turn.resets.pop(0))
         if METADATA_GROUP in self.host.open.active and self.metadata.change_count != self._followed_changes:
             self._followed_changes = self.metadata.change_count
+            frontend.context.publish_notes.follow_metadata()
             for service in self._services:
                 service.on_metadata()
         for group, effects in turn.effects:

@@ -10,6 +10,8 @@ _HOLDERS = (types.FrameType, types.GeneratorType, types.CoroutineType, types.Tra
 """Objects of the interpreter that keep what a client sent alive."""
 _PROGRAM = (type, types.ModuleType, types.FunctionType, types.BuiltinFunctionType, types.CodeType)
 """Through these everything can be reached."""
+_KEPT = ("node.session.tracing.notes", "node.session.tracing.ring")
+"""Notes of losses outlive their connections on purpose. They have no body, and their ring is bounded."""
 
 
 @contextmanager
@@ -23,6 +25,7 @@ def nothing_left_of(*modules: str) -> Iterator[None]:
             f"{type(found).__module__}.{type(found).__qualname__}"
             for found in gc.get_objects()
             if isinstance(found, _HOLDERS) or type(found).__module__.startswith(modules)
+            if type(found).__module__ not in _KEPT
         )
     finally:
         gc.unfreeze()

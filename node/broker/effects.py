@@ -192,6 +192,30 @@ class Rewound(NamedTuple):
     consumer: int
 
 
+class Followed(NamedTuple):
+    """A followed message is assigned to a consumer of this node, or no longer; see node/broker/queues/witness.py.
+
+    These come first among the effects of an entry. A replica that has missed the message's arrival has none.
+
+    Args:
+        ready_ms: since when it has waited for this delivery.
+        event: "assigned", or how the delivery has ended. "": it was not sent.
+        mark: a packed `Mark`.
+    """
+
+    consumer: int
+    delivery_id: int
+    uid: int
+    log_index: int
+    command_offset: int
+    record: int
+    step: int
+    attempt: int
+    ready_ms: int
+    event: str
+    mark: bytes
+
+
 class Challenged(NamedTuple):
     """The consumer `newcomer` of the node `origin` waits until this node vouches for `consumer`, or ends it."""
 
@@ -295,6 +319,7 @@ QueueEffect = (
     | Probed
     | Recall
     | Rewound
+    | Followed
     | Challenged
     | Vouched
     | TakenOver

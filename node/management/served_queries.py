@@ -7,6 +7,12 @@ from node.management import recovery
 from node.management.api.request import ManagedNode
 from node.management.api.resources.messages.keys import ShardKeys, answer_keys
 from node.management.api.resources.messages.remote_search import MessageSearch, answer_search
+from node.management.api.resources.messages.trace.queries import (
+    FindMessage,
+    RecentLosses,
+    answer_find,
+    answer_losses,
+)
 from node.management.audit_search import AuditPages, answer_pages
 from node.management.links import LinksBehind, ListLinks, answer_behind
 from node.management.metrics.endpoints import Scrape, Scrapes
@@ -20,6 +26,8 @@ def serve_queries(managed: ManagedNode, wake: Callable[[], None]) -> None:
     queries.serve(MessageSearch, partial(answer_search, core))
     queries.serve(ShardKeys, partial(answer_keys, core))
     queries.serve(AuditPages, partial(answer_pages, core, managed.changes))
+    queries.serve(FindMessage, partial(answer_find, core))
+    queries.serve(RecentLosses, partial(answer_losses, core))
     queries.serve(ReadTap, partial(answer_tap, core))
     queries.serve(Scrape, Scrapes(managed.status, managed).answer)
     if (links := managed.links) is not None:

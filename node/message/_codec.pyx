@@ -94,9 +94,11 @@ def split(list pieces not None):
     return records
 
 
-def option_columns(list pieces not None, uint8_t priority_max, uint8_t default_priority=0):
-    """The priority and the time to live of each record; see reference.option_columns."""
+def option_columns(list pieces not None, uint8_t priority_max, uint8_t default_priority=0, int64_t sampled_below=0):
+    """The priority and the time to live of each record, and those to trace; see reference.option_columns."""
     cdef list priorities = None, ttls_ms = None
+    cdef dict traced = None
+    cdef int tracing
     cdef bytes data
     cdef const uint8_t* raw
     cdef int64_t offset, end, head_bytes, exrk_bytes, ttl_ms, count = 0
@@ -125,9 +127,61 @@ def option_columns(list pieces not None, uint8_t priority_max, uint8_t default_p
                 ttls_ms = [-1] * count
             if ttls_ms is not None:
                 ttls_ms.append(ttl_ms)
+            tracing = tracing_of(raw + offset + 8 + exrk_bytes, sampled_below)
+            if tracing != UNTRACED:
+                traced = {} if traced is None else traced
+                traced[count] = tracing == SAMPLED
             count += 1
             offset = end
-    return None if priorities is None and ttls_ms is None else (priorities or [], ttls_ms or [])
+    if priorities is None and ttls_ms is None and traced is None:
+        return None
+    return priorities or [], ttls_ms or [], traced or {}
+
+
+cdef enum:
+    UNTRACED = 0
+    ASKED = 1
+    SAMPLED = 2
+    TRACEPARENT_BYTES = 55
+
+
+cdef inline int tracing_of(const uint8_t* header, int64_t sampled_below) noexcept nogil:
+    """What the headers of a valid content header ask for."""
+    cdef int64_t pos = HEADER_BYTES_MIN, end
+    cdef int tracing = UNTRACED
+    if not header[12] & 0x20:
+        return UNTRACED
+    if header[12] & 0x80:
+        pos += 1 + header[pos]
+    if header[12] & 0x40:
+        pos += 1 + header[pos]
+    end = pos + 4 + <int64_t> get32(header + pos)
+    pos += 4
+    while pos < end:
+        if header[pos] == 7 and memcmp(header + pos + 1, b"x-trace", 7) == 0:
+            return ASKED
+        if sampled_below and header[pos] == 11 and memcmp(header + pos + 1, b"traceparent", 11) == 0:
+            tracing = SAMPLED if is_sampled(header + pos + 12, sampled_below) else UNTRACED
+        pos = skip_value(header, pos + 1 + header[pos], end, 1)
+    return tracing
+
+
+cdef bint is_sampled(const uint8_t* value, int64_t below) noexcept nogil:
+    """Whether a valid tagged value is a traceparent with the flag "sampled", whose trace id ends in a lower number."""
+    cdef const uint8_t* text = value + 5
+    cdef int64_t number = 0
+    cdef int at
+    if not (value[0] == c"S" or value[0] == c"x") or get32(value + 1) != TRACEPARENT_BYTES:
+        return False
+    for at in range(27, 35):
+        if hex_digit(text[at]) < 0:
+            return False
+        number = 16 * number + hex_digit(text[at])
+    return number < below and hex_digit(text[54]) >= 0 and hex_digit(text[54]) & 1
+
+
+cdef inline int hex_digit(uint8_t digit) noexcept nogil:
+    return digit - 48 if c"0" <= digit <= c"9" else digit - 87 if c"a" <= digit <= c"f" else -1
 
 
 cdef int64_t priority_and_ttl(const uint8_t* header, uint8_t* priority) noexcept nogil:

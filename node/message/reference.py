@@ -4,6 +4,7 @@ A record is `u32 head length | u32 body length | head | body`. Its head is `exch
 payload`. Exchange and routing key ("exrk") are shortstrs.
 """
 
+import re
 import struct
 from collections.abc import Mapping
 from typing import Final
@@ -39,6 +40,7 @@ __all__ = [
 ]
 
 RECORD_HEAD: Final = struct.Struct(">II")
+_SAMPLED: Final = re.compile(rb"[Sx].{31}([0-9a-f]{8}).{19}[13579bdf]", re.DOTALL)
 
 
 def skip(data: bytes, offset: int, count: int) -> int:
@@ -84,15 +86,20 @@ def split(pieces: list[bytes]) -> list[bytes]:
 
 
 def option_columns(
-    pieces: list[bytes], priority_max: int, default_priority: int = 0
-) -> tuple[list[int], list[int]] | None:
+    pieces: list[bytes], priority_max: int, default_priority: int = 0, sampled_below: int = 0
+) -> tuple[list[int], list[int], dict[int, bool]] | None:
     """The priority, up to `priority_max`, and the time to live of each record; see `priority_and_ttl`.
 
     A record without a priority has `ORIGINAL_PRIORITY` if it has the header ORIGINAL, and else `default_priority`.
-    A column is empty if no record has such a value. None: both are. Raises ValueError if a record is malformed.
+    A column is empty if no record has such a value.
+
+    The third item has the numbers of the records to trace. False: it has the header x-trace. True: it has only a
+    sampled traceparent, and the last 32 bits of its trace id are below `sampled_below`.
+
+    None: all three are empty. Raises ValueError if a record is malformed.
     """
-    priorities, ttls_ms = [], []
-    for record in split(pieces):
+    priorities, ttls_ms, traced = [], [], {}
+    for number, record in enumerate(split(pieces)):
         start, body, _ = record_at(record, 0)
         header = record[exrk_end(record, start, body) : body]
         if not is_valid_header(header):
@@ -102,7 +109,11 @@ def option_columns(
         )
         priorities.append(min(priority, priority_max))
         ttls_ms.append(ttl_ms)
-    columns = priorities if any(priorities) else [], ttls_ms if max(ttls_ms, default=-1) >= 0 else []
+        if find_header(header, b"x-trace"):
+            traced[number] = False
+        elif sampled_below and (sampled := _SAMPLED.fullmatch(find_header(header, b"traceparent"))):
+            traced |= {number: True} if int(sampled[1], 16) < sampled_below else {}
+    columns = priorities if any(priorities) else [], ttls_ms if max(ttls_ms, default=-1) >= 0 else [], traced
     return columns if any(columns) else None
 
 

@@ -9,6 +9,7 @@ from node.broker.effects import (
     Cancelled,
     Challenged,
     Deliver,
+    Followed,
     GetResult,
     Overflowed,
     QueueEffect,
@@ -25,7 +26,7 @@ from node.broker.effects import (
 )
 
 DONE, COUNT, REJECTED, OVERFLOWED, GOT, STATE, DELIVER, CANCELLED, RECALL, REWOUND = range(10)
-OPENED, TAKEN_OVER, BLOB, CHALLENGED, VOUCHED, ASKED_TO_LEAVE = range(10, 16)
+OPENED, TAKEN_OVER, BLOB, CHALLENGED, VOUCHED, ASKED_TO_LEAVE, FOLLOWED = range(10, 17)
 IS_LATE, IS_ORDERED = 1, 2
 """The flags of a `DELIVER`."""
 REJECTIONS: Final = tuple(Rejection)
@@ -53,6 +54,9 @@ def encode(items: Iterable[tuple[int, list[Any]]]) -> tuple[list[int], list[Slic
                 )
                 numbers += chain.from_iterable(effect.slices)
                 slices += effect.slices
+            elif kind is Followed:
+                numbers += (FOLLOWED, len(blobs), *effect[:-2])
+                blobs += (effect.event.encode(), effect.mark)
             else:
                 numbers += (_PLAIN_TAGS[kind], *effect)
     return numbers, slices, blobs
@@ -91,7 +95,7 @@ def decode(numbers: Iterator[int], after: int, blobs: Sequence[bytes] = ()) -> l
     for index in numbers:
         for _ in range(take()):
             tag = take()
-            effect = Reply(take(), blobs[take()]) if tag == BLOB else _DECODERS[tag](take)
+            effect = _DECODERS[tag](take) if tag in _DECODERS else _WITH_BLOBS[tag](take, blobs)
             if index > after:
                 effects.append(effect)
     return effects
@@ -123,6 +127,11 @@ def _opened(take: Next) -> Reply:
     return Reply(request_id, opened)
 
 
+def _followed(take: Next, blobs: Sequence[bytes]) -> Followed:
+    at = take()
+    return Followed._make([*[take() for _ in Followed._fields[:-2]], blobs[at].decode(), blobs[at + 1]])
+
+
 def _pairs(take: Next) -> tuple[tuple[int, int], ...]:
     return tuple([(take(), take()) for _ in range(take())])
 
@@ -135,6 +144,10 @@ _PLAIN_TAGS: Final[dict[type, int]] = {
     Challenged: CHALLENGED,
     Vouched: VOUCHED,
     AskedToLeave: ASKED_TO_LEAVE,
+}
+_WITH_BLOBS: Final[dict[int, Callable[[Next, Sequence[bytes]], QueueEffect]]] = {
+    BLOB: lambda take, blobs: Reply(take(), blobs[take()]),
+    FOLLOWED: _followed,
 }
 _DECODERS: Final[dict[int, Callable[[Next], QueueEffect]]] = {
     DONE: lambda take: Reply(take(), None),

@@ -35,6 +35,8 @@ from node.session.publishing.router import Router
 from node.session.topology.metadata_sync import MetadataSync
 from node.session.topology.moving_queues import MovingQueues
 from node.session.topology.queue_creation import QueueCreator
+from node.session.tracing.deliveries import DeliveryNotes
+from node.session.tracing.publishes import PublishNotes
 from node.session.tracing.tracer import Tracer
 
 assert FREEZE_MS_MAX + FAILOVER_MS_MAX < REQUEST_TIMEOUT_MS, "a backup and an election fail no request"
@@ -80,8 +82,8 @@ class SessionContext:
     __slots__ = (
         "channel_counts", "closes", "consumers", "counters", "dirty", "events", "firehose", "input_budget",
         "lag_control", "local_transient", "locator", "memory", "metadata_sync", "moves", "node", "options",
-        "output_budget", "outputs", "pressure", "queue_creator", "readers", "requests", "router", "stalled",
-        "stopwatch", "successions", "taps", "throttles", "tickets", "timers", "topics", "tracer", "windows",
+        "output_budget", "outputs", "pressure", "publish_notes", "queue_creator", "readers", "requests", "router",
+        "stalled", "stopwatch", "successions", "taps", "throttles", "tickets", "timers", "topics", "tracer", "windows",
     )  # fmt: skip
 
     def __init__(
@@ -96,7 +98,8 @@ class SessionContext:
         self.tickets = LoginTickets(node)
         self.taps = Taps(node, self.timers)
         self.readers = Readers()
-        self.tracer = Tracer()
+        self.tracer = Tracer(node)
+        self.publish_notes = PublishNotes(node, self.tracer)
         self.counters = NodeCounters(node.now_ms(), lambda: self.router.flush_counts())  # noqa: PLW0108 - it comes later
         self.outputs: list[Output] = []
         self.requests = PendingRequests(node, self.timers, options.request_timeout_ms)
@@ -116,7 +119,10 @@ class SessionContext:
         self.stalled: dict[int, ClientConnection] = {}  # connections whose deliveries go on in the next turn
         self.output_budget = OutputBudget(options.budget_bytes_max, self.stalled, self.outputs, self.timers)
         self.stopwatch = Stopwatch(node, self.counters)
-        self.consumers = Consumers(node, self.locator, self.output_budget, self.stalled, self.stopwatch)
+        notes = DeliveryNotes(node, self.tracer)
+        self.consumers = Consumers(
+            node, self.locator, self.output_budget, self.stalled, self.stopwatch, notes=notes
+        )
         self.windows = Windows(self.consumers, self.memory)
         self.successions = Successions(self.consumers, options.request_timeout_ms)
         self.moves = MovingQueues(node, self.requests, self.consumers)

@@ -18,6 +18,7 @@ from node.broker.effects import (
     Cancelled,
     Challenged,
     Deliver,
+    Followed,
     Probed,
     Recall,
     Reply,
@@ -66,7 +67,7 @@ class Frontend:
     """The entry point of the shell (sockets, time) and of the node core (effects) into the sessions.
 
     Attributes:
-        effect_handlers: by the type of an effect that only one protocol knows.
+        effect_handlers: by the type of an effect that is rare, or that only one protocol knows.
     """
 
     __slots__ = (
@@ -85,7 +86,9 @@ class Frontend:
         self._held = HeldInput(self._sessions, self._context.pressure.paused, self._context.outputs)
         self.lag_control = self._context.lag_control
         self.moves = self._context.moves
-        self.effect_handlers: dict[type, Callable[[Any], None]] = {}
+        self.effect_handlers: dict[type, Callable[[Any], None]] = {
+            Followed: self._context.consumers.notes.on_effect
+        }
         self._is_cut_off = False
         self._pending_bytes_max = options.node_bytes_max
         self.is_draining = False  # the node leaves its cluster, and takes no new clients
@@ -245,6 +248,8 @@ class Frontend:
         self._context.timers.tick()
         self._revocation.tick()
         self._context.events.tick()
+        if self._context.tracer.deleted:
+            self._context.tracer.expire_deleted()
         self._context.firehose.tick()
         self._context.counters.tick(self._node.now_ms(), self._node.metadata)
 
@@ -551,6 +556,7 @@ class Frontend:
     def _on_metadata_effect(self, effect: object) -> None:
         if isinstance(effect, QueueDeleted):
             self._context.queue_creator.created.pop(effect.record.uid, None)
+            self._context.tracer.on_queue_deleted(effect.record)
         elif isinstance(effect, SubscriptionsChanged):
             for topic_filter in effect.filters:
                 self._context.topics.changed(effect.vhost, topic_filter)

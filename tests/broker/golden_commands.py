@@ -40,6 +40,7 @@ from node.broker.queues.state.queue import Queue
 from node.broker.regex.compiler import PATTERN_SIZE_MAX
 from node.broker.topics.subscriptions import Subscription
 from node.message.field_types import Table
+from node.message.ids import MessageIds
 from tests.broker.golden_mqtt import make_mqtt_command
 
 QUEUES: dict[int, Table] = {
@@ -287,6 +288,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (2, _single_active_handover),
     (3, _link_source),
     (6, _link_destination),
+    (1, lambda rng: commands.trace({0: commands.Mark(1, 0, 0, False, MessageIds("", "k"))}) + _enqueue(rng)),
     (3, _end_with_outbox),
     (2, _move_out),
     (2, _move_in),

@@ -14,6 +14,7 @@ from tests.protocols.amqp091.wire.streams import PROPERTIES
 from tests.sweeps import examples
 
 EXPIRATIONS = st.none() | st.from_regex(r"[+-]?0{0,20}[0-9]{0,20}x?", fullmatch=True)
+PARENT = f"00-{24 * 'a'}7fffffff-{16 * 'b'}-01"
 
 
 @settings(max_examples=examples(200))
@@ -29,7 +30,7 @@ def test_columns_agree_with_the_decoded_properties(
         priorities.append(min(default if properties.priority is None else properties.priority, priority_max))
         ttl_ms = abs(int(text)) if text and re.fullmatch(r"[+-]?[0-9]+", text) else -1
         ttls_ms.append(ttl_ms if ttl_ms < 10**18 else -1)
-    expected = (priorities if any(priorities) else [], ttls_ms if set(ttls_ms) - {-1} else [])
+    expected = (priorities if any(priorities) else [], ttls_ms if set(ttls_ms) - {-1} else [], {})
     pieces = [b"".join(records[:2]), b"".join(records[2:])]
     for module in (codec, reference):
         assert module.option_columns(pieces, priority_max) == (expected if any(expected) else None)
@@ -42,8 +43,30 @@ def test_missing_priority_is_the_default_or_that_of_an_original(default: int, ex
     messages = [(None, None), ({"a": "x-amqp10"}, None), (original, None), (original, 0), (None, 0)]
     records = [pack_record("", "", BasicProperties(headers=h, priority=p), b"") for h, p in messages]
     for module in (codec, reference):
-        assert module.option_columns(records, 9, default) == (expected, [])
+        assert module.option_columns(records, 9, default) == (expected, [], {})
         assert module.option_columns(records, 0, default) is None
+
+
+@pytest.mark.parametrize(
+    ("headers", "expected"),
+    [
+        ({"a": 1, "x-trace": None}, {1: False}),
+        ({"traceparent": PARENT, "x-trace": "yes"}, {1: False}),
+        ({"a": "x-trace", "traceparent": PARENT}, {1: True}),
+        ({"traceparent": PARENT.encode()}, {1: True}),
+        ({"traceparent": PARENT[:-1] + "0"}, None),
+        ({"traceparent": PARENT.replace("7fffffff", "80000000")}, None),
+        ({"traceparent": PARENT.replace("7fffffff", "7ffffffz")}, None),
+        ({"traceparent": PARENT[1:]}, None),
+        ({"traceparent": 1}, None),
+    ],
+)
+def test_records_to_trace_are_found(headers: Table, expected: dict[int, bool] | None) -> None:
+    plain = pack_record("", "", BasicProperties(), b"x-trace")
+    records = [plain + pack_record("", "", BasicProperties("text/plain", "gzip", headers), b""), plain]
+    for module in (codec, reference):
+        assert module.option_columns(records, 0, 0, 1 << 31) == (expected and ([], [], expected))
+        assert (module.option_columns(records, 0) is None) == ("x-trace" not in headers)
 
 
 def test_damaged_record_is_an_error() -> None:

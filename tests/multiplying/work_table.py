@@ -32,6 +32,7 @@ from node.broker.queues.state.queue import Queue
 from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams.commands import Seek, Whence
 from node.broker.queues.streams.merging import next_window
+from node.message.ids import MessageIds
 from tests.broker.queues.driver import config, enqueue, enqueue_with, packed
 from tests.multiplying import work_scenes as scenes
 from tests.multiplying.work_scenes import (
@@ -139,6 +140,7 @@ def _save(shard: Shard) -> None:
 
 
 K = CommandKind
+MARK = commands.Mark(1, 0, 0, False, MessageIds("", "q"))
 _ALL = [(1, ALL_IDS)]
 _ATTACH_LINK = links.attach_link(1, NEW, NEW, Q, prefetch=2, priority=0, link=LINK, sequence=1)
 _DELETE = commands.delete_queue(1, Q, if_unused=False, if_empty=False)
@@ -168,6 +170,7 @@ SHARD_ROWS = (
     Row(K.ATTACH_READER, lambda _: streams.attach_reader(attach(NEW), Seek(Whence.FIRST), b"new")),
     Row(K.ATTACH_LINK, lambda _: _ATTACH_LINK, _FIND_LINK),
     Row(K.RELEASE_LINK, lambda _: _ATTACH_LINK + links.release_link(Q, LINK), _FIND_LINK),
+    Row(K.TRACE, lambda _: commands.trace({1: MARK}) + enqueue([Q], 3, records(3)), _PUBLISH),
     Row(K.VOUCH, lambda _: commands.vouch(1, NEW)),
     Row(K.DETACH, lambda _: commands.detach(1, FIRST) + commands.detach(1, MANY)),
     Row(

@@ -167,6 +167,9 @@ class Loopback:
         """Any shard."""
         return 1 + len(vhost + name) % SHARDS
 
+    def cluster_ms(self) -> int:
+        return self._now_ms
+
     def now_ms(self) -> int:
         """Time of the test."""
         return self._now_ms

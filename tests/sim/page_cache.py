@@ -3,6 +3,7 @@
 import random
 from collections import deque
 from functools import partial
+from types import SimpleNamespace
 from typing import Any
 
 from tests.sim.world import SimNode, World
@@ -11,9 +12,20 @@ WINDOWS_MAX = 8
 
 
 class ColdDisks:
-    """Makes the disks of a world cold, also those that come later. `misses` counts the reads that had to wait."""
+    """Makes the disks of a world cold, also those that come later. `misses` counts the reads that had to wait.
 
-    def __init__(self, world: World, rng: random.Random, delay_ms: tuple[int, int] = (0, 8)) -> None:
+    Reads for the notes of losses are cold only if `has_cold_notes`, so that other runs do not depend on them.
+    """
+
+    def __init__(
+        self,
+        world: World,
+        rng: random.Random,
+        delay_ms: tuple[int, int] = (0, 8),
+        *,
+        has_cold_notes: bool = False,
+    ) -> None:
+        self._has_cold_notes = has_cold_notes
         self._world, self._rng, self._delay_ms = world, rng, delay_ms
         self._windows: dict[int, deque[tuple[int, range]]] = {}  # by node
         self._unread: set[tuple[int, int, int]] = (
@@ -27,6 +39,9 @@ class ColdDisks:
 
     def _attach(self, sim: SimNode, _turn: object) -> None:
         sim.disk.is_cold = partial(self._is_cold, sim)
+        core: Any = sim.process
+        if core is not None and not self._has_cold_notes:
+            core.sightings._store = SimpleNamespace(entry_nowait=sim.disk.entry)
 
     def _is_cold(self, sim: SimNode, group: int, index: int) -> bool:
         key, windows = (sim.id, group, index), self._windows.setdefault(sim.id, deque(maxlen=WINDOWS_MAX))

@@ -175,7 +175,11 @@ class Run:
             )
             self.world = self.cluster.world
             if "cold disks" in self.traits:
-                self._cold = ColdDisks(self.world, random.Random(f"page cache of {self.seed}"))
+                self._cold = ColdDisks(
+                    self.world,
+                    random.Random(f"page cache of {self.seed}"),
+                    has_cold_notes="tracing" in self.traits,
+                )
             if keep_trace:
                 self.world.trace = deque(self.world.trace)
             try:

@@ -36,6 +36,7 @@ The last three numbers name the message: log index, command offset, record. Befo
 - ready messages: 255 - priority, then 0 and 0 if they came back from a consumer, else 1 and the position in the lane
 - parked messages: 255, 0, and their position + 1
 - delayed messages: when they are due, 0, 0
+- dead letters in the outbox: 0, 0, their number
 - messages in the history: 0, 0, the position in the history
 """
 START: Position = (0, 0, 0, 0, 0, 0)
@@ -55,6 +56,7 @@ class MessageState(IntEnum):
     READY = 2
     DELAYED = 3
     RETAINED = 4  # the word of the API for a history, which is read by position, without `browse`
+    OUTBOX = 5  # a dead letter that waits to be forwarded
 
 
 class BrowsedRun(NamedTuple):
@@ -79,7 +81,7 @@ class BrowsedRun(NamedTuple):
 def cursor_after(browsed: BrowsedRun, skipped: int) -> Position:
     """The position of the message that comes `skipped` messages after the first one."""
     first, second, third, index, offset, record = browsed.position
-    if browsed.state <= MessageState.AHEAD or browsed.state == MessageState.RETAINED:
+    if browsed.state <= MessageState.AHEAD or browsed.state >= MessageState.RETAINED:
         third += skipped
     return first, second, third, index, offset, record + skipped
 
@@ -89,7 +91,7 @@ def browse(queue: Queue, state: MessageState, start: Position) -> Iterator[list[
     if state == MessageState.DELAYED:
         yield from _delayed(queue, start)
         return
-    find = _ready if state == MessageState.READY else _held
+    find = {MessageState.READY: _ready, MessageState.OUTBOX: _outbox}.get(state, _held)
     while batch := find(queue, start):
         start = cursor_after(batch[-1], batch[-1].messages)
         yield batch
@@ -221,6 +223,18 @@ def _first_ahead(consumer: Consumer) -> tuple[int, int]:
                 return run_id + run[COUNT] - left, run[LOG_INDEX]
             left -= run[COUNT]
     return 0, 0
+
+
+# --- dead letters ------------------------------------------------------------------------------------
+
+
+def _outbox(queue: Queue, start: Position) -> list[BrowsedRun]:
+    batch = []
+    for first, dead_letter in islice(queue.outbox.from_number(start[2]), RUNS_AT_ONCE):
+        skipped = max(start[2] - first, 0)
+        run = last_part(dead_letter.run, skipped)
+        batch.append(_browsed((0, 0, first + skipped, *run[:3]), MessageState.OUTBOX, run))
+    return batch
 
 
 # --- delayed messages --------------------------------------------------------------------------------

@@ -1,5 +1,6 @@
 """Collects the effects of the entry that is being applied."""
 
+from bisect import bisect_left
 from collections.abc import Container, Iterable
 from typing import Final
 
@@ -7,6 +8,7 @@ from cluster.replication.state_machine import Meta
 from node.broker.effects import (
     Cancelled,
     Deliver,
+    Followed,
     GetResult,
     Overflowed,
     QueueEffect,
@@ -22,6 +24,7 @@ from node.broker.effects import (
 from node.broker.queues.read_ahead import is_near_timeout
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.runs import RETURNS, Run
+from node.broker.queues.witness import Witness
 
 ReplyValue = int | Rejection | Overflowed | GetResult | QueueState | SessionOpened | bytes | Rope | None
 
@@ -51,12 +54,19 @@ class EffectBuffer:
         self.now = 0
         self.late: Consumer | None = None
         self.unreported_overflows: set[int] = set()
+        self.witness = Witness(self._add_first)
 
     def add(self, origin: int, effect: QueueEffect) -> None:
         if origin == self.local_node:
             self.items.append(effect)
         elif origin in self.relayed:
             self.others.setdefault(origin, []).append(effect)
+
+    def _add_first(self, origin: int, effect: Followed) -> None:
+        """The `Deliver` that it concerns may have been added already."""
+        if origin == self.local_node or origin in self.relayed:
+            effects = self.items if origin == self.local_node else self.others.setdefault(origin, [])
+            effects.insert(bisect_left(effects, True, key=lambda each: type(each) is not Followed), effect)
 
     def is_awaited(self, meta: Meta, request_id: int) -> bool:
         """Whether `reply` would keep a reply. If not, there is no need to compute it."""
@@ -82,6 +92,8 @@ class EffectBuffer:
     def deliver(
         self, consumer: Consumer, run: Run, first_id: int, attempts: int, is_ordered: bool = False
     ) -> None:
+        if consumer.queue_uid in self.witness.followed:
+            self.witness.assigned(consumer, run, first_id)
         origin, number = key = consumer.key
         if origin != self.local_node and origin not in self.relayed:
             return

@@ -64,7 +64,8 @@ class Engine:
         self.inbox = inbox
         self.departed: set[int] = set()
         self.dirty = DirtyQueues()
-        self.observers: ExitObservers[Queue] = ExitObservers()
+        self.witness = effects.witness
+        self.observers: ExitObservers[Queue] = self.witness.observers
         self.settled: defaultdict[int, int] = defaultdict(int)
         self.version = self.incarnation = 0
         self.now = 0
@@ -76,8 +77,9 @@ class Engine:
         queues = self.queues = {uid: queue for uid, queue in stored.items() if not queue.has_ended}
         self.ended = {uid: queue for uid, queue in stored.items() if queue.has_ended}
         self.expired: dict[int, int | None] = dict.fromkeys(expired)
+        self.witness.clear()
         for queue in stored.values():
-            queue.observers = self.observers
+            queue.witness = self.witness
         self.consumers = ConsumerRegistry(self.effects.local_node, queues.values())
         self.timers: TimerHeap[int] = TimerHeap(lambda uid: queues[uid].due_ts if uid in queues else 0)
         self.retimed = {uid: None for uid, queue in queues.items() if queue.is_timed}
@@ -105,7 +107,7 @@ class Engine:
     def begin(self, now: int, version: int, incarnation: int) -> None:
         """Start an entry: resume unfinished assignments, and fire the timers that are due."""
         effects = self.effects
-        effects.items, effects.deliveries = [], {}
+        effects.items, effects.deliveries, self.witness.marked = [], {}, None
         self.now = effects.now = self.observers.now = now
         self.version, self.incarnation = version, incarnation
         self.slices_left = ASSIGN_SLICES_MAX
@@ -120,7 +122,7 @@ class Engine:
     def add(self, queue: Queue) -> None:
         """Take a queue that is new to this machine."""
         (self.ended if queue.has_ended else self.queues)[queue.uid] = queue
-        queue.observers = self.observers
+        queue.witness = self.witness
         self.open_books(queue)
 
     def open_books(self, queue: Queue) -> None:

@@ -25,7 +25,7 @@ from node.broker.queues.browse import (
     browse,
     first_waiting,
 )
-from node.broker.queues.commands import CommandKind, MalformedCommand, framing, hollow
+from node.broker.queues.commands import CommandKind, MalformedCommand, Marks, framing, hollow
 from node.broker.queues.commands.publishing import are_valid
 from node.broker.queues.commands.special_ids import AUDIT_STREAMS
 from node.broker.queues.consumer_summary import ConsumerSummary, summarize
@@ -50,6 +50,7 @@ from node.broker.queues.streams.kind import stream_of
 from node.broker.queues.streams.overtaking import reference_count
 from node.broker.queues.streams.stream import Stream
 from node.broker.queues.streams.summary import AttachedReader, attached_readers
+from node.broker.queues.witness import Sightings
 from node.broker.version import NEWEST
 
 UNSAVED_RUNS_MAX = 65_536
@@ -120,6 +121,10 @@ class QueueMachine:
     def watch_exits(self, observer: Callable[[Queue, Departure], None], reasons: Collection[Exit]) -> None:
         """Have messages reported that leave for these reasons, and for no others; see `ExitObservers`."""
         self._engine.observers.watch(observer, reasons)
+
+    def report_to(self, sightings: Sightings, group: int) -> None:
+        """Have lost and followed messages reported from now on."""
+        self._engine.witness.attach(group, sightings)
 
     # --- entries ---
 
@@ -421,6 +426,11 @@ class QueueMachine:
         """The dead letters of a queue that wait to be forwarded, each with the number of its first message."""
         queue = self._queues.get(uid) or self._engine.ended.get(uid)
         return queue.outbox if queue is not None else ()
+
+    def marks_of(self, uid: int, dead_letter: DeadLetter) -> Marks:
+        """Those that its followed messages take along, by their records."""
+        witness = self._engine.witness
+        return witness.marks_in(uid, dead_letter.run) if uid in witness.followed else {}
 
     def to_backfill(self, uid: int, entries_max: int) -> Backfill:
         """Return what the leader must read next for a queue that is in `backfill_pending`."""

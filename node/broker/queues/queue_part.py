@@ -22,6 +22,7 @@ HANDLERS: Mapping[int, Callable[[Engine, Meta, bytes, int, int], None]] = {
     CommandKind.ENQUEUE: publishing.enqueue,
     CommandKind.ENQUEUE_WITH: publishing.enqueue,
     CommandKind.ENQUEUE_COLUMNS: publishing.enqueue,
+    CommandKind.TRACE: publishing.trace,
     CommandKind.ATTACH: consuming.attach,
     CommandKind.ATTACH_LINK: link_consumers.attach_link,
     CommandKind.RELEASE_LINK: link_consumers.release_link,

@@ -41,6 +41,9 @@ def add_browse(commands: Commands) -> None:
         metavar="TIME",
         help=f"where to begin in a stream or in retained messages: {MOMENT_HELP}",
     )
+    browse.add_argument(
+        "--known-as", metavar="ID", help="only messages with this message, correlation or trace id"
+    )
     add_filters(browse, "retained")
     add_json(browse)
 
@@ -89,6 +92,7 @@ def filters_of(options: argparse.Namespace) -> dict[str, str]:
 def _browse(api: ApiClient, options: argparse.Namespace) -> None:
     query = filters_of(options)
     starts = {"position": options.position, "offset": options.offset, "since_ms": options.since}
+    starts["known_as"] = options.known_as
     query |= {name: str(value) for name, value in starts.items() if value is not None}
     if options.id:
         query["ids"] = ",".join(options.id)

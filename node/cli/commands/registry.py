@@ -25,13 +25,14 @@ from node.cli.commands.recover import add_recover
 from node.cli.commands.replay import add_replay
 from node.cli.commands.streams import add_streams
 from node.cli.commands.top import add_top
+from node.cli.commands.trace import add_trace
 from node.cli.commands.users import add_users
 from node.cli.commands.vhosts import add_vhosts
 from node.cli.migrate.command import add_migrate
 
 COMMANDS = (
     *(add_members, add_queues, add_streams, add_exchanges, add_bindings),
-    *(add_messages, add_browse, add_message_ops, add_replay),
+    *(add_messages, add_browse, add_trace, add_message_ops, add_replay),
     *(add_connections, add_mqtt, add_top, add_users, add_permissions, add_vhosts, add_limits, add_policies),
     *(
         add_links,

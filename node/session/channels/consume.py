@@ -317,7 +317,7 @@ def get(channel: ClientChannel, name: str, *, no_ack: bool) -> Generator[None, A
             return None
         else:
             if session.context.output_budget.may_send(session) or _is_spared(channel, data, offset):
-                _sent(channel.holders[getter.id], getter, result, no_ack=no_ack)
+                _sent(channel, getter, result, no_ack=no_ack)
                 if session.vhost in session.context.firehose.vhosts:
                     channel.copy_delivered(record.name, data, offset, result.slice)
                 return getter.id, result, data, offset
@@ -374,9 +374,11 @@ def _check_get(channel: ClientChannel, record: QueueRecord) -> None:
         channel.checked_get = checked
 
 
-def _sent(holder: Holder, getter: Getter, result: GetResult, *, no_ack: bool) -> None:
+def _sent(channel: ClientChannel, getter: Getter, result: GetResult, *, no_ack: bool) -> None:
+    if getter.id in (notes := channel.session.context.consumers.notes).by_holder:
+        notes.sent(channel.session, getter.id, "", result.slice)
     getter.sent(result, no_ack=no_ack)
-    for traffic in holder.traffic:
+    for traffic in channel.holders[getter.id].traffic:
         if no_ack:
             traffic.get_no_ack += 1
         else:

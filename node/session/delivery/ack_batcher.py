@@ -6,18 +6,22 @@ background batch, which shares a round with the next batch of the group.
 """
 
 from node.broker.queues import commands
+from node.session.tracing.deliveries import DeliveryNotes
 
 
 class AckBatcher:
     """The unsubmitted acks of a node, as ranges of delivery ids, by group and holder."""
 
-    __slots__ = ("_by_group",)
+    __slots__ = ("_by_group", "_notes")
 
-    def __init__(self) -> None:
+    def __init__(self, notes: DeliveryNotes) -> None:
+        self._notes = notes
         self._by_group: dict[int, dict[int, list[commands.Range]]] = {}
 
     def add(self, group: int, holder: int, first_id: int, last_id: int) -> None:
         """Add settled deliveries. `holder` is the id of the consumer or getter that holds them."""
+        if holder in self._notes.by_holder:
+            self._notes.acked(holder, first_id, last_id)
         holders = self._by_group.get(group)
         if holders is None:
             holders = self._by_group[group] = {}

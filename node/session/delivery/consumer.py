@@ -27,6 +27,7 @@ from node.session.delivery.progress import Progress, Stopwatch
 from node.session.delivery.read_ahead import AckRate, ReadAheadBuffer
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX, OutputBudget
 from node.session.interfaces import NodeInterface
+from node.session.tracing.deliveries import DeliveryNotes
 
 UNLIMITED = 1 << 62
 """The credit of a client without any limit."""
@@ -128,7 +129,7 @@ class Consumers:
     """
 
     __slots__ = (
-        "ack_batcher", "awaiting", "by_id", "fed", "getters", "locator", "node", "output_budget", "stalled",
+        "ack_batcher", "awaiting", "by_id", "fed", "getters", "locator", "node", "notes", "output_budget", "stalled",
         "stopwatch", "waiting",
     )  # fmt: skip
 
@@ -139,6 +140,8 @@ class Consumers:
         output_budget: OutputBudget,
         stalled: dict[int, ClientConnection],
         stopwatch: Stopwatch,
+        *,
+        notes: DeliveryNotes,
     ) -> None:
         self.node = node
         self.locator = locator
@@ -146,7 +149,8 @@ class Consumers:
         self.stalled = stalled
         self.stopwatch = stopwatch
         self.by_id: dict[int, ClientConsumer] = {}
-        self.ack_batcher = AckBatcher()
+        self.notes = notes
+        self.ack_batcher = AckBatcher(notes)
         self.awaiting: dict[int, Flushable] = {}
         self.fed: dict[ClientConsumer, None] = {}
         self.getters: dict[int, ReadingAhead] = {}
@@ -300,7 +304,7 @@ class ClientConsumer:
         if buffer.count:
             self._consumers.waiting[self] = None
 
-    def flush(self, count_max: int = UNLIMITED) -> bool:
+    def flush(self, count_max: int = UNLIMITED) -> bool:  # noqa: C901 - the hot path
         """Write waiting messages, as far as the socket and the credit allow. Returns whether any was written.
 
         Under a shared prefetch, `count_max` is this consumer's share of the credit. A stream's filter sets it too.
@@ -341,6 +345,8 @@ class ClientConsumer:
             credit -= count
             self.unacked += count
             has_sent = True
+            if self.id in consumers.notes.by_holder:
+                consumers.notes.sent(session, self.id, self.tag, piece)
             if self.no_ack:
                 self.ack(*piece.ids)
             elif limit is not None:

@@ -112,6 +112,7 @@ class DeadLetterBatch:
         self.options = options
         self.is_moved = is_moved
         self.packed: list[bytes] = []
+        self.marks: dict[int, commands.Mark] = {}
         self.size_bytes = 0
 
     def add(self, packed: bytes, properties_bytes: int) -> None:
@@ -141,8 +142,11 @@ class DeadLetterForwarder:
     There is a new one whenever the outbox has been empty, so it must be in no reference cycle (`tune_gc`).
     """
 
-    def __init__(self, context: SessionContext, group: int, uid: int) -> None:
+    def __init__(
+        self, context: SessionContext, group: int, uid: int, marks_of: Callable[[DeadLetter], commands.Marks]
+    ) -> None:
         self._context = context
+        self._marks_of = marks_of
         self._group = group
         self._uid = uid
         self._in_flight: deque[DeadLetterBatch] = deque()
@@ -232,7 +236,7 @@ class DeadLetterForwarder:
             commands.is_dead_letter(data, command_offset), came_with.bcc, came_with.priority > 0
         )
         batch: DeadLetterBatch | None = None
-        more = True
+        more, marks = True, self._marks_of(dead_letter)
         while more and number < end:
             if number - low >= IN_FLIGHT_MAX or self._is_full(batch):
                 more = False
@@ -251,6 +255,8 @@ class DeadLetterForwarder:
             if batch is None or batch.plan is not plan or batch.options != options:
                 self._submit(batch, low)
                 batch = DeadLetterBatch(number, plan, options, is_moved=dead_letter.target > 0)
+            if (record_number := first_record + number - first) in marks:
+                batch.marks[len(batch.packed)] = marks[record_number]
             batch.add(packed, len(prepared.properties) + len(prepared.bcc))
             if not plan.groups:
                 batch.drop(number, number, prepared.if_nowhere)
@@ -386,7 +392,7 @@ class DeadLetterForwarder:
         options = MessageOptions(
             priority, ttl_ms, source_uid=self._uid, source_low=low, source_seq=batch.first, bcc=bcc
         )
-        awaited = enqueue(runner, batch.plan, batch.packed, options)
+        awaited = enqueue(runner, batch.plan, batch.packed, options, batch.marks)
         batch.packed, is_refused, missing = [], False, 0
         full: list[commands.Range] = []
         for _ in range(awaited):

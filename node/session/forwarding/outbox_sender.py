@@ -15,6 +15,7 @@ from enum import Enum, auto
 from typing import Any
 
 from node.broker.queues import commands
+from node.broker.version import Behaviour
 from node.session.context import SessionContext
 from node.session.pending_requests import NoReply, Runner, Script
 from node.session.publishing.route_cache import RoutePlan, options_for
@@ -33,15 +34,19 @@ BatchScript = Generator[None, Any, Outcome]
 
 
 def enqueue(
-    runner: Runner, plan: RoutePlan, packed: Sequence[bytes], options: commands.MessageOptions
+    runner: Runner,
+    plan: RoutePlan,
+    packed: Sequence[bytes],
+    options: commands.MessageOptions,
+    marks: commands.Marks | None = None,
 ) -> int:
     """Submit messages whose `options` have their source, first number and mark. Returns how many replies will come."""
     node = runner.requests.node
     options = options_for(node, plan.groups, options)
     for group, targets in zip(plan.groups, plan.targets, strict=True):
-        node.submit(
-            group, commands.enqueue_with(runner.request(group), targets, len(packed), packed, options)
-        )
+        parts = commands.enqueue_with(runner.request(group), targets, len(packed), packed, options)
+        is_marked = marks and node.has_version(group, Behaviour.RELEASE_1_0)
+        node.submit(group, commands.trace(marks) + parts if marks and is_marked else parts)
     return len(plan.groups)
 
 

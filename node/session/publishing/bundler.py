@@ -14,6 +14,8 @@ so they bypass it (ADR 42).
 from typing import Final
 
 from node.limits import RUN_BYTES_MAX_DEFAULT
+from node.message import codec
+from node.message.records import destination_of
 from node.session.publishing.bundle import Bundle, HeaderOptions
 from node.session.publishing.publisher import Publisher
 from node.session.publishing.receipt import GroupReceipt, Receipt, RefusableReceipt
@@ -97,6 +99,8 @@ class Bundler:
                 traffic.return_unroutable += count
             else:
                 traffic.drop_unroutable += count
+        session = publisher.session
+        session.context.publish_notes.dropped(session, destination_of(packed)[0], count, lambda: packed)
         if plan is RETURN_PLAN:
             self._return(count, packed, size_bytes)
         else:
@@ -123,6 +127,10 @@ class Bundler:
             return False
         idle = context.node.idle_consumer(plan.only)
         if idle is None:
+            return False
+        vhost, notes = publisher.session.vhost, context.publish_notes
+        is_marked = codec.option_columns([packed], 0, 0, context.tracer.sampled_below) or vhost in notes.rules
+        if is_marked and notes.wants(vhost, packed):
             return False
         consumer_id, next_id = idle
         consumer = context.consumers.by_id.get(consumer_id)

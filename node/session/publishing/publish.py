@@ -5,6 +5,7 @@ A run whose plan is cached needs nothing but a look-up (`sorter.py`); `uncached.
 """
 
 from collections.abc import Hashable
+from functools import partial
 
 from node.errors import SoftError
 from node.message import codec
@@ -70,11 +71,12 @@ def publish(
             published += count
             if done == len(runs):
                 break
+            before_bytes = bundler.size_bytes
             try:
                 if not _add_routed(publisher, runs[done], bundler, unroutable, is_current=is_current):
                     break
             except SoftError as error:
-                done += _refuse(publisher, runs, done, bundler, error)
+                done += _refuse(publisher, runs, done, bundler, error, bundler.size_bytes - before_bytes)
                 continue
             _, count, packed = runs[done]
             published += count
@@ -129,20 +131,39 @@ def _copy(publisher: Publisher, args: bytes, plan: RoutePlan, packed: bytes) -> 
     publisher.session.context.firehose.published(client, exchange_of(args), plan, packed)
 
 
-def _refuse(
-    publisher: Publisher, runs: list[PublishedRun], at: int, bundler: Bundler, error: SoftError
+def _refuse(  # noqa: PLR0917 - the state of the loop in `publish`
+    publisher: Publisher,
+    runs: list[PublishedRun],
+    at: int,
+    bundler: Bundler,
+    error: SoftError,
+    added_bytes: int,
 ) -> int:
-    """Refuse a run, or replace it by its messages if only one may be to blame. Returns how many runs are done."""
-    if not isinstance(bundler, ReportingBundler):
-        raise error
+    """Refuse a run, or replace it by its messages if only one may be to blame. Returns how many runs are done.
+
+    `added_bytes`: what its messages before that one count for in the bundler.
+    """
     args, count, packed = runs[at]
+    if not isinstance(bundler, ReportingBundler):
+        rest = packed[max(added_bytes - RUN_BYTES, 0) :]
+        _note_refused(publisher, [(args, len(codec.split([rest])), rest), *runs[at + 1 :]], error)
+        raise error
     if count > 1 and args[-1] & SPECIAL_FLAG:
         error.drop_traceback()
         publisher.session.charge(RUN_BYTES * (count - 1))
         runs[at : at + 1] = [(args, 1, record) for record in codec.split([packed])]
         return 0
+    _note_refused(publisher, [runs[at]], error)
     runs[at] = bundler.refuse(runs[at], error)
     return 1
+
+
+def _note_refused(publisher: Publisher, runs: list[PublishedRun], error: SoftError) -> None:
+    """An error that closes the channel also ends the rest of the burst."""
+    session, text = publisher.session, error.text
+    for args, count, packed in runs:
+        session.context.publish_notes.dropped(session, exchange_of(args), count, partial(bytes, packed), text)
+        text = "an earlier message has closed the channel"
 
 
 def _count(publisher: Publisher, published: int, first_seq: int) -> None:

@@ -4,6 +4,7 @@ from collections import deque
 from typing import Final
 
 from node.broker.effects import Overflowed
+from node.broker.queues.commands import Mark
 from node.broker.version import Behaviour
 from node.limits import RUN_BYTES_MAX_DEFAULT
 from node.message import codec
@@ -28,7 +29,7 @@ class Receipt:
     """
 
     __slots__ = (
-        "_awaited", "_count", "_only", "bundles", "groups", "publisher", "ranges", "session", "size_bytes",
+        "_awaited", "_count", "_marks", "_only", "bundles", "groups", "publisher", "ranges", "session", "size_bytes",
     )  # fmt: skip
 
     def __init__(self, publisher: Publisher, plan: RoutePlan) -> None:
@@ -41,19 +42,25 @@ class Receipt:
         self._awaited = len(self.groups)
         self._count = 0  # messages that were submitted
         self._only = plan.only  # as in a plan, but for all bundles
+        self._marks: list[tuple[int, Mark]] | None = None  # of the followed messages, with their positions
 
     def submit(self) -> None:
         """Submit the bundles to their groups, or pass them to the open transaction."""
         session, publisher = self.session, self.publisher
+        sampled_below, notes = session.context.tracer.sampled_below, session.context.publish_notes
         bundles: list[Bundle] = []
         for bundle in self.bundles:
             if bundle.count > 1 and bundle.packed_bytes < JOINED_PIECE_BYTES_MAX * len(bundle.packed):
                 bundle.packed = [b"".join(bundle.packed)]
-            columns = codec.option_columns(bundle.packed, bundle.plan.priority_max, session.default_priority)
+            columns = codec.option_columns(
+                bundle.packed, bundle.plan.priority_max, session.default_priority, sampled_below
+            )
+            if (columns and columns[2]) or session.vhost in notes.rules:
+                bundle.marks = notes.choose(session, bundle.packed, bundle.plan)
             if bundle.header_options:
                 self._only = 0
             if columns or bundle.header_options:
-                bundles += bundle.divide(session.node, *columns or ((), ()))
+                bundles += bundle.divide(session.node, *columns[:2] if columns else ((), ()))
             else:
                 bundles += (bundle,)
         self.bundles = []
@@ -68,6 +75,8 @@ class Receipt:
         publisher.in_flight += 1
         for bundle in bundles:
             self._count += bundle.count
+            if bundle.marks:
+                self._marks = [*(self._marks or ()), *bundle.marks.items()]
             if bundle.plan.only != self._only:
                 self._only = 0
         is_deferred = not self.ranges and session.context.lag_control.apply_backpressure(
@@ -121,6 +130,8 @@ class Receipt:
             self.session.release(self.size_bytes)
 
     def _finish(self) -> None:
+        if self._marks:
+            self._note_answer(ok=True)
         self._confirm()
         self.publisher.answer_received()
 
@@ -130,8 +141,18 @@ class Receipt:
         All of them are nacked. Some may be stored twice when the publisher resends them, but none is lost.
         """
         if self.ranges:
+            self._note_answer(ok=False)
             self.publisher.confirm(self.ranges, ok=False)
-        self.ranges = []
+        self.ranges, self._marks = [], None
+
+    def _note_answer(self, *, ok: bool) -> None:
+        for position, mark in self._marks or ():
+            self.session.context.publish_notes.answered(
+                self.session, mark, ok=ok and self._is_taken(position)
+            )
+
+    def _is_taken(self, _position: int, /) -> bool:
+        return True
 
     def _confirm(self) -> None:
         if self.ranges:
@@ -183,6 +204,9 @@ class RefusableReceipt(Receipt):
 
     def _on_rejected(self, refused: Overflowed) -> None:
         self._refused += refused.ranges
+
+    def _is_taken(self, position: int, /) -> bool:
+        return not any(first <= position <= last for first, last in self._refused)
 
     def _confirm(self) -> None:
         acked, refused = _split_confirms(self.ranges, sorted(self._refused))

@@ -1,15 +1,15 @@
 """A note: one thing that has happened to one message, as a node has seen it. It never has the body."""
 
 from collections.abc import Mapping
+from hashlib import blake2b
 from types import MappingProxyType
 from typing import Final, Literal, NamedTuple
 
+from node.broker.queues.witness import NOTED
 from node.message.ids import MessageIds
+from node.session.clients.connection import ClientConnection
 
-LOSSES: Final = frozenset((
-    "expired", "rejected", "maxlen", "delivery_limit", "purged", "deleted", "duplicate", "refused", "unroutable",
-    "dead_letter_unroutable",
-))  # fmt: skip
+LOSSES: Final = frozenset((*NOTED.values(), "unroutable")) - {"moved"}
 """The events by which a message leaves, or never enters, a queue without an ack."""
 
 Details = Mapping[str, str | int | bool]
@@ -30,9 +30,9 @@ class Note(NamedTuple):
     Args:
         at_ms: by the cluster's time.
         queue: "": the message is at its publisher's node, and the note belongs to its exchange.
-        name: the uid of the queue, log index, command offset and record.
-        order: the place in the timeline of a followed message: its token, how often it was dead-lettered, and the
-            step in its queue. Empty: it is not followed.
+        name: with the event, it is the same for all notes of one fact. Empty: there is no other.
+        order: the place in the timeline of a followed message: its token, its hop, its name in the queue, and its
+            step there. Empty: it is not followed.
         span: what this event ends, if this is the one node that exports it.
     """
 
@@ -49,3 +49,11 @@ class Note(NamedTuple):
     @property
     def is_loss(self) -> bool:
         return self.event in LOSSES
+
+
+def span_of(kind: Literal["publish", "wait", "delivery"], order: tuple[int, ...], since_ms: int) -> Span:
+    return Span(kind, blake2b(repr((kind, order)).encode(), digest_size=8).digest(), since_ms)
+
+
+def client_details(session: ClientConnection) -> dict[str, str | int | bool]:
+    return {"user": session.user, "connection": session.peer}

@@ -25,6 +25,7 @@ from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.replay import commands as replay
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.streams import commands as streams
+from node.message.ids import MessageIds
 from tests.broker.queues.driver import (
     HEADER_BYTES,
     NODES,
@@ -120,6 +121,7 @@ VALID = [
     replay.cancel_replay(REQUEST_ID, 1),
     replay.drop_history(REQUEST_ID, 1, replay.Period()),
     commands.drop_outbox(4),
+    commands.trace({0: commands.Mark(1, 0, 5, False, MessageIds("x", "key", "id"))}),
 ]
 INTEGERS = [0, 1, 2, 7, 8, 9, 0xFFFF, 1 << 31, (1 << 32) - 1, 1 << 63, (1 << 64) - 1]
 

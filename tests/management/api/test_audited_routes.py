@@ -39,6 +39,8 @@ STEPS: tuple[tuple[str, Any, str], ...] = (
     ("DELETE operator-policies/%2F/p", None, "operator_policy deleted"),
     ("PUT global-parameters/g", {"value": 1}, "parameter created"),
     ("DELETE global-parameters/g", None, "parameter deleted"),
+    ("PUT trace/rules/%2F/r", {}, "trace_rule created"),
+    ("DELETE trace/rules/%2F/r", None, "trace_rule deleted"),
     ("PUT cluster-name", {"name": "c"}, "parameter created"),
     ("PUT parameters/shovel/%2F/s", SHOVEL, "parameter created"),
     ("PUT links/%2F/shovel/s/pause", None, "link paused"),
@@ -105,7 +107,7 @@ WITHOUT_A_STEP = {
     ),
 }
 
-QUEUE_COMMANDS_MAX = 66
+QUEUE_COMMANDS_MAX = 67
 """The highest kind so far. If a client can send a new one to change or drop what others rely on, it needs a record."""
 
 

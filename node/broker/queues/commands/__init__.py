@@ -65,6 +65,7 @@ from node.broker.queues.commands.publishing import (
     unpack_keys,
 )
 from node.broker.queues.commands.special_ids import IF_CONSUMED, INBOX, NUMBERED
+from node.broker.queues.commands.tracing import Mark, Marks, trace
 
 __all__ = [
     "ALL_IDS",
@@ -76,6 +77,8 @@ __all__ = [
     "CommandKind",
     "EntryTraits",
     "MalformedCommand",
+    "Mark",
+    "Marks",
     "MessageAction",
     "MessageOptions",
     "MessageRange",
@@ -121,6 +124,7 @@ __all__ = [
     "sync_point",
     "targets",
     "tick",
+    "trace",
     "unpack_keys",
     "unsent",
     "vouch",

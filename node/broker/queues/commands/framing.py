@@ -93,6 +93,7 @@ class CommandKind(IntEnum):
     CANCEL_REPLAY = 64
     DROP_HISTORY = 65
     DROP_OUTBOX = 66
+    TRACE = 67
 
 
 # Read for each command. A constant is faster than an attribute of an enum.
@@ -120,6 +121,7 @@ _WITHOUT_REPLY = frozenset(
         CommandKind.VOUCH,
         CommandKind.RELEASE_LINK,
         CommandKind.MERGE,
+        CommandKind.TRACE,
         CommandKind.PROBE,  # these two have a request id, but another group replies to it
         CommandKind.ANSWER,
     )

@@ -26,6 +26,8 @@ def take(queue: Queue, holder: Consumer, more: int, now: int) -> tuple[Slice, tu
 def hold(queue: Queue, holder: Consumer, run: Run) -> Slice:
     queue.unacked_count += run[COUNT]
     first_id = holder.hold(run)
+    if queue.uid in queue.witness.followed:
+        queue.witness.assigned(holder, run, first_id)
     attempts = run[FAILURES] if queue.settings.counts_attempts else 0
     return Slice(run[LOG_INDEX], run[OFFSET], run[FIRST], run[COUNT], first_id, run[RETURNS] > 0, attempts)
 

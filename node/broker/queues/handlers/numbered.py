@@ -31,6 +31,8 @@ def admit_numbered(  # noqa: PLR0917 - as `admit`
             part = first_part(last_part(run, first - base), last - first + 1)
             live[meta.index] = live.get(meta.index, 0) + part[COUNT]
             queue.books.received += part[COUNT]
+            if engine.witness.marked:
+                engine.witness.arrived(queue.uid, part, is_followed=queue.kind.HAS_COMPETING_CONSUMERS)
             overflow = queue.kind.admit(queue, part, options, sizes, engine, data)
         for start, end in overflow:
             window.refuse(start + base, end + base, is_ordered=is_ordered)

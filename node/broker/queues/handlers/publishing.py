@@ -12,6 +12,7 @@ from node.broker.queues.commands.publishing import (
     enqueue_layout,
 )
 from node.broker.queues.commands.special_ids import UNWARNED
+from node.broker.queues.commands.tracing import decode_trace
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.numbered import admit_numbered
 from node.broker.queues.state.queue import Queue
@@ -50,6 +51,8 @@ def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
             continue
         live[index] = live.get(index, 0) + count
         queue.books.received += count
+        if engine.witness.marked:
+            engine.witness.arrived(queue.uid, run, is_followed=queue.kind.HAS_COMPETING_CONSUMERS)
         if options is not None or not queue.skips_admission:
             rejected += queue.kind.admit(queue, run, options, sizes, engine, data, is_warned=is_warned)
         elif not queue.kind.try_hand_over(queue, engine, run):
@@ -69,6 +72,11 @@ def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
         engine.effects.reply_overflowed(meta, request_id, Overflowed(tuple(merge_ranges(rejected))))
     elif request_id:
         engine.effects.reply(meta, request_id, missing)
+
+
+def trace(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:
+    if engine.version >= Behaviour.RELEASE_1_0:
+        engine.witness.marked = (end, decode_trace(data, body, end))
 
 
 def _find_queues(

@@ -38,6 +38,7 @@ class Consumer:
     exclusive: bool = False
     priority: int = 0
     timeout_ms: int = 0  # how long it may hold a message; 0: for ever
+    queue_uid: int = 0  # set by the `ConsumerRegistry`
     number: int = 0  # the queue numbers its consumers from 1, in the order in which they came
     next_id: int = 1
     unacked: int = 0

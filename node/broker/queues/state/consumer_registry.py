@@ -26,6 +26,7 @@ class ConsumerRegistry:
 
     def add(self, consumer: Consumer, queue: Queue) -> None:
         self.by_key[consumer.key] = (consumer, queue)
+        consumer.queue_uid = queue.uid
         session = self.by_session.get(consumer.session)
         if session is None:
             session = self.by_session[consumer.session] = {}

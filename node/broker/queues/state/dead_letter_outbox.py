@@ -4,9 +4,12 @@ Each message has a number, one more than the message before it. Millions of mess
 letters are packed like the runs of a lane, and a lane's block is dead-lettered without being unpacked.
 """
 
+from bisect import bisect_right
 from collections import deque
 from collections.abc import Iterator, Sequence
 from enum import IntEnum
+from itertools import chain, islice, starmap
+from operator import itemgetter
 from typing import Final, NamedTuple
 
 from node.broker.queues.state import columns, packed
@@ -67,6 +70,13 @@ class DeadLetterOutbox:
         for first, block in self.blocks:
             yield from _unpack(first, block)
         yield from self._tail
+
+    def from_number(self, number: int) -> Iterator[Numbered]:
+        """The runs that end with this number or later. Earlier blocks stay packed."""
+        passed = max(bisect_right(self.blocks, number, key=itemgetter(0)) - 1, 0)
+        in_blocks = chain.from_iterable(starmap(_unpack, islice(self.blocks, passed, None)))
+        runs = chain(reversed(self._front), in_blocks, self._tail)
+        return (each for each in runs if each[0] + each[1].run[COUNT] > number)
 
     def loose_runs(self) -> list[Run]:
         """Return the runs that are not packed."""

@@ -12,7 +12,7 @@ from node.broker.queue_arguments import Settings
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.kind import Blocks, Kind
 from node.broker.queues.state import packed
-from node.broker.queues.state.books import LOSSES, SENT, Books, Departure, Exit, ExitObservers
+from node.broker.queues.state.books import LOSSES, SENT, Books, Departure, Exit
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.consumer_set import ConsumerSet, Pause
 from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeadLetterOutbox, DeathReason
@@ -41,6 +41,7 @@ from node.broker.queues.state.runs import (
     size_of,
 )
 from node.broker.queues.state.sequence_window import SequenceWindow
+from node.broker.queues.witness import Witness
 
 TIME_MAX = (1 << 63) - 1
 """A time that never comes. It is the highest one that fits into a row."""
@@ -90,7 +91,7 @@ class Queue:
     is_timed: bool = False  # time may change something in the queue
     has_timeouts: bool = False  # it has or had a consumer with a timeout
     books: Books = field(default_factory=Books)
-    observers: "ExitObservers[Queue]" = field(default_factory=ExitObservers)  # those of its engine
+    witness: Witness = field(default_factory=Witness)  # that of its engine
     gone: list[Run] = field(default_factory=list)
     gone_blocks: list[bytes] = field(default_factory=list)
     revision: int = 0  # of the arguments; 0: as declared
@@ -151,7 +152,7 @@ class Queue:
         """Count the messages of some runs and blocks as gone, and tell the observers. The caller disposes of them."""
         if not count:
             return
-        account, observers = reason + SENT if is_sent else reason, self.observers
+        account, observers = reason + SENT if is_sent else reason, self.witness.observers
         self.books.left[account] += count
         if account in LOSSES:
             self.books.note_loss(count, observers.now)
@@ -308,6 +309,8 @@ class Queue:
         """Make returned runs ready again, in their old order. Each has one more return, and a failure if `failed`."""
         if not runs:
             return
+        if self.uid in self.witness.followed:
+            self.witness.returned(self.uid, runs, was_sent=True)
         settings = self.settings
         runs = returned_runs(runs, failed=failed)
         if settings.delivery_limit >= 0:
@@ -325,6 +328,8 @@ class Queue:
 
         With `as_redelivered` they count as redelivered, as before `Behaviour.RELEASE_0_3`.
         """
+        if self.uid in self.witness.followed:
+            self.witness.returned(self.uid, runs, was_sent=False)
         runs = returned_runs(runs, failed=False) if as_redelivered else sorted(runs)
         self.make_ready_again(self._within_delivery_limit(runs, now))
 
@@ -362,6 +367,8 @@ class Queue:
         """Keep a run back until the time `due`."""
         due = min(due, TIME_MAX)
         self.delayed.add(due, run)
+        if self.uid in self.witness.followed:
+            self.witness.delayed(self.uid, run, due)
         if run[RETURNS]:
             self.kind.on_retry(run)
         if not self.is_in_blocks:

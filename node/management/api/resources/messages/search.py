@@ -1,4 +1,4 @@
-"""Searches a queue by age, routing key, exchange, header or payload, without affecting its consumers.
+"""Searches a queue by age, id, routing key, exchange, header or payload, without affecting its consumers.
 
 Inspecting a message reads its log entry, so a search is bounded and returns a cursor from which the next one
 resumes. It yields to the event loop as it goes.
@@ -19,9 +19,11 @@ from cluster.types import Entry
 from node.broker.queues import commands
 from node.broker.queues.browse import START, BrowsedRun, MessageState, Position, cursor_after
 from node.core import NodeCore
+from node.limits import NAME_BYTES_MAX
 from node.management.api import errors
 from node.management.api.parsing.models import CommaStrings, Count, LongCount, Model, check_unicode, is_number
 from node.management.awaiting import await_readable
+from node.message.ids import ids_of, may_have_id, wanted_id
 from node.message.properties import BasicProperties
 from node.message.records import Record, read_record
 from node.system.cooperative import yield_if_due
@@ -56,6 +58,7 @@ class SearchParams(Model):
     exchange: str | None = None
     header: str | None = Field(None, description="`name`, or `name=value`.")
     text: str | None = Field(None, description="A substring of the payload.")
+    known_as: str | None = Field(None, description="A message id, a correlation id or a trace id.")
     age_s_min: Count = 0
     age_s_max: Count | None = None
     position: Count = Field(1, description="The first ready message to include; 1 is the head of the queue.")
@@ -91,7 +94,7 @@ class Cursor(NamedTuple):
             len(numbers) != len(parts)
             or len(parts) != 8
             or max(numbers) >= NUMBER_END
-            or numbers[0] > max(MessageState)
+            or numbers[0] > MessageState.RETAINED
         ):
             raise errors.bad_request("from must be the next of an earlier response")
         state, number, *position = numbers
@@ -115,6 +118,7 @@ class Filters:
         names: record numbers by (log index, command offset).
         offset, since_ms: where a search of retained messages begins.
         offsets: what `names` is for others, in ascending order.
+        known_as: see `MessageIds.has`.
     """
 
     states: tuple[MessageState, ...]
@@ -129,6 +133,7 @@ class Filters:
     offset: int = 0
     since_ms: int = 0
     offsets: Sequence[int] | None = None
+    known_as: str | None = None
 
     @classmethod
     def of(cls, params: SearchParams) -> "Filters":
@@ -152,6 +157,7 @@ class Filters:
             params.offset,
             params.since_ms,
             sorted([_read_id(text, 1)[0] for text in params.ids]) if has_ids and is_retained else None,
+            checked_id("known_as", params.known_as) if params.known_as else None,
         )
 
     @property
@@ -177,7 +183,16 @@ class Filters:
             and self.exchange in (None, record.exchange)
             and (self.text is None or self.text in record.body)
             and (self.header is None or _has_header(record.properties, *self.header))
+            and (
+                self.known_as is None
+                or (may_have_id(record.header, self.known_as) and ids_of(record).has(self.known_as))
+            )
         )
+
+
+def checked_id(name: str, text: str) -> str:
+    """Of a longer id, only the beginning is compared. Raises 400."""
+    return wanted_id(check_unicode(name, text)[:NAME_BYTES_MAX].decode("utf-8", "surrogateescape"))
 
 
 def _read_ids(ids: list[str]) -> dict[tuple[int, int], frozenset[int]]:
@@ -251,6 +266,7 @@ class Search:
         self.left = SEARCHED_MAX
         self.left_bytes = SEARCHED_BYTES_MAX
         self.ends_s = math.inf
+        self._scanned = (0, True)  # the index of the last entry, and whether it may have the wanted id
 
     @property
     def has_budget(self) -> bool:
@@ -345,11 +361,11 @@ class Search:
         return self.cursor
 
     def _entry(self, run: BrowsedRun, skipped: int) -> Entry | None:
-        """The log entry of a run; None if the whole run is skipped or the entry is unreadable."""
-        if skipped == run.messages:
+        """The log entry of a run; None if the whole run is skipped, or the entry is unreadable or has no match."""
+        if skipped == run.messages or self._scanned == (run.position[3], False):
             return None
         try:
-            entry = self._core.host.repair.entry(self._group, run.position[3])
+            entry = self._core.host.directory.entry(self._group, run.position[3])
         except ReadPending:
             raise
         except (RepairPending, LostEntry):
@@ -357,8 +373,11 @@ class Search:
             return None
         except KeyError:
             return None  # its last message has just left the queue
-        self.left_bytes -= len(entry.data)
-        return entry
+        if self._scanned[0] != entry.index:
+            self.left_bytes -= len(entry.data)
+        if (wanted := self.filters.known_as) is not None and self._scanned[0] != entry.index:
+            self._scanned = (entry.index, may_have_id(entry.data, wanted))
+        return entry if self._scanned[1] else None
 
 
 def kept_messages(

@@ -48,7 +48,7 @@ class ExchangeTapBody(TapBody):
     routing_key: str = Field("#", description="A pattern, as in a binding to a topic exchange.")
 
 
-class _Reader(NamedTuple):
+class TopicReader(NamedTuple):
     """The caller, as `topic_error` needs it."""
 
     node: NodeInterface
@@ -78,7 +78,7 @@ class ExchangeTap(Resource, path="exchanges/{vhost}/{exchange}/tap"):
             or len(split_words(pattern)) > WORDS_MAX
         ):
             raise errors.bad_request(f"routing_key may have {NAME_BYTES_MAX} bytes and {WORDS_MAX} words")
-        reader = _Reader(core, caller.name, caller.grant, vhost)
+        reader = TopicReader(core, caller.name, caller.grant, vhost)
         await request.require_access("read", "exchange", exchange)
         if error := await request.decided(lambda: topic_error(reader, "read", exchange, [pattern])):
             raise error

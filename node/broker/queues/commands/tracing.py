@@ -1,0 +1,58 @@
+"""The command that marks messages to be followed. It changes no replicated state; see witness.py."""
+
+import struct
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from node.broker.queues.commands.fields import U32, FieldReader, pack_blob, pack_text
+from node.broker.queues.commands.framing import CommandKind, Parts, frame
+from node.message.ids import MessageIds
+
+_MARK: Final = struct.Struct(">qIq?")
+
+
+class Mark(NamedTuple):
+    """What goes with a followed message from its publisher's node to its queues, and on with its dead letters.
+
+    Args:
+        token: random. It tells the message from others with the same ids.
+        hop: how often it was dead-lettered or moved.
+        sent_ms: by the clock of the node that has sent it.
+        is_sampled: it was chosen only for its `traceparent`.
+    """
+
+    token: int
+    hop: int
+    sent_ms: int
+    is_sampled: bool
+    ids: MessageIds
+
+    def pack(self) -> bytes:
+        return _MARK.pack(*self[:-1]) + b"".join(map(pack_text, self.ids))
+
+    @classmethod
+    def unpack(cls, packed: bytes) -> "Mark":
+        """Raises MalformedCommand."""
+        reader = FieldReader(packed)
+        token, hop, sent_ms, is_sampled = reader.fixed(_MARK)
+        ids = MessageIds(*[reader.text() for _ in MessageIds._fields])
+        return cls(token, hop, sent_ms, bool(is_sampled), ids)
+
+
+Marks = Mapping[int, Mark]
+"""By the number of a record in its command."""
+
+
+def trace(marks: Marks) -> Parts:
+    """Mark messages of the enqueue command that comes next in the entry (`Behaviour.RELEASE_1_0`). It has no reply."""
+    return frame(
+        CommandKind.TRACE, b"".join([U32.pack(at) + pack_blob(mark.pack()) for at, mark in marks.items()])
+    )
+
+
+def decode_trace(data: bytes, body: int, end: int) -> Marks:
+    reader, marks = FieldReader(data, body, end), {}
+    while reader.has_more:
+        (at,) = reader.fixed(U32)
+        marks[at] = Mark.unpack(reader.blob())
+    return marks

@@ -1,0 +1,331 @@
+"""Tells the node what `apply` does to single messages: which are lost, and each step of those that are followed.
+
+Invariant: nothing here influences a queue, and none of it is saved. A replica follows only the messages whose arrival
+it has applied in this process. All that do so report the same steps, with the same numbers and times.
+"""
+
+from bisect import bisect_left
+from collections import deque
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import chain
+from typing import Any, Final, NamedTuple, Protocol
+
+from node.broker.effects import Followed
+from node.broker.queues.commands.tracing import Mark, Marks
+from node.broker.queues.state import columns, packed
+from node.broker.queues.state.books import Departure, Exit, ExitObservers
+from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET, RETURNS, Run
+
+WINDOW_MS: Final = 5_000
+LOSSES_PER_WINDOW_MAX: Final = 500
+"""Of one queue or exchange. Further ones are only counted."""
+UNREAD_MAX: Final = 10_000
+"""Lost messages whose ids the node has yet to read, and as many steps."""
+FOLLOWED_MAX: Final = 8_192
+"""Messages that the replicas of a node follow, and as many sampled ones. The oldest makes room."""
+ATTEMPTS_MAX: Final = 100
+"""Of a message that is delivered more often, only the end is reported. It is followed for as many hops."""
+
+NOTED: Final = {
+    Exit.EXPIRED: "expired",
+    Exit.REJECTED: "rejected",
+    Exit.MAXLEN: "maxlen",
+    Exit.DELIVERY_LIMIT: "delivery_limit",
+    Exit.PURGED: "purged",
+    Exit.REMOVED: "removed",
+    Exit.DELETED: "deleted",
+    Exit.REFUSED: "refused",
+    Exit.DUPLICATE: "duplicate",
+    Exit.MOVED: "moved",
+    Exit.REDRIVEN: "moved",
+    Exit.UNROUTABLE: "dead_letter_unroutable",
+    Exit.CYCLE: "dead_letter_cycle",
+    Exit.TARGET_REFUSED: "dead_letter_refused",
+    Exit.ABANDONED: "dead_letter_abandoned",
+    Exit.UNREADABLE: "dead_letter_unreadable",
+}
+"""The exits that are noted of any message, with their events."""
+_EVENTS: Final = NOTED | {
+    Exit.ACKED: "acked",
+    Exit.AUTO_ACKED: "acked",
+    Exit.HANDED_OVER: "moved",
+    Exit.SENT_BACK: "sent_back",
+    Exit.FORWARDED: "",
+}
+"""Those of followed messages. They are watched only while there is one, because most messages take these exits."""
+
+
+class _Queue(Protocol):
+    uid: int
+
+
+class Allowances:
+    """How many more losses of each source may be noted. A window is the same on all replicas, as is their time."""
+
+    __slots__ = ("_ends_ms", "_used")
+
+    def __init__(self) -> None:
+        self._ends_ms = 0
+        self._used: dict[Hashable, int] = {}
+
+    def take(self, source: Hashable, count: int, now_ms: int) -> int:
+        """Returns how many of `count` may."""
+        if now_ms >= self._ends_ms:
+            self._ends_ms, self._used = now_ms - now_ms % WINDOW_MS + WINDOW_MS, {}
+        used = self._used.get(source, 0)
+        granted = min(count, LOSSES_PER_WINDOW_MAX - used)
+        self._used[source] = used + granted
+        return granted
+
+
+class Lost(NamedTuple):
+    """Messages that have left a queue without an ack. `span`: log index, command offset, first record, count."""
+
+    event: str
+    at_ms: int
+    group: int
+    uid: int
+    span: tuple[int, int, int, int]
+    is_forwarded: bool
+
+
+class Step(NamedTuple):
+    """What has happened to a followed message.
+
+    Args:
+        name: uid of the queue, log index, command offset and record.
+        number: among its steps in this queue.
+        waited_since_ms: 0, unless it leaves the queue without a consumer.
+    """
+
+    event: str
+    at_ms: int
+    group: int
+    name: tuple[int, int, int, int]
+    number: int
+    mark: Mark
+    details: Mapping[str, int]
+    waited_since_ms: int
+
+
+@dataclass(slots=True, eq=False)
+class _Message:
+    witness: "Witness"
+    name: tuple[int, int, int, int]
+    mark: Mark
+    at_ms: int  # of its last step
+    ready_ms: int  # when it arrived, or was last returned
+    step: int = 0
+    attempt: int = 0
+    holder: Consumer | None = None
+    delivery_id: int = 0
+    has_left: bool = False  # it is in the outbox
+
+
+class Sightings:
+    """What the witnesses of a node have seen, until the node takes it. `skipped` counts the rest, by uid."""
+
+    __slots__ = ("followed", "losses", "lost_count", "skipped", "steps")
+
+    def __init__(self) -> None:
+        self.losses: deque[Lost] = deque()
+        self.lost_count = 0
+        self.steps: deque[Step] = deque()
+        self.skipped: dict[int, int] = {}
+        self.followed: tuple[dict[_Message, None], ...] = ({}, {})  # by `Mark.is_sampled`
+
+    def skip(self, uid: int, count: int) -> None:
+        self.skipped[uid] = self.skipped.get(uid, 0) + count
+
+
+class Witness:
+    """One for each queue machine. It is idle until it is attached.
+
+    Args:
+        tell: passes an effect to a node.
+
+    Attributes:
+        observers: of the machine's exits. It is one of them.
+        followed: by uid and log index. Callers look here first, so other queues pay no call.
+        marked: the command offset and the marks of the next enqueue command.
+    """
+
+    __slots__ = ("_allowances", "_tell", "followed", "group", "marked", "observers", "sightings")
+
+    def __init__(self, tell: Callable[[int, Followed], None] | None = None) -> None:
+        self.observers: ExitObservers[Any] = ExitObservers()
+        self._tell = tell
+        self._allowances = Allowances()
+        self.sightings: Sightings | None = None
+        self.group = 0
+        self.followed: dict[int, dict[int, dict[tuple[int, int], _Message]]] = {}
+        self.marked: tuple[int, Marks] | None = None
+
+    def attach(self, group: int, sightings: Sightings) -> None:
+        self.group, self.sightings = group, sightings
+        self._watch()
+
+    def _watch(self) -> None:
+        self.observers.watch(self._on_exit, _EVENTS if self.followed else NOTED)
+
+    def clear(self) -> None:
+        """The state is replaced, so any step may have been missed."""
+        for by_index in list(self.followed.values()):
+            for message in [each for same in by_index.values() for each in same.values()]:
+                self._give_up(message)
+
+    def marks_in(self, uid: int, run: Run) -> Marks:
+        """For the next hop of dead letters."""
+        return {
+            each.name[3]: each.mark._replace(hop=each.mark.hop + 1, sent_ms=each.at_ms)
+            for each in self._find(uid, (run,))
+            if each.mark.hop < ATTEMPTS_MAX
+        }
+
+    # --- the steps of followed messages ---
+
+    def arrived(self, uid: int, run: Run, *, is_followed: bool) -> None:
+        """A run is about to be admitted. A stream's merges rename its messages, so those are not `is_followed`."""
+        assert self.marked is not None, "the caller has looked"
+        command_offset, marks = self.marked
+        if self.sightings is None or command_offset != run[OFFSET]:
+            return
+        for record, mark in marks.items():
+            if run[FIRST] <= record < run[FIRST] + run[COUNT]:
+                at_ms = max(self.observers.now, mark.sent_ms)
+                message = _Message(self, (uid, run[LOG_INDEX], command_offset, record), mark, at_ms, at_ms)
+                self._report(message, "arrived", {})
+                if is_followed:
+                    self._follow(message, self.sightings.followed[mark.is_sampled])
+
+    def delayed(self, uid: int, run: Run, due: int) -> None:
+        for message in self._find(uid, (run,)):
+            if message.attempt <= ATTEMPTS_MAX:
+                self._report(message, "delayed", {"deliver_at_ms": due})
+
+    def assigned(self, consumer: Consumer, run: Run, first_id: int) -> None:
+        """That is no step yet: only the consumer's node knows whether the message is sent."""
+        for message in self._find(consumer.queue_uid, (run,)):
+            self._release(message, "")
+            message.step, message.attempt = message.step + 1, run[RETURNS] + 1
+            if message.attempt <= ATTEMPTS_MAX:
+                message.holder, message.delivery_id = consumer, first_id + message.name[3] - run[FIRST]
+                self._tell_holder(message, "assigned")
+
+    def returned(self, uid: int, runs: Sequence[Run], *, was_sent: bool) -> None:
+        for message in self._find(uid, runs):
+            self._release(message, "returned" if was_sent else "")
+            if was_sent and message.attempt <= ATTEMPTS_MAX:
+                self._report(message, "returned", {})
+                message.ready_ms = message.at_ms
+
+    # --- the end of any message ---
+
+    def _on_exit(self, queue: _Queue, left: Departure) -> None:
+        assert self.sightings is not None, "or it would watch nothing"
+        uid, sightings = queue.uid, self.sightings
+        if uid in self.followed:
+            self._end(uid, left)
+        if left.reason not in NOTED:
+            return
+        has_room = sightings.lost_count < UNREAD_MAX
+        count = self._allowances.take(uid, left.messages, left.ts) if has_room else 0
+        if count < left.messages:
+            sightings.skip(uid, left.messages - count)
+        for run in chain(left.runs, chain.from_iterable(map(packed.unpack, left.blocks))) if count else ():
+            taken = min(run[COUNT], count)
+            span = (run[LOG_INDEX], run[OFFSET], run[FIRST], taken)
+            sightings.losses.append(Lost(NOTED[left.reason], left.ts, self.group, uid, span, left.is_sent))
+            sightings.lost_count += taken
+            if not (count := count - taken):
+                return
+
+    def _end(self, uid: int, left: Departure) -> None:
+        runs, event = list(left.runs), _EVENTS[left.reason]
+        indexes = sorted(self.followed[uid]) if left.blocks else []
+        for block in left.blocks:
+            low, high = columns.bounds(block, LOG_INDEX)
+            if (start := bisect_left(indexes, low)) < (stop := bisect_left(indexes, high + 1)):
+                runs += packed.runs_of_entries(block, indexes[start], indexes[stop - 1]).values()
+        for message in self._find(uid, runs):
+            has_waited = not (message.holder or message.has_left or message.attempt > ATTEMPTS_MAX)
+            self._release(message, event)
+            if event:
+                details = {"dead_lettered": True} if left.is_sent else {}
+                self._report(message, event, details, message.ready_ms if has_waited else 0)
+            message.has_left = True
+            if not left.is_sent:
+                self._forget(message)
+
+    # --- the table ---
+
+    def _find(self, uid: int, runs: Iterable[Run]) -> list[_Message]:
+        by_index = self.followed.get(uid, {})
+        return [
+            message
+            for run in runs
+            if run[LOG_INDEX] in by_index
+            for (command_offset, record), message in by_index[run[LOG_INDEX]].items()
+            if command_offset == run[OFFSET] and run[FIRST] <= record < run[FIRST] + run[COUNT]
+        ]
+
+    def _follow(self, message: _Message, by_age: dict[_Message, None]) -> None:
+        if len(by_age) >= FOLLOWED_MAX:
+            oldest = next(iter(by_age))
+            oldest.witness._give_up(oldest)
+        uid, index, command_offset, record = message.name
+        is_first = not self.followed
+        self.followed.setdefault(uid, {}).setdefault(index, {})[command_offset, record] = message
+        by_age[message] = None
+        if is_first:
+            self._watch()
+
+    def _give_up(self, message: _Message) -> None:
+        assert self.sightings is not None, "or nothing would be followed"
+        self.sightings.skip(message.name[0], 1)
+        self._forget(message)
+
+    def _forget(self, message: _Message) -> None:
+        assert self.sightings is not None, "or nothing would be followed"
+        uid, index, command_offset, record = message.name
+        by_index = self.followed[uid]
+        del self.sightings.followed[message.mark.is_sampled][message], by_index[index][command_offset, record]
+        if not by_index[index]:
+            del by_index[index]
+        if not by_index:
+            del self.followed[uid]
+        if not self.followed:
+            self._watch()
+
+    def _report(self, message: _Message, event: str, details: Mapping[str, int], since_ms: int = 0) -> None:
+        assert self.sightings is not None, "or nothing would be followed"
+        message.step, message.at_ms = message.step + 1, max(message.at_ms, self.observers.now)
+        if len(self.sightings.steps) < UNREAD_MAX:
+            self.sightings.steps.append(
+                Step(
+                    event,
+                    message.at_ms,
+                    self.group,
+                    message.name,
+                    message.step,
+                    message.mark,
+                    details,
+                    since_ms,
+                )
+            )
+        else:
+            self.sightings.skip(message.name[0], 1)
+
+    def _release(self, message: _Message, event: str) -> None:
+        if message.holder is not None:
+            self._tell_holder(message, event)
+            message.holder = None
+
+    def _tell_holder(self, message: _Message, event: str) -> None:
+        assert message.holder is not None, "the caller has looked"
+        node, consumer = message.holder.key
+        numbers = (message.delivery_id, *message.name, message.step, message.attempt, message.ready_ms)
+        assert self._tell is not None, "it belongs to a machine"
+        self._tell(node, Followed(consumer, *numbers, event, message.mark.pack()))

@@ -1,0 +1,113 @@
+"""`warren trace`: where a message waits, or when and why it has left."""
+
+import argparse
+import datetime as dt
+
+from node.cli.api_client import ApiClient, given
+from node.cli.arguments import Commands, add_command, add_json, complete, count
+from node.cli.changes import change
+from node.cli.http_client import RequestError
+from node.cli.listing import show
+from node.cli.output import Item, print_line, print_note, show_json, show_list
+from node.cli.times import format_moment, format_span
+
+_PLACE = {"VHOST": "vhost", "QUEUE": "queue", "EXCHANGE": "exchange", "KEY": "routing_key", "ID": "id"}
+_EVENTS = {"TIME": "time", **_PLACE, "WHAT HAPPENED": "text"}
+_WAITING = {"SINCE": "time", **_PLACE, "NOW": "text"}
+_RULES = {
+    "RULE": "name",
+    "VHOST": "vhost",
+    "EXCHANGE": "shown",
+    "KEY": "routing_key",
+    "UNTIL": "time",
+    "USER": "user",
+}
+
+
+def add_trace(commands: Commands) -> None:
+    trace = add_command(
+        commands,
+        "trace",
+        _trace,
+        "say where a message waits, or when and why it left",
+        "warren trace order-17",
+    )
+    what = trace.add_mutually_exclusive_group()
+    what.add_argument(
+        "id", nargs="?", help="a message id, correlation id or trace id; without one, list the latest losses"
+    )
+    what.add_argument("--follow", metavar="RULE", help="add a rule that gives messages a whole timeline")
+    what.add_argument("--rules", action="store_true", help="list the rules")
+    what.add_argument("--end", metavar="RULE", help="end a rule")
+    vhost = trace.add_argument(
+        "--vhost",
+        default=argparse.SUPPRESS,
+        metavar="NAME",
+        help="only this virtual host; for a rule the default is /",
+    )
+    complete(vhost, "vhosts")
+    complete(trace.add_argument("--queue", metavar="NAME", help="only this queue"), "queues")
+    exchange = trace.add_argument("--exchange", metavar="NAME", help="with --follow: only this exchange")
+    complete(exchange, "exchanges")
+    trace.add_argument("--key", metavar="PATTERN", help="with --follow: only these keys, such as 'orders.#'")
+    trace.add_argument("--seconds", type=count, help="with --follow: when the rule ends (600)")
+    add_json(trace)
+
+
+def _trace(api: ApiClient, options: argparse.Namespace) -> None:
+    rule = given({"exchange": options.exchange, "routing_key": options.key, "seconds": options.seconds})
+    if rule and options.follow is None:
+        raise RequestError("--exchange, --key and --seconds describe a rule: add --follow RULE")
+    path, scope = (
+        ("trace", "rules", options.vhost or "/"),
+        given({"vhost": options.vhost, "queue": options.queue}),
+    )
+    if options.follow is not None:
+        if options.queue is not None:
+            raise RequestError(
+                "a rule chooses messages before they are routed: use --exchange and --key, not --queue"
+            )
+        done = f"rule {options.follow} follows messages for {format_span(options.seconds or 600)}"
+        change(api, options, "PUT", *path, options.follow, body=rule, done=done)
+    elif options.end is not None:
+        change(api, options, "DELETE", *path, options.end, done=f"rule {options.end} ended")
+    elif options.rules:
+        rules = [each for each in api.get("trace", "rules") if options.vhost in (None, each["vhost"])]
+        show(options, rules, _RULES, of="rules", derived=_of_rule)
+    elif options.id is None:
+        losses = api.get("trace", "losses", **scope)
+        show(options, losses["events"][::-1], _EVENTS, of="recent losses", derived=_of_message)
+        if losses["silent_nodes"]:
+            print_note(f"no answer came from {', '.join(losses['silent_nodes'])}")
+    elif options.json:
+        show_json(api.get("trace", id=options.id, **scope))
+    else:
+        _print_trace(api.get("trace", id=options.id, **scope))
+
+
+def _print_trace(trace: Item) -> None:
+    print_line(trace["summary"])
+    for items, columns in ((trace["events"], _EVENTS), (trace["waiting"], _WAITING)):
+        if items:
+            print_line("")
+            show_list([{**item, **_of_message(item)} for item in items], columns, of="")
+    print_line("")
+    print_line(f"All nodes that answered have records since {format_moment(trace['coverage']['since_ms'])}.")
+    for caveat in trace["caveats"]:
+        print_line(caveat)
+
+
+def _of_message(item: Item) -> Item:
+    at_ms = item.get("at_ms") or item.get("since_ms")
+    moment = at_ms and dt.datetime.fromtimestamp(at_ms / 1000, dt.UTC).astimezone()
+    return {
+        "time": moment and moment.isoformat(timespec="milliseconds"),
+        "id": item["message_id"] or item["correlation_id"] or item["trace_id"],
+    }
+
+
+def _of_rule(rule: Item) -> Item:
+    return {
+        "time": format_moment(rule["until_ms"]),
+        "shown": "(all)" if rule["exchange"] is None else rule["exchange"],
+    }

@@ -1,0 +1,135 @@
+"""Turns what the node's replicas have seen into notes. `apply` reads no old entry (ADR 31), so ids are read here."""
+
+from typing import Final
+
+from cluster.interfaces import DamagedRow, LogStore, ReadPending
+from cluster.multiraft.directory import GroupDirectory
+from cluster.token_bucket import TokenBucket
+from node.broker.queues import commands
+from node.broker.queues.commands.hollow import Found
+from node.broker.queues.witness import Lost, Sightings, Step
+from node.message.ids import read_ids
+from node.session.tracing.notes import NO_DETAILS, Details, Note, span_of
+from node.session.tracing.ring import Source
+from node.session.tracing.tracer import Tracer
+
+READS_PER_S: Final = 2_000
+READS_PER_TURN_MAX: Final = 200
+"""Lost messages, or steps. A large message or entry counts for several."""
+PATIENCE_MS: Final = 5_000
+"""So long a sighting waits for its entry to come from the disk, or for the metadata to have its queue."""
+_FORWARDED: Final[Details] = {"dead_lettered": True}
+
+
+class SightingReader:
+    """What it cannot read counts as skipped. It asks no peer for an entry: each replica has the same sightings."""
+
+    def __init__(
+        self, sightings: Sightings, directory: GroupDirectory, store: LogStore, tracer: Tracer
+    ) -> None:
+        self._sightings = sightings
+        self._directory = directory
+        self._store = store
+        self._tracer = tracer
+        self._bucket = TokenBucket(READS_PER_S, 1000)
+        self._later_losses: list[Lost] = []  # until the next tick
+        self._later_steps: list[Step] = []
+        self._entry = (0, 0, b"")
+
+    def tick(self) -> None:
+        sightings = self._sightings
+        if self._later_losses or self._later_steps:
+            sightings.losses.extendleft(reversed(self._later_losses))
+            sightings.steps.extendleft(reversed(self._later_steps))
+            self._later_losses, self._later_steps = [], []
+        if sightings.losses or sightings.steps or sightings.skipped:
+            self.read()
+            self.count_skipped()
+
+    def read(self) -> bool:
+        """Do a turn's share, before a transient group drops its dead entries. Returns whether there was any."""
+        losses, steps, now_ms = self._sightings.losses, self._sightings.steps, self._directory.clock.now_ms
+        step_count, cost = min(len(steps), READS_PER_TURN_MAX), 0
+        for _ in range(step_count):
+            self._note_step(steps.popleft())
+        while losses and cost < READS_PER_TURN_MAX and self._bucket.has_refilled(1, now_ms):
+            cost += self._note_losses(losses.popleft(), READS_PER_TURN_MAX - cost)
+        self._bucket.take(cost, now_ms)
+        self._entry = (0, 0, b"")
+        return bool(cost or step_count)
+
+    def count_skipped(self) -> None:
+        skipped, self._sightings.skipped = self._sightings.skipped, {}
+        for uid, count in skipped.items():
+            if (source := self._tracer.source_of(uid)) is not None:
+                self._tracer.losses.skip(source, count, self._directory.clock.ts)
+
+    def _note_step(self, step: Step) -> None:
+        source, mark = self._tracer.source_of(step.name[0]), step.mark
+        if source is None:
+            if self._may_wait(step, step.name[0]):
+                self._later_steps.append(step)
+            return
+        order, span = (mark.token, mark.hop, *step.name, step.number), None
+        # A process that starts applies again what an earlier one has exported.
+        if (
+            step.waited_since_ms
+            and self._directory[step.group].leads
+            and step.at_ms >= self._tracer.started_ms
+        ):
+            span = span_of("wait", order, step.waited_since_ms)
+        note = Note(step.event, step.at_ms, mark.ids, *source[:2], step.details, step.name, order, span)
+        self._tracer.note(note, is_sampled=mark.is_sampled)
+
+    def _note_losses(self, lost: Lost, budget: int) -> int:
+        """Returns the cost. What exceeds the budget goes back."""
+        index, command_offset, first, count = lost.span
+        source, cost, done = self._tracer.source_of(lost.uid), 1, 0
+        try:
+            if source is None:
+                raise ReadPending
+            if self._entry[:2] != (lost.group, index):
+                self._entry = (lost.group, index, self._entry_data(lost.group, index))
+                cost += len(self._entry[2]) >> 15
+            found = commands.find(self._entry[2], command_offset, first, count)
+        except ReadPending:
+            if self._may_wait(lost, lost.uid):
+                self._later_losses.append(lost)
+                return cost
+            found = Found(b"", 0, 0, count)
+        except (KeyError, DamagedRow):
+            found = Found(b"", 0, 0, count)
+        if source is not None and found.data:
+            done, spent = self._note_each(lost, source, found, budget - cost)
+            cost += spent
+        else:
+            done = found.messages
+            self._sightings.skip(lost.uid, done)
+        self._sightings.lost_count -= done
+        if done < count:
+            self._sightings.losses.appendleft(
+                lost._replace(span=(index, command_offset, first + done, count - done))
+            )
+        return cost
+
+    def _note_each(self, lost: Lost, source: Source, found: Found, budget: int) -> tuple[int, int]:
+        """Returns how many it has noted, at least one, and their cost."""
+        index, command_offset, first, _ = lost.span
+        details, offset, done, cost = _FORWARDED if lost.is_forwarded else NO_DETAILS, found.offset, 0, 0
+        while done < found.messages and not (done and cost >= budget):
+            ids, end = read_ids(found.data, offset)
+            name = (lost.uid, index, command_offset, first + done)
+            self._tracer.note(Note(lost.event, lost.at_ms, ids, source.vhost, source.queue, details, name))
+            done, cost, offset = done + 1, cost + 1 + min((end - offset) >> 13, 16), end
+        return done, cost
+
+    def _entry_data(self, group: int, index: int) -> bytes:
+        if group in self._directory.groups:
+            return self._store.entry_nowait(group, index).data
+        if group in self._directory.gateways:
+            raise KeyError(group)  # the replica has moved away
+        return self._directory.entry_data(group, index)
+
+    def _may_wait(self, sighting: Lost | Step, uid: int) -> bool:
+        """The metadata never learns of a queue whose uid has a special bit."""
+        return uid < commands.INBOX and self._directory.clock.ts < sighting.at_ms + PATIENCE_MS

@@ -1,0 +1,1 @@
+"""`/api/trace`: where a message waits, or when and why it has left."""

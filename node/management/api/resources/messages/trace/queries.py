@@ -1,0 +1,172 @@
+"""What each node adds to a trace: its notes, their gaps, and a search of the queues whose groups it leads."""
+
+import heapq
+import time
+from collections.abc import AsyncIterator, Iterator
+from contextlib import aclosing
+from itertools import islice
+from operator import attrgetter
+from typing import Any, Final
+
+from cluster.types import Query
+from node.broker.queues.browse import MessageState
+from node.core import NodeCore
+from node.management.api.resources.messages.history_search import local_search
+from node.management.api.resources.messages.search import Filters, FoundMessage
+from node.message.ids import ids_of
+from node.session.clients.client import Row
+from node.session.tracing.notes import Note
+from node.session.tracing.ring import Kept, NoteRing, Source
+from node.system.cooperative import map_cooperatively, yield_if_due
+
+SEARCH_S: Final = 1.0
+"""A node searches its queues for so long, the shortest first. That is half the timeout of a query."""
+SEARCHED_MAX: Final = 1_000_000
+SEARCHED_BYTES_MAX: Final = 1 << 30
+"""Of each state of a queue. Time mostly ends the search before."""
+RETAINED_MAX: Final = 100_000
+"""Of a stream or a history, only the newest messages are searched."""
+FOUND_MAX: Final = 100
+NOTES_MAX: Final = 1_000
+SOURCES_MAX: Final = 100
+"""In the answer of one node: waiting messages, notes, and the queues and exchanges with the latest news."""
+_STATES: Final = (
+    MessageState.DELAYED, MessageState.READY, MessageState.HELD, MessageState.OUTBOX, MessageState.RETAINED,
+)  # fmt: skip
+"""In the order in which a message passes them, so that it does not slip past a search."""
+
+
+class FindMessage(Query, about="trace"):
+    """Each row is a dict with one key. `node` and `since_ms` come once; `note`, `gap`, `waiting`, `searched` repeat.
+
+    Args:
+        queue: only this one, without any exchange.
+        uids: the queues to search.
+    """
+
+    wanted: str
+    vhosts: list[str]
+    queue: str | None
+    uids: list[int]
+
+
+class RecentLosses(Query, about="losses"):
+    """The newest `count`, and the newest of each source, since the caller may not read all. Rows: `node`, `note`."""
+
+    vhosts: list[str]
+    queue: str | None
+    count: int
+
+
+async def answer_find(core: NodeCore, query: FindMessage) -> AsyncIterator[list[Row]]:
+    """The notes come last: a message that leaves during the search is among them."""
+    async for rows in _search(core, query):
+        yield rows
+    while core.sightings.read():
+        await yield_if_due()
+    core.sightings.count_skipped()
+    tracer, notes = core.frontend.context.tracer, list[Note]()
+    rings = (tracer.losses, tracer.timelines, tracer.sampled)
+    for ring in rings:
+        gaps: list[Row] = []
+        for source, kept in _sources(ring, query):
+            notes += [note for note in kept.notes if note.ids.has(query.wanted)]
+            if (kept.skipped or kept.since_ms) and len(gaps) < SOURCES_MAX and ring is not tracer.sampled:
+                gaps.append({"gap": (source, kept.skipped, kept.skipped_at_ms, kept.since_ms)})
+            await yield_if_due()
+        yield gaps
+    newest = heapq.nlargest(NOTES_MAX, notes, attrgetter("at_ms"))
+    for start in range(0, len(newest), FOUND_MAX):
+        yield [_pack(core, note) for note in newest[start : start + FOUND_MAX]]
+        await yield_if_due()
+    yield [{"node": core.node_name}, {"since_ms": max(tracer.started_ms, tracer.losses.since_ms)}]
+
+
+def answer_losses(core: NodeCore, query: RecentLosses) -> Iterator[Row | None]:
+    yield {"node": core.node_name}
+    notes: list[Note] = []
+    for _, kept in islice(_sources(core.frontend.context.tracer.losses, query), SOURCES_MAX):
+        losses = [note for note in islice(reversed(kept.notes), query.count) if note.is_loss]
+        notes += losses[1:]
+        yield _pack(core, losses[0]) if losses else None
+    yield from (_pack(core, note) for note in heapq.nlargest(query.count, notes, attrgetter("at_ms")))
+
+
+def _sources(ring: NoteRing, query: FindMessage | RecentLosses) -> Iterator[tuple[Source, Kept]]:
+    """The one with the latest news comes first."""
+    vhosts = set(query.vhosts)
+    for source, kept in reversed(ring.by_source.copy().items()):
+        if source.vhost in vhosts and query.queue in (None, source.queue):
+            yield source, kept
+
+
+def _pack(core: NodeCore, note: Note) -> Row:
+    return {"note": (core.node_name, *note._replace(details=dict(note.details), span=None))}
+
+
+async def _search(core: NodeCore, query: FindMessage) -> AsyncIterator[list[Row]]:
+    ends_s, found_count = time.monotonic() + SEARCH_S, 0
+    led = {group: machine for group, machine in core.queues.items() if core.leads(group)}
+
+    def weigh(uid: int) -> tuple[int, int, int]:
+        """A count of -1: another node has to search the queue."""
+        record = core.metadata.topology.queue_by_uid(uid)
+        if record is None or (machine := led.get(record.group)) is None:
+            return -1, 0, uid
+        history = machine.history(uid)
+        kept = min(history.count, RETAINED_MAX) if history is not None else 0
+        return sum(machine.backlog(uid)[:2]) + sum(machine.waiting(uid)) + kept, record.group, uid
+
+    queues = await map_cooperatively(weigh, query.uids)
+    searched = [uid for count, _, uid in queues if not count]
+    for _, group, uid in sorted([each for each in queues if each[0] > 0]):
+        if time.monotonic() >= ends_s or found_count >= FOUND_MAX:
+            break
+        found, is_whole = await _search_queue(core, group, uid, query.wanted, ends_s)
+        searched += [uid] if is_whole else []
+        found_count += len(found)
+        if found:
+            yield [{"waiting": (uid, *each)} for each in found]
+    yield [{"searched": searched}]
+
+
+async def _search_queue(
+    core: NodeCore, group: int, uid: int, wanted: str, ends_s: float
+) -> tuple[list[Any], bool]:
+    """The matches, and whether it has looked at every message."""
+    found, is_whole = list[Any](), True
+    for state in _STATES:
+        if group not in core.queues:
+            return found, False
+        history = core.queues[group].history(uid) if state == MessageState.RETAINED else None
+        offset = 0
+        if history is not None and history.count > RETAINED_MAX:
+            offset, is_whole = history.end - RETAINED_MAX, False
+        if state == MessageState.HELD and core.queues[group].stream(uid) is not None:
+            continue  # what its readers hold is retained too
+        search = local_search(core, group, uid, Filters((state,), offset=offset, known_as=wanted), None)
+        search.left, search.left_bytes, search.ends_s = SEARCHED_MAX, SEARCHED_BYTES_MAX, ends_s
+        async with aclosing(search.results()) as matches:
+            async for each in matches:
+                found.append((ids_of(each.record), _place_of(each)))
+                if len(found) == FOUND_MAX:
+                    return found, False
+        is_whole = is_whole and search.cursor is None and not search.unreadable
+    return found, is_whole
+
+
+def _place_of(found: FoundMessage) -> Row:
+    state, position = found.run.state, found.cursor.position
+    own: dict[MessageState, Row] = {
+        MessageState.HELD: {"state": "unacked"},
+        MessageState.AHEAD: {"state": "ready"},
+        MessageState.READY: {"state": "ready", "position": found.cursor.number},
+        MessageState.DELAYED: {"state": "delayed", "deliver_at_ms": position[0]},
+        MessageState.OUTBOX: {"state": "outbox"},
+        MessageState.RETAINED: {"state": "retained", "offset": position[2]},
+    }
+    return own[state] | {
+        "browse_id": found.id,
+        "since_ms": found.ts or None,
+        "redelivered": found.run.returns > 0,
+    }

@@ -1,0 +1,108 @@
+"""The sentences of a trace. The command and the page show them as they are."""
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from node.session.clients.client import Row
+
+_EVENTS: Final = {
+    "published": "published",
+    "confirmed": "confirmed: its queues have answered",
+    "nacked": "nacked: a queue has not taken it",
+    "unroutable": "unroutable: no binding matched",
+    "refused": "refused: the queue was full",
+    "arrived": "arrived",
+    "sent_back": "not taken, because the queue was full",
+    "duplicate": "duplicate: the queue knew its x-dedup-id",
+    "delayed": "delayed",
+    "delivered": "delivered",
+    "returned": "returned: its consumer requeued it, timed out or left",
+    "acked": "acked",
+    "expired": "expired: its time to live ended",
+    "rejected": "rejected by a consumer",
+    "maxlen": "maxlen: the length limit pushed it out",
+    "delivery_limit": "delivery_limit: too many deliveries failed",
+    "purged": "purged",
+    "removed": "removed by an operator",
+    "deleted": "deleted with its queue",
+    "moved": "moved to another queue",
+    "dead_letter_unroutable": "unroutable as a dead letter, and dropped",
+    "dead_letter_cycle": "dropped as a dead letter that went in a cycle",
+    "dead_letter_refused": "refused as a dead letter by a full queue",
+    "dead_letter_abandoned": "dropped as a dead letter: the queue has no dead letter exchange any more",
+    "dead_letter_unreadable": "dropped as a dead letter: no replica could read it",
+}
+_STATES: Final = {
+    "ready": "is ready",
+    "unacked": "is unacked at a consumer",
+    "delayed": "is delayed",
+    "outbox": "waits to be forwarded",
+    "retained": "is retained",
+}
+NOT_RECORDED: Final = (
+    "Nothing is recorded of this id, and it was not found in a queue. "
+    "That does not prove that it never arrived."
+)
+ORDINARY: Final = (
+    "A message that was consumed and acked is not recorded, unless it has the header x-trace or a rule follows it. "
+    "Nor is what MQTT's clean sessions get, or what the retention of a stream removes."
+)
+
+
+def event_text(event: str, details: Mapping[str, Any]) -> str:
+    text = f"{event}: {details['error']}" if "error" in details else _EVENTS.get(event, event)
+    if "attempt" in details:
+        text += f" (attempt {details['attempt']})"
+    if details.get("consumer"):
+        text += f" to consumer '{details['consumer']}'"
+    if "user" in details:
+        text += f" (user '{details['user']}' at {details['connection']})"
+    return f"{text}; dead-lettered" if details.get("dead_lettered") else text
+
+
+def waiting_text(place: Row) -> str:
+    text = _STATES.get(place["state"], f"is {place['state']}")
+    return text + "".join([f" at {name} {place[name]}" for name in ("position", "offset") if name in place])
+
+
+def verdict_of(waiting: list[Row], events: list[Row]) -> tuple[str, str]:
+    """The word and the sentence. What a queue has done counts more than the answer to the publisher."""
+    if waiting:
+        first, more = waiting[0], f", and {len(waiting) - 1} more were found" if waiting[1:] else ""
+        return "waiting", f"It {first['text']} in {_place(first)}{more}."
+    facts = [each for each in events if each["event"] not in ("confirmed", "nacked")] or events
+    if not facts:
+        return "not_recorded", NOT_RECORDED
+    last = facts[-1]
+    if last["is_loss"]:
+        return "left", f"It ended at {_place(last)}: {last['text']}."
+    return "seen", f"It was last seen at {_place(last)}: {last['text']}."
+
+
+def caveats_of(coverage: Row, *, is_truncated: bool) -> list[str]:
+    caveats = [ORDINARY]
+    if silent := coverage["silent_nodes"]:
+        caveats.append(f"No answer came from {', '.join(silent)}. What only they have seen is missing.")
+    if count := coverage["unsearched_count"]:
+        caveats.append(
+            f"Not all messages were searched in {_some(coverage['unsearched'], count)}. "
+            "`warren browse QUEUE --known-as ID` searches a whole queue."
+        )
+    if count := coverage["gap_count"]:
+        skipped = sum([gap["skipped"] for gap in coverage["gaps"]])
+        caveats.append(
+            f"The records have gaps at {_some(coverage['gaps'], count)}: "
+            + (f"{skipped:,} messages were only counted." if skipped else "older ones have made room.")
+        )
+    if is_truncated:
+        caveats.append("More messages have this id than are shown.")
+    return caveats
+
+
+def _some(places: list[Row], count: int) -> str:
+    return ", ".join(map(_place, places[:3])) + (f" and {count - 3:,} more" if count > 3 else "")
+
+
+def _place(row: Row) -> str:
+    name = f"exchange '{row['exchange']}'" if row["queue"] is None else f"queue '{row['queue']}'"
+    return f"{name} of vhost '{row['vhost']}'"

@@ -1,0 +1,81 @@
+"""The notes of a consumer's node. An assigned message may be rewound, so only this node knows that it was sent."""
+
+from dataclasses import dataclass
+from typing import Final
+
+from node.broker.effects import Followed, Slice
+from node.broker.queues.commands.tracing import Mark
+from node.session.clients.connection import ClientConnection
+from node.session.interfaces import NodeInterface
+from node.session.tracing.notes import Note, client_details, span_of
+from node.session.tracing.tracer import Tracer
+
+DELIVERIES_MAX: Final = 8_192
+"""Followed messages that the consumers of a node hold. Beyond that, those of the oldest consumer are forgotten."""
+
+
+@dataclass(slots=True)
+class _Delivery:
+    assigned: Followed
+    sent: Note | None = None
+    acked_ms: int = 0
+
+
+class DeliveryNotes:
+    """Attributes:
+    by_holder: by the id of a consumer or getter, and the delivery id. Callers look here first.
+    """
+
+    __slots__ = ("_count", "_node", "_tracer", "by_holder")
+
+    def __init__(self, node: NodeInterface, tracer: Tracer) -> None:
+        self._node = node
+        self._tracer = tracer
+        self._count = 0
+        self.by_holder: dict[int, dict[int, _Delivery]] = {}
+
+    def on_effect(self, effect: Followed) -> None:
+        held = self.by_holder.setdefault(effect.consumer, {})
+        before = held.pop(effect.delivery_id, None)
+        if before is not None:
+            self._count -= 1
+            if effect.event not in ("", "assigned") and before.assigned.mark == effect.mark:
+                self._end(before, effect.event)
+        if effect.event == "assigned":
+            held[effect.delivery_id] = _Delivery(effect)
+            self._count += 1
+        elif not held:
+            del self.by_holder[effect.consumer]
+        if self._count > DELIVERIES_MAX:
+            self._count -= len(self.by_holder.pop(next(iter(self.by_holder))))
+
+    def sent(self, session: ClientConnection, holder: int, tag: str, piece: Slice) -> None:
+        for delivery in self._among(holder, *piece.ids):
+            _, delivery_id, uid, *place, step, attempt, ready_ms, _, packed = delivery.assigned
+            record = piece.first_record + delivery_id - piece.first_id
+            source = self._tracer.source_of(uid)
+            if source is None or place != [piece.index, piece.command_offset, record]:
+                continue
+            mark = Mark.unpack(packed)
+            order = (mark.token, mark.hop, uid, *place, step)
+            details = client_details(session) | {"consumer": tag, "attempt": attempt}
+            at_ms, span = max(self._node.cluster_ms(), ready_ms), span_of("wait", order, ready_ms)
+            delivery.sent = Note("delivered", at_ms, mark.ids, *source[:2], details, (), order, span)
+            self._tracer.note(delivery.sent, is_sampled=mark.is_sampled)
+
+    def acked(self, holder: int, first_id: int, last_id: int) -> None:
+        """Acks are batched, so the group learns of one up to a tick later."""
+        for delivery in self._among(holder, first_id, last_id):
+            delivery.acked_ms = self._node.cluster_ms()
+
+    def _among(self, holder: int, first_id: int, last_id: int) -> list[_Delivery]:
+        held = self.by_holder[holder]
+        ids = range(first_id, last_id + 1) if last_id - first_id < len(held) else held
+        return [held[each] for each in ids if each in held and first_id <= each <= last_id]
+
+    def _end(self, delivery: _Delivery, event: str) -> None:
+        """The replicas note the outcome for the timeline, so this note is only exported."""
+        if (sent := delivery.sent) is not None:
+            at_ms = max(delivery.acked_ms or self._node.cluster_ms(), sent.at_ms)
+            span = span_of("delivery", sent.order, sent.at_ms)
+            self._tracer.export(sent._replace(event=event, at_ms=at_ms, span=span))

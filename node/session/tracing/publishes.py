@@ -1,0 +1,129 @@
+"""The notes of a publisher's node. It chooses the messages to follow, and alone sees those that reach no queue."""
+
+from collections.abc import Callable
+from typing import Final
+
+from cluster.token_bucket import TokenBucket
+from node.broker.queues.commands.tracing import Mark, Marks
+from node.broker.queues.witness import Allowances
+from node.broker.version import Behaviour
+from node.message import codec
+from node.message.ids import read_ids
+from node.message.records import destination_of
+from node.session.clients.connection import ClientConnection
+from node.session.interfaces import NodeInterface
+from node.session.publishing.route_cache import RoutePlan
+from node.session.tracing.notes import NO_DETAILS, Details, Note, client_details, span_of
+from node.session.tracing.ring import Source
+from node.session.tracing.rules import Rule, stored_rules
+from node.session.tracing.tracer import Tracer
+
+CHOSEN_PER_S: Final = 100
+"""Messages that a node begins to follow for a header or a rule, and as many sampled ones."""
+DROPPED_PER_S: Final = 500
+"""Unroutable and refused messages whose ids a node reads, beyond a burst of two seconds."""
+ERROR_SIZE_MAX: Final = 200
+
+
+class PublishNotes:
+    """Attributes:
+    rules: by vhost. Some may have ended.
+    """
+
+    __slots__ = ("_allowances", "_buckets", "_dropped", "_node", "_serial", "_tracer", "rules")
+
+    def __init__(self, node: NodeInterface, tracer: Tracer) -> None:
+        self._node = node
+        self._tracer = tracer
+        self._buckets = (TokenBucket(CHOSEN_PER_S, 1000), TokenBucket(CHOSEN_PER_S, 1000))  # by `is_sampled`
+        self._dropped = TokenBucket(DROPPED_PER_S, 2000)
+        self._allowances = Allowances()
+        self._serial = 0
+        self.rules: dict[str, list[Rule]] = {}
+
+    def follow_metadata(self) -> None:
+        self.rules = {}
+        for rule in stored_rules(self._node.metadata).values():
+            self.rules.setdefault(rule.vhost, []).append(rule)
+
+    def wants(self, vhost: str, packed: bytes) -> bool:
+        """Whether one of these messages may be chosen."""
+        return bool(self._candidates(vhost, [packed]))
+
+    def choose(self, session: ClientConnection, packed: list[bytes], plan: RoutePlan) -> Marks:
+        """Begin the timelines of those among the records that are to be followed."""
+        if not all(self._node.has_version(group, Behaviour.RELEASE_1_0) for group in plan.groups):
+            return {}
+        marks = self._mark(session.vhost, packed)
+        for mark in marks.values():
+            self._note(session, mark, "published", client_details(session) | {"queues": len(plan.uids)})
+        return marks
+
+    def answered(self, session: ClientConnection, mark: Mark, *, ok: bool) -> None:
+        self._note(session, mark, "confirmed" if ok else "nacked", NO_DETAILS)
+
+    def dropped(
+        self, session: ClientConnection, exchange: str, count: int, read: Callable[[], bytes], error: str = ""
+    ) -> None:
+        """Note messages that are unroutable, or refused with an `error`. `read` returns their records."""
+        node, source = self._node, Source(session.vhost, "", exchange)
+        at_ms, has_tokens = node.cluster_ms(), self._dropped.has_refilled(1, node.now_ms())
+        granted = self._allowances.take(source, count, at_ms) if has_tokens else 0
+        if granted < count:
+            self._tracer.losses.skip(source, count - granted, at_ms)
+        if not granted:
+            return
+        self._dropped.take(granted, node.now_ms())
+        packed, offset = read(), 0
+        event, details = "refused" if error else "unroutable", client_details(session)
+        details |= {"error": error[:ERROR_SIZE_MAX]} if error else {}
+        marks = self._mark(session.vhost, [packed[: codec.skip(packed, 0, granted)]])
+        for at in range(granted):
+            ids, offset = read_ids(packed, offset)
+            self._serial += 1
+            name = (node.node_id, at_ms, self._serial)
+            ids = ids._replace(exchange=exchange)
+            self._tracer.note(Note(event, at_ms, ids, session.vhost, "", details, name))
+            if at in marks:
+                self._note(session, marks[at], event, details, name)
+
+    def _mark(self, vhost: str, packed: list[bytes]) -> Marks:
+        node, found, marks = self._node, self._candidates(vhost, packed), {}
+        records = codec.split(packed) if found else []
+        for is_sampled, bucket in zip((False, True), self._buckets, strict=True):
+            left = [at for at in sorted(found, reverse=True) if found[at] is is_sampled]
+            while left and bucket.has_refilled(1, node.now_ms()):
+                bucket.take(1, node.now_ms())
+                at, token = left.pop(), int.from_bytes(node.random_bytes(8)) >> 1
+                marks[at] = Mark(token, 0, node.cluster_ms(), is_sampled, read_ids(records[at], 0)[0])
+            if left and not is_sampled:
+                source = Source(vhost, "", destination_of(records[left[-1]])[0])
+                self._tracer.timelines.skip(source, len(left), node.cluster_ms())
+        return marks
+
+    def _candidates(self, vhost: str, packed: list[bytes]) -> dict[int, bool]:
+        """By the number of a record, whether it is only sampled."""
+        columns = codec.option_columns(packed, 0, 0, self._tracer.sampled_below)
+        found = columns[2] if columns else {}
+        if rules := self._rules_of(vhost):
+            for at, record in enumerate(codec.split(packed)):
+                if any(rule.matches(*destination_of(record)) for rule in rules):
+                    found[at] = False
+        return found
+
+    def _rules_of(self, vhost: str) -> list[Rule]:
+        rules = [rule for rule in self.rules.pop(vhost, ()) if rule.until_ms > self._node.cluster_ms()]
+        if rules:
+            self.rules[vhost] = rules
+        return rules
+
+    def _note(
+        self, session: ClientConnection, mark: Mark, event: str, details: Details, name: tuple[int, ...] = ()
+    ) -> None:
+        is_end = event != "published"
+        at_ms, order = max(self._node.cluster_ms(), mark.sent_ms), (mark.token, 0, 0, is_end)
+        span = span_of("publish", order, mark.sent_ms) if is_end else None
+        note = Note(
+            event, at_ms if is_end else mark.sent_ms, mark.ids, session.vhost, "", details, name, order, span
+        )
+        self._tracer.note(note, is_sampled=mark.is_sampled)

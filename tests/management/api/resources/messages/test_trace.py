@@ -1,0 +1,293 @@
+"""`/api/trace` says where a message waits, or when and why it left, and what it cannot know."""
+
+from typing import Any
+
+import pytest
+
+from node.broker.metadata import changes
+from node.broker.queues import witness
+from node.management.api.resources.messages.trace import queries
+from node.message.field_types import Table
+from node.message.properties import BasicProperties
+from node.session.tracing import publishes
+from node.session.tracing.notes import Note
+from tests.amqp_client import Received
+from tests.management.api.simulated import apis_of
+from tests.sim.cluster import SimClient, SimCluster
+
+TRACE_ID = 24 * "a" + "00000001"
+PARENT = f"00-{TRACE_ID}-{16 * 'b'}-01"
+MARKED: Table = {"x-trace": True}
+TO_DEAD: Table = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
+
+
+class Scene:
+    """A simulated cluster with one shard. The client and the requests use its last node, or one without a replica."""
+
+    def __init__(self, nodes: int = 1) -> None:
+        self.sim = SimCluster(1, nodes, shards=1)
+        while not self.sim.is_placed():
+            self.run(100)
+        self.run(500)
+        self.node = next(iter(self.sim.gateways(1)), nodes)
+        self.core = self.sim.cores[self.node]
+        self.add_user("guest", ".*", "administrator")
+        self.client = SimClient(self.sim, self.node)
+        self.amqp = self.client.amqp
+        self.run()
+        self.amqp.open_channel(1)
+        self.amqp.confirm_select(1)
+        self.apis = apis_of(self.sim)
+        self.api = self.apis[self.node]
+
+    def run(self, duration_ms: int = 150) -> None:
+        if hasattr(self, "client"):
+            self.client.flush()
+        self.sim.world.run(until_ms=self.sim.world.now_ms + duration_ms)
+
+    def add_user(self, name: str, readable: str, tag: str = "management") -> None:
+        self.core.submit(0, changes.add_user(0, name, b"", b"", (tag,)))
+        self.core.submit(0, changes.set_permissions(0, name, "/", ".*", ".*", readable))
+        self.run()
+
+    def declare(self, name: str, arguments: Table | None = None, **flags: bool) -> None:
+        self.amqp.declare(1, name, arguments, **(flags or {"durable": True}))
+        self.run()
+
+    def publish(self, key: str, *ids: str, exchange: str = "", **properties: Any) -> None:
+        for each in ids:
+            self.amqp.publish(1, exchange, key, b"secret", BasicProperties(message_id=each, **properties))
+        self.run()
+
+    def last_tag(self) -> int:
+        self.run()
+        return [each.method.delivery_tag for each in self.client.events if isinstance(each, Received)][-1]
+
+    def reject(self, queue: str, *, requeue: bool) -> None:
+        self.amqp.get(1, queue)
+        self.amqp.reject(1, self.last_tag(), requeue=requeue)
+        self.run()
+
+    def trace(self, wanted: str, user: str = "guest") -> Any:
+        response = self.api("GET", f"trace?id={wanted}", user=user)
+        assert response.status == 200
+        assert b"secret" not in response.body
+        return response.json
+
+    def events(self, wanted: str, user: str = "guest") -> list[tuple[str | None, str]]:
+        events = self.trace(wanted, user)["events"]
+        return [(each["queue"], each["event"]) for each in events if each["event"] != "confirmed"]
+
+
+@pytest.fixture
+def scene() -> Scene:
+    return Scene()
+
+
+def test_each_loss_is_told_with_its_queue_and_reason(scene: Scene) -> None:
+    lost: dict[str, Table] = {
+        "expired": {"x-message-ttl": 10},
+        "maxlen": {"x-max-length": 0},
+        "refused": {"x-max-length": 0, "x-overflow": "reject-publish"},
+        "rejected": {},
+        "delivery_limit": {"x-delivery-limit": 0},
+        "purged": {},
+        "deleted": {},
+    }
+    for name, arguments in lost.items():
+        scene.declare(name, arguments)
+        scene.publish(name, f"id-{name}")
+    scene.reject("rejected", requeue=False)
+    scene.reject("delivery_limit", requeue=True)
+    scene.amqp.purge(1, "purged")
+    scene.amqp.delete(1, "deleted")
+    scene.run()
+    scene.publish("purged", "first", "twice", headers={"x-dedup-id": "same"})
+    scene.declare("astray", {"x-max-length": 0, "x-dead-letter-exchange": "amq.direct"})
+    scene.publish("astray", "astray")
+    scene.publish("nowhere", "unrouted")
+    for name in lost:
+        assert scene.events(f"id-{name}") == [(name, name)]
+    assert scene.events("twice") == [("purged", "duplicate")]
+    assert scene.events("astray") == [("astray", "maxlen"), ("astray", "dead_letter_unroutable")]
+    assert scene.trace("unrouted")["summary"].startswith("It ended at exchange '' of vhost '/': unroutable")
+    latest = scene.api("GET", "trace/losses?count=2").json["events"]
+    assert [each["event"] for each in latest] == ["unroutable", "dead_letter_unroutable"]
+
+
+def test_error_refuses_its_message_and_the_rest_of_the_burst(scene: Scene) -> None:
+    scene.declare("q")
+    for name, user in (("before", "guest"), ("wrong", "other"), ("behind", None)):
+        scene.amqp.publish(1, "", "q", b"", BasicProperties(message_id=name, user_id=user))
+    scene.run()
+    assert (scene.trace("before")["verdict"], scene.events("before")) == ("waiting", [])
+    assert "refused: user_id property set to 'other'" in scene.trace("wrong")["summary"]
+    assert "an earlier message has closed the channel" in scene.trace("behind")["summary"]
+
+
+def test_waiting_message_is_found_wherever_it_is(scene: Scene) -> None:
+    keeps: Table = {
+        "x-dead-letter-strategy": "at-least-once",
+        "x-overflow": "reject-publish",
+        "x-message-ttl": 0,
+    }
+    scene.declare("q")
+    scene.declare("stuck", {"x-queue-type": "quorum", **TO_DEAD, **keeps})
+    scene.declare("log", {"x-queue-type": "stream"})
+    scene.declare("own", exclusive=True)
+    scene.publish("q", "held", "next", "ready")
+    scene.publish("q", "late", headers={"x-delay": 60_000, "traceparent": PARENT}, correlation_id="request-1")
+    for queue in ("stuck", "log", "own"):
+        scene.publish(queue, "other", queue)
+    scene.amqp.get(1, "q")
+    scene.run(300)
+    expected = {
+        "held": ("q", "is unacked at a consumer"),
+        "ready": ("q", "is ready at position 2"),
+        "stuck": ("stuck", "waits to be forwarded"),
+        "log": ("log", "is retained at offset 1"),
+        "own": ("own", "is ready at position 2"),
+        **dict.fromkeys(("late", "request-1", TRACE_ID, PARENT), ("q", "is delayed")),
+    }
+    for wanted, place in expected.items():
+        assert [(each["queue"], each["text"]) for each in scene.trace(wanted)["waiting"]] == [place]
+    browsed = scene.api("GET", "queues/%2F/q/messages?known_as=ready").json["messages"]
+    assert [each["id"] for each in browsed] == [scene.trace("ready")["waiting"][0]["browse_id"]]
+
+
+def test_answer_says_what_it_cannot_know(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(witness, "LOSSES_PER_WINDOW_MAX", 3)
+    for name, arguments in (("noisy", {"x-max-length": 0}), ("quiet", {"x-max-length": 0}), ("long", {})):
+        scene.declare(name, arguments)
+    scene.publish("noisy", *map(str, range(10)))
+    scene.publish("quiet", "rare")
+    scene.publish("long", "deep")
+    monkeypatch.setattr(queries, "SEARCH_S", 0)
+    assert scene.events("rare") == [("quiet", "maxlen")]
+    answer = scene.trace("9")
+    coverage = answer["coverage"]
+    assert answer["verdict"] == "not_recorded"
+    assert [(gap["queue"], gap["skipped"]) for gap in coverage["gaps"]] == [("noisy", 7)]
+    assert (coverage["searched_queues"], coverage["unsearched"]) == (2, [{"vhost": "/", "queue": "long"}])
+    assert 0 < scene.core.cluster_ms() - coverage["since_ms"] < 10_000
+    assert len(answer["caveats"]) == 3
+
+
+def test_only_who_may_read_sees_the_notes(scene: Scene) -> None:
+    scene.add_user("anna", "^(hers|amq.fanout)$")
+    for name in ("hers", "his"):
+        scene.declare(name, {"x-max-length": 1})
+        scene.publish(name, "x", "x", headers=MARKED)
+    for exchange in ("amq.fanout", "amq.direct"):
+        scene.publish("key", "x", exchange=exchange)
+    answer = scene.trace("x", "anna")
+    assert {each["queue"] or each["exchange"] for each in answer["events"]} == {"hers", "amq.fanout"}
+    assert [each["queue"] for each in answer["waiting"]] == ["hers"]
+    assert "guest" not in str(answer)
+    losses = scene.api("GET", "trace/losses", user="anna").json["events"]
+    assert [each["event"] for each in losses] == ["unroutable", "maxlen"]
+    assert scene.api("PUT", "trace/rules/%2F/r", {}, user="anna").status == 401
+
+
+def test_timeline_crosses_nodes_retries_and_dead_letters_and_outlives_a_node() -> None:
+    scene, spans = Scene(4), list[Note]()
+    for core in scene.sim.cores.values():
+        core.frontend.context.tracer.subscribe(spans.append, 0)
+    scene.declare("dead")
+    scene.declare("q", {"x-delivery-limit": 1, "x-max-priority": 3, **TO_DEAD})
+    scene.amqp.publish(1, "", "q", b"", BasicProperties(message_id="plain"))
+    scene.publish("q", "x", headers=MARKED, priority=2)
+    scene.reject("q", requeue=True)
+    scene.reject("q", requeue=True)
+    scene.amqp.consume(1, "dead")
+    scene.amqp.ack(1, scene.last_tag())
+    scene.run(300)
+    timeline = [
+        (None, "published"),
+        *[
+            ("q", each)
+            for each in ("arrived", "delivered", "returned", "delivered", "returned", "delivery_limit")
+        ],
+        *[("dead", each) for each in ("arrived", "delivered", "acked")],
+    ]
+    assert (scene.events("x"), scene.events("plain")) == (timeline, [])
+    assert [(each.span and each.span.kind, each.event) for each in spans] == [
+        ("publish", "confirmed"),
+        *2 * [("wait", "delivered"), ("delivery", "returned")],
+        ("wait", "delivery_limit"),
+        ("wait", "delivered"),
+        ("delivery", "acked"),
+    ]
+    leader = scene.core.host.handles[1].leader
+    scene.sim.crash(leader)
+    assert scene.events("x") == timeline
+    assert scene.trace("x")["coverage"]["silent_nodes"] == [f"n{leader}"]
+
+
+def test_rule_follows_its_keys_until_it_ends(scene: Scene) -> None:
+    scene.declare("a.b")
+    scene.declare("c")
+    assert scene.api("PUT", "trace/rules/%2F/r", {"routing_key": "a.*", "seconds": 1}).status == 201
+    assert [each["name"] for each in scene.api("GET", "trace/rules").json] == ["r"]
+    scene.publish("a.b", "chosen")
+    scene.publish("c", "other")
+    scene.run(1_000)
+    scene.publish("a.b", "late")
+    assert scene.events("chosen") == [(None, "published"), ("a.b", "arrived")]
+    assert scene.events("other") == scene.events("late") == scene.api("GET", "trace/rules").json == []
+    assert scene.api("PUT", "trace/rules/%2F/next", {"exchange": ""}).status == 201
+    assert len(scene.core.metadata.parameters.of_components(("trace_rule",))) == 1
+    assert [scene.api("DELETE", "trace/rules/%2F/next").status for _ in range(2)] == [204, 404]
+    scene.publish("c", "after")
+    assert scene.events("after") == []
+
+
+@pytest.mark.parametrize(
+    "body", [{"seconds": 0}, {"seconds": 86_401}, {"routing_key": "a." * 20}, {"exchange": 1}]
+)
+def test_wrong_rule_is_refused(scene: Scene, body: dict[str, Any]) -> None:
+    assert scene.api("PUT", "trace/rules/%2F/r", body).status == 400
+
+
+def test_traceparent_chooses_only_for_an_exporter_and_within_the_bucket(scene: Scene) -> None:
+    scene.declare("q")
+    scene.publish("q", "off", headers={"traceparent": PARENT})
+    scene.core.frontend.context.tracer.subscribe(lambda _: None, 0.5)
+    scene.publish("q", "unlucky", headers={"traceparent": PARENT.replace("00000001", "f0000001")})
+    scene.publish("q", *150 * ["on"], headers={"traceparent": PARENT})
+    scene.publish("q", "asked", headers=MARKED)
+    assert scene.events("off") == scene.events("unlucky") == []
+    assert scene.events("on").count(("q", "arrived")) == publishes.CHOSEN_PER_S
+    assert scene.events("asked") == [(None, "published"), ("q", "arrived")]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "flags", "steps"),
+    [
+        ({}, {"exclusive": True}, ["arrived", "delivered", "acked"]),
+        ({"x-order-by": "routing-key"}, {}, ["arrived", "delivered", "acked"]),
+        ({"x-queue-type": "stream"}, {}, ["arrived"]),
+    ],
+)
+def test_each_kind_of_queue_has_timelines(
+    scene: Scene, arguments: Table, flags: dict[str, bool], steps: list[str]
+) -> None:
+    scene.declare("q", arguments, **flags)
+    if len(steps) > 1:
+        scene.amqp.consume(1, "q", no_ack=True)
+        scene.run()
+    scene.publish("q", "x", headers=MARKED)
+    assert scene.events("x")[1:] == [("q", each) for each in steps]
+    assert not scene.core.frontend.context.consumers.notes.by_holder
+
+
+def test_followed_message_is_found_in_a_packed_backlog(scene: Scene) -> None:
+    scene.declare("q", {"x-max-length-bytes": 1 << 30})
+    for number in range(2_000):
+        properties = BasicProperties(message_id=str(number), headers=MARKED if number == 1_000 else None)
+        scene.amqp.publish(1, "", "q", bytes(number % 2), properties)
+    scene.run(300)
+    scene.amqp.purge(1, "q")
+    scene.run(300)
+    assert scene.events("1000")[1:] == [("q", "arrived"), ("q", "purged")]
+    assert scene.trace("1")["coverage"]["gaps"][0]["skipped"] == 2_000 - witness.LOSSES_PER_WINDOW_MAX
