@@ -39,6 +39,7 @@ from tests.sim.mutants import (
     replay,
     stalls,
     streams,
+    tracing,
 )
 from tests.sim.run import Run
 from tests.sim.scripts import SCRIPTS
@@ -66,7 +67,7 @@ MUTANTS = {
     "relay": relay.MUTANTS,
     "moves": moves.MUTANTS,
     "streams": [*streams.MUTANTS, *key_order.MUTANTS, *replay.MUTANTS],
-    "swarm": [*hollowing.MUTANTS, *protocols.MUTANTS, *released.MUTANTS],
+    "swarm": [*hollowing.MUTANTS, *protocols.MUTANTS, *released.MUTANTS, *tracing.MUTANTS],
     "links": links.MUTANTS,
     "mqtt": mqtt.MUTANTS,
     "mqtt-lag": mqtt.SLOW_LINK_MUTANTS,

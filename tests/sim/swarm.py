@@ -31,6 +31,7 @@ from tests.sim.protocols.parts import Amqp10, Stomp
 from tests.sim.queues import Amqp091, Declarations, ExclusiveQueues, OneQueue, Purges, Queues
 from tests.sim.run import Report, Run
 from tests.sim.streams.part import Streams
+from tests.sim.tracing import Tracing
 
 PLAY_MS = 900
 QUIET_MS = 200
@@ -100,6 +101,7 @@ FEATURES: dict[str, Row] = {
     ),
     "dead letters to streams": Row(0, "through dead letters to a stream"),
     "restored links": Row(0, "restored links"),
+    "tracing": Row(0.3, "notes of timelines"),
     "policies": Row(0.25, "policies for all queues"),
     "backups": Row(0.15, "restores"),
     "queue moves": Row(0.2, "queues moved"),
@@ -187,6 +189,8 @@ def _of_operators(run: Run, rng: random.Random, names: Set[str]) -> Iterator[Par
         yield Backups(run, restores=1, pause_ms_max=500)
     if "queue moves" in names:
         yield Moves(run)
+    if "tracing" in names:
+        yield Tracing(run)
     if run.is_upgraded:
         yield RollingUpgrade(run, rng, since)
 

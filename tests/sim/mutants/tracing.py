@@ -1,0 +1,27 @@
+"""Planted bugs in the notes about single messages. The workload `swarm` must find each."""
+
+from typing import Any
+
+import pytest
+
+from node.broker.queues.witness import Witness
+from tests.sim.mutants.members import found_as
+from tests.sim.mutants.queues import needs
+
+Patch = pytest.MonkeyPatch
+
+
+@found_as("wrong note")
+@needs({"tracing", "AMQP 0-9-1"})
+def a_mark_goes_to_the_first_message_of_its_command(patch: Patch) -> None:
+    arrived = Witness.arrived
+
+    def arrive_first(witness: Any, *args: Any, **keywords: Any) -> None:
+        offset, marks = witness.marked
+        witness.marked = (offset, {0: marks[max(marks)]})
+        arrived(witness, *args, **keywords)
+
+    patch.setattr(Witness, "arrived", arrive_first)
+
+
+MUTANTS: list[tuple[Any, int]] = [(a_mark_goes_to_the_first_message_of_its_command, 0)]
