@@ -103,6 +103,9 @@ def test_one_of_three_goes_on_and_the_cluster_grows_back(tmp_path: Path) -> None
             shutil.rmtree(node.home / "data")
             node.start()
         await_members(survivor, 3)
+        assert (
+            "recover the cluster without the nodes" in shell(survivor, "warren audit --kind cluster").stdout
+        )
         assert "already" in shell(survivor, "warren recover --lost n2,n3").stdout
         survivor.kill()
         cluster.wait_ready(lost)

@@ -87,10 +87,12 @@ class Auditor:
     def _only_log(self, parts: Parts) -> Parts:
         """Older releases know no prefix. A change that has a detail still gets its line, before it is made."""
         prefixes = dict(decode_commands(b"".join([part for part in parts if part[0] in PREFIXES]), 0))
-        detail = Detail(*prefixes.get(ChangeKind.DETAIL, [0])[1:])
+        detail = (
+            audit.read_detail(*prefixes[ChangeKind.DETAIL][1:]) if ChangeKind.DETAIL in prefixes else Detail()
+        )
         if detail.kind or detail.text:
             given = prefixes.get(ChangeKind.ACTOR)
-            actor = Actor(*given[1:]) if given else self._actor_of(parts)
+            actor = audit.read_actor(given[1]) if given else self._actor_of(parts)
             self._log(stored_fields(Fact(*detail[:4]), actor, detail), detail.text)
         return tuple([part for part in parts if part[0] not in PREFIXES])
 

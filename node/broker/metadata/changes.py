@@ -125,8 +125,8 @@ FIELDS: dict[int, str] = {
     ChangeKind.SAVE_LINK: "QsssQQsQQQQs",
     ChangeKind.FORGET_LINK: "QsssQs",
     ChangeKind.END_LINK: "QsssQQ",
-    ChangeKind.ACTOR: "Qsssss",
-    ChangeKind.DETAIL: "QssssssQ",
+    ChangeKind.ACTOR: "Qs",
+    ChangeKind.DETAIL: "QsQ",
     ChangeKind.DROP_ARCHIVED: "QQQ",
 }
 """The fields of each kind, one letter for each: Q u64, B bool, s string, x bytes (for tables see `argument_tables`)."""

@@ -180,6 +180,13 @@ def test_state_stays_bounded_with_many_users_and_no_stream(monkeypatch: pytest.M
     assert sum(each["count"] for each in summaries) == 48
 
 
+def test_odd_name_of_an_actor_shifts_no_field() -> None:
+    driver = Audited()
+    driver.do(queue("q"), user="a\0b\ud800" + "c" * 1_000)
+    (record,) = driver.records()
+    assert record["user"].startswith(r"a\x00b\ud800c") and "address" not in record
+
+
 def test_older_version_records_nothing() -> None:
     driver = Audited()
     driver.machine.version = Behaviour.RELEASE_0_5

@@ -1,5 +1,7 @@
 """The commands of the audit trail (`Behaviour.RELEASE_1_0`). An actor and a detail are prefixes of the next command."""
 
+from collections.abc import Iterable
+from functools import lru_cache
 from typing import Final, NamedTuple
 
 from node.broker.metadata import changes
@@ -13,6 +15,10 @@ NO_SESSION: Final = 0
 """No session has this number, so closing it is a no-op command."""
 PREFIXES: Final = (ChangeKind.ACTOR, ChangeKind.DETAIL)
 MQTT_PREFIXES: Final = (SESSION_QUEUE_PREFIX, SHARE_QUEUE_PREFIX)
+ACTORS_MAX: Final = 256
+"""So many stay encoded."""
+_SEPARATOR: Final = "\0"
+"""Between the texts of a prefix, which are one field, because each declaration has one on each node to decode."""
 
 
 class Actor(NamedTuple):
@@ -44,13 +50,23 @@ class Detail(NamedTuple):
     messages: int = NO_COUNT
 
 
+@lru_cache(ACTORS_MAX)
 def by(actor: Actor) -> Parts:
     """Only a command that has this prefix is audited."""
-    return changes.command(ChangeKind.ACTOR, 0, *map(_fit, actor))
+    return changes.command(ChangeKind.ACTOR, 0, _joined(actor))
 
 
 def detailed(detail: Detail) -> Parts:
-    return changes.command(ChangeKind.DETAIL, 0, *map(_fit, detail[:-1]), detail.messages)
+    return changes.command(ChangeKind.DETAIL, 0, _joined(detail[:-1]), detail.messages)
+
+
+def read_actor(joined: str) -> Actor:
+    return Actor(*joined.split(_SEPARATOR)[: len(Actor._fields)])
+
+
+def read_detail(joined: str, messages: int) -> Detail:
+    kind, action, vhost, name, text, cause, *_ = (joined + _SEPARATOR * 5).split(_SEPARATOR)
+    return Detail(kind, action, vhost, name, text, cause, messages)
 
 
 def note(request_id: int, detail: Detail) -> Parts:
@@ -73,9 +89,9 @@ def delete_ended(request_id: int, record: QueueRecord, messages: int | None = No
     return by(Actor()) + detailed(detail) + changes.delete_queue(request_id, record.uid)
 
 
-def _fit(text: str) -> str:
+def _joined(texts: Iterable[str]) -> str:
     """A name from JSON may have a lone surrogate, which no command can carry."""
-    text = text[:TEXT_SIZE_MAX]
+    text = _SEPARATOR.join([each[:TEXT_SIZE_MAX].replace(_SEPARATOR, r"\x00") for each in texts])
     try:
         text.encode("utf-8", "surrogateescape")
     except UnicodeEncodeError:

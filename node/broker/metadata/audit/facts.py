@@ -67,7 +67,7 @@ class Fact(NamedTuple):
 
 def facts_of(command: int, changed: Sequence[RowChange], topology: Topology) -> list[Fact]:
     """The fact that the command aims at comes first. A row that is put again as it was is no change."""
-    rows = [row for row in changed if row.kind not in SILENT and row.old != row.new]
+    rows = [row for row in changed if row.kind not in SILENT and (row.new is None or row.old != row.new)]
     target, cause = _TARGETS.get(command, (None, ""))
     if command == ChangeKind.CHANGE_QUEUE:
         return [_arguments_changed(rows, topology)] if rows else []
@@ -77,15 +77,18 @@ def facts_of(command: int, changed: Sequence[RowChange], topology: Topology) -> 
         if row.kind is target and not facts:
             facts.append(_fact(row))
         elif row.kind is not RowKind.ONLINE and (row.kind is not RowKind.LINK or len(rows) == 1):
-            groups.setdefault((row.kind, is_temporary(row.new or row.old)), []).append(row)
+            is_minor = target is not RowKind.VHOST and is_temporary(row.new or row.old)
+            groups.setdefault((row.kind, is_minor), []).append(row)
     if facts and facts[0].before and rows[0].kind is RowKind.ONLINE and target is RowKind.QUEUE:
         facts[0].before["online_arguments"] = redacted(decode_table(rows[0].old.arguments))
     # The order in which rows are dropped may depend on whether the replica was loaded from a checkpoint.
-    for (kind, _), group in sorted(groups.items()):
+    for (kind, is_minor), group in sorted(groups.items()):
         group.sort(key=lambda row: getattr(row.new or row.old, "uid", 0))
         is_unbound = kind is RowKind.EXCHANGE and target is not RowKind.VHOST and group[0].new is None
         own = _together(group) if len(group) > SINGLE_MAX else map(_fact, group)
-        facts += [fact._replace(cause="auto-delete" if is_unbound else cause) for fact in own]
+        facts += [
+            fact._replace(cause="auto-delete" if is_unbound else cause, is_temporary=is_minor) for fact in own
+        ]
     return facts
 
 

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
 from cluster.replication.state_machine import Meta
-from node.broker.metadata.audit.commands import Actor, Detail
+from node.broker.metadata.audit.commands import Actor, Detail, read_actor, read_detail
 from node.broker.metadata.audit.facts import Fact, facts_of, is_temporary
 from node.broker.metadata.changes import NO_COUNT, ChangeKind
 from node.broker.metadata.records import UID_INDEX_SHIFT
@@ -123,12 +123,12 @@ class AuditTrail(MetadataPart):
             ChangeKind.DROP_ARCHIVED: self._apply_drop_archived,
         }
 
-    def _apply_actor(self, meta: Meta, *fields: str) -> None:
+    def _apply_actor(self, meta: Meta, joined: str) -> None:
         if self._context.version >= Behaviour.RELEASE_1_0:
-            self.actor = Actor(*fields)
+            self.actor = read_actor(joined)
 
-    def _apply_detail(self, meta: Meta, *fields: Any) -> None:
-        self._detail = Detail(*fields)
+    def _apply_detail(self, meta: Meta, joined: str, messages: int) -> None:
+        self._detail = read_detail(joined, messages)
 
     def _apply_drop_archived(self, meta: Meta, stream: int, last_id: int) -> None:
         outbox = self.outboxes[stream] if stream in STREAMS else {}
