@@ -20,7 +20,6 @@ LOGGERS = {
         "node.management.api.warnings",
         "node.management.backups",
         "node.management.definitions.importer",
-        "node.management.stats.cluster",
         "node.runtime.default_user",
         "node.runtime.load_definitions",
     ],

@@ -14,7 +14,7 @@ TEXT_SIZE_MAX: Final = 500
 NO_SESSION: Final = 0
 """No session has this number, so closing it is a no-op command."""
 PREFIXES: Final = (ChangeKind.ACTOR, ChangeKind.DETAIL)
-MQTT_PREFIXES: Final = (SESSION_QUEUE_PREFIX, SHARE_QUEUE_PREFIX)
+SUBSCRIBER_PREFIXES: Final = (SESSION_QUEUE_PREFIX, SHARE_QUEUE_PREFIX)
 ACTORS_MAX: Final = 256
 """So many stay encoded."""
 _SEPARATOR: Final = "\0"
@@ -82,8 +82,8 @@ def drop_archived(request_id: int, stream: int, last_id: int) -> Parts:
 def delete_ended(request_id: int, record: QueueRecord, messages: int | None = None) -> Parts:
     """`changes.delete_queue` for one that its group has ended. Whoever has noticed that is not the actor."""
     causes = ["auto-delete"] * record.auto_delete + ["x-expires"] * bool(record.settings.expires_ms)
-    if record.name.startswith(MQTT_PREFIXES):
-        causes = ["its MQTT subscribers are gone"]
+    if record.name.startswith(SUBSCRIBER_PREFIXES):
+        causes = ["its subscribers are gone"]
     detail = Detail(cause=" or ".join(causes) or "it had ended in its shard")
     detail = detail if messages is None else detail._replace(messages=messages)
     return by(Actor()) + detailed(detail) + changes.delete_queue(request_id, record.uid)

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
 from node.broker.argument_tables import decode_table
-from node.broker.metadata.audit.commands import MQTT_PREFIXES
+from node.broker.metadata.audit.commands import SUBSCRIBER_PREFIXES
 from node.broker.metadata.audit.redaction import redacted
 from node.broker.metadata.changes import ChangeKind
 from node.broker.metadata.graph import Binding
@@ -95,7 +95,7 @@ def facts_of(command: int, changed: Sequence[RowChange], topology: Topology) -> 
 def is_temporary(entity: object) -> bool:
     """Whether it is of the things that clients make and leave all day."""
     if isinstance(entity, QueueRecord):
-        is_named_by_node = entity.name.startswith((RESERVED_PREFIX, *MQTT_PREFIXES))
+        is_named_by_node = entity.name.startswith((RESERVED_PREFIX, *SUBSCRIBER_PREFIXES))
         return entity.auto_delete or not entity.durable or is_named_by_node
     if isinstance(entity, Binding):
         return is_temporary(entity.destination.record) or is_temporary(entity.source.record)
