@@ -113,7 +113,7 @@ def test_exclusive_queue_of_a_lost_node_is_deleted_by_the_broker() -> None:
         ("amqp://user:secret", HIDDEN),
         ("amqp://a amqp://user:secret@b", HIDDEN),
         ("user:secret@host", HIDDEN),
-        ("https://host/hooks/secret", HIDDEN),
+        ("https://host/hooks/secret", "https://host"),
         (
             {"a": [{"Client-Secret": "x", "api_key": 1}]},
             {"a": [{"Client-Secret": HIDDEN, "api_key": HIDDEN}]},

@@ -17,8 +17,8 @@ _SECRET_NAME: Final = re.compile(
     r"pass|pwd|secret|token|credential|auth|cookie|hash$|(?<!routing.)(?<!exchange.)key",
     re.IGNORECASE | re.ASCII,
 )
-_BROKER_URI: Final = re.compile(
-    r"((?:amqp|mqtt)s?://)(?:[^/?#@\s]*@)?((?:\[[0-9a-f:.]+\]|[\w.-]*)(?::[0-9]{1,5})?(?:/[^?#@\s]*)?)(?:\?[^@]*)?",
+_URI: Final = re.compile(
+    r"([a-z]{1,9}://)(?:[^/?#@\s]*@)?((?:\[[0-9a-f:.]+\]|[\w.-]*)(?::[0-9]{1,5})?)(/[^?#@\s]*)?(?:\?[^@]*)?",
     re.IGNORECASE | re.ASCII,
 )
 
@@ -43,8 +43,11 @@ def _redacted(value: Any, name: str, depth: int) -> Any:
 
 
 def _text(text: str) -> str:
-    """A broker's URI loses its user, password and query. Of anything else like a URI, any part may be the secret."""
+    """A URI keeps its host, and its path if that is a vhost. Of a malformed one, any part may be the secret."""
     if "@" not in text and "://" not in text:
         return text
-    match = _BROKER_URI.fullmatch(text)
-    return HIDDEN if match is None else match[1] + match[2]
+    match = _URI.fullmatch(text)
+    if match is None:
+        return HIDDEN
+    scheme, host, path = match.groups("")
+    return scheme + host + (path if scheme.startswith("amqp") else "")
