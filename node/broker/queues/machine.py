@@ -233,7 +233,8 @@ class QueueMachine:
 
     def live_snapshot(self) -> LiveSnapshot:
         being_read = sum([reference_count(each) for each in self._queues.values() if stream_of(each)])
-        return LiveSnapshot(self._engine.refcounts, being_read)
+        audit_pages = sum([self.counts(uid)[0] for uid in AUDIT_STREAMS])
+        return LiveSnapshot(self._engine.refcounts, being_read + audit_pages)
 
     def census(self, uses: Mapping[int, int]) -> Census:
         return Census(self._engine.stored.values(), uses)

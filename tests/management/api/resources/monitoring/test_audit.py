@@ -139,7 +139,8 @@ def test_streams_are_no_queues_for_anybody(api: ApiDriver) -> None:
     assert api("GET", "queues").json == api("GET", "definitions").json["queues"] == []
     overview = api("GET", "overview").json
     assert (overview["object_totals"]["queues"], overview["queue_totals"]["messages"]) == (0, 0)
-    assert not api.core.shards[AUDIT_SHARD].queue_uids()
+    shard = api.core.shards[AUDIT_SHARD]
+    assert not shard.queue_uids() and sum(shard.live_snapshot().uses()) == 0  # what a backup counts
     applied = [group.applied for group in api.core.host.groups.values()]
     skip(api, PAGE_MS)
     assert [group.applied for group in api.core.host.groups.values()] == applied
