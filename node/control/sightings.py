@@ -13,7 +13,7 @@ from node.session.tracing.notes import NO_DETAILS, Details, Note, span_of
 from node.session.tracing.ring import Source
 from node.session.tracing.tracer import Tracer
 
-READS_PER_S: Final = 2_000
+READS_PER_S_MAX: Final = 2_000
 READS_PER_TURN_MAX: Final = 200
 """Lost messages, or steps. A large message or entry counts for several."""
 PATIENCE_MS: Final = 5_000
@@ -31,7 +31,7 @@ class SightingReader:
         self._directory = directory
         self._store = store
         self._tracer = tracer
-        self._bucket = TokenBucket(READS_PER_S, 1000)
+        self._bucket = TokenBucket(READS_PER_S_MAX, 1000)
         self._later_losses: list[Lost] = []  # until the next tick
         self._later_steps: list[Step] = []
         self._entry = (0, 0, b"")

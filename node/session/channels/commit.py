@@ -42,6 +42,7 @@ def _await_groups(
         return request_ids[-1]
 
     size_bytes, is_partial = transaction.size_bytes, False
+    marks = [mark for bundle in transaction.bundles if bundle.marks for mark in bundle.marks.values()]
     submit(channel, transaction, request)
     if not request_ids:
         return
@@ -53,6 +54,8 @@ def _await_groups(
         channel.session.release(size_bytes)
         return
     channel.session.release(size_bytes)
+    for mark in marks:
+        channel.session.context.publish_notes.answered(channel.session, mark, ok=not is_partial)
     if channel.is_busy:
         channel.answered(is_partial)
 

@@ -18,9 +18,9 @@ from node.session.tracing.ring import Source
 from node.session.tracing.rules import Rule, stored_rules
 from node.session.tracing.tracer import Tracer
 
-CHOSEN_PER_S: Final = 100
+CHOSEN_PER_S_MAX: Final = 100
 """Messages that a node begins to follow for a header or a rule, and as many sampled ones."""
-DROPPED_PER_S: Final = 500
+DROPPED_PER_S_MAX: Final = 500
 """Unroutable and refused messages whose ids a node reads, beyond a burst of two seconds."""
 ERROR_SIZE_MAX: Final = 200
 
@@ -35,8 +35,11 @@ class PublishNotes:
     def __init__(self, node: NodeInterface, tracer: Tracer) -> None:
         self._node = node
         self._tracer = tracer
-        self._buckets = (TokenBucket(CHOSEN_PER_S, 1000), TokenBucket(CHOSEN_PER_S, 1000))  # by `is_sampled`
-        self._dropped = TokenBucket(DROPPED_PER_S, 2000)
+        self._buckets = (
+            TokenBucket(CHOSEN_PER_S_MAX, 1000),
+            TokenBucket(CHOSEN_PER_S_MAX, 1000),
+        )  # by `is_sampled`
+        self._dropped = TokenBucket(DROPPED_PER_S_MAX, 2000)
         self._allowances = Allowances()
         self._serial = 0
         self.rules: dict[str, list[Rule]] = {}

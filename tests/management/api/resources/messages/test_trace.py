@@ -6,9 +6,11 @@ import pytest
 
 from node.broker.metadata import changes
 from node.broker.queues import witness
+from node.control import sightings
 from node.management.api.resources.messages.trace import queries
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
+from node.protocols.amqp091.wire import methods
 from node.session.tracing import publishes
 from node.session.tracing.notes import Note
 from tests.amqp_client import Received
@@ -257,7 +259,7 @@ def test_traceparent_chooses_only_for_an_exporter_and_within_the_bucket(scene: S
     scene.publish("q", *150 * ["on"], headers={"traceparent": PARENT})
     scene.publish("q", "asked", headers=MARKED)
     assert scene.events("off") == scene.events("unlucky") == []
-    assert scene.events("on").count(("q", "arrived")) == publishes.CHOSEN_PER_S
+    assert scene.events("on").count(("q", "arrived")) == publishes.CHOSEN_PER_S_MAX
     assert scene.events("asked") == [(None, "published"), ("q", "arrived")]
 
 
@@ -279,6 +281,31 @@ def test_each_kind_of_queue_has_timelines(
     scene.publish("q", "x", headers=MARKED)
     assert scene.events("x")[1:] == [("q", each) for each in steps]
     assert not scene.core.frontend.context.consumers.notes.by_holder
+
+
+def test_message_of_a_transaction_is_confirmed_by_its_commit(scene: Scene) -> None:
+    scene.declare("q")
+    scene.amqp.open_channel(2)
+    scene.amqp.send(2, methods.TxSelect())
+    for name, end in (("undone", methods.TxRollback()), ("done", methods.TxCommit())):
+        scene.amqp.publish(2, "", "q", b"", BasicProperties(message_id=name, headers=MARKED))
+        scene.amqp.send(2, end)
+        scene.run()
+    assert "not committed" in scene.trace("undone")["summary"]
+    assert {each["event"] for each in scene.trace("done")["events"]} == {"published", "arrived", "confirmed"}
+
+
+def test_cold_entry_is_read_later_or_counted_as_skipped(scene: Scene) -> None:
+    disk = scene.sim.world.nodes[1].disk
+    scene.declare("q", {"x-max-length": 0})
+    disk.is_cold = lambda *_: True
+    scene.publish("q", "never")
+    scene.run(sightings.PATIENCE_MS)
+    scene.publish("q", "later")
+    disk.is_cold = lambda *_: False
+    scene.run()
+    assert (scene.events("never"), scene.events("later")) == ([], [("q", "maxlen")])
+    assert scene.trace("never")["coverage"]["gaps"][0]["skipped"] == 1
 
 
 def test_followed_message_is_found_in_a_packed_backlog(scene: Scene) -> None:

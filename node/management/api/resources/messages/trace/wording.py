@@ -8,7 +8,7 @@ from node.session.clients.client import Row
 _EVENTS: Final = {
     "published": "published",
     "confirmed": "confirmed: its queues have answered",
-    "nacked": "nacked: a queue has not taken it",
+    "nacked": "nacked: a queue has not taken it, or another message of its transaction",
     "unroutable": "unroutable: no binding matched",
     "refused": "refused: the queue was full",
     "arrived": "arrived",
@@ -74,6 +74,9 @@ def verdict_of(waiting: list[Row], events: list[Row]) -> tuple[str, str]:
     if not facts:
         return "not_recorded", NOT_RECORDED
     last = facts[-1]
+    if events[-1]["event"] == "published":
+        why = "It may be on its way, or in a transaction that was not committed."
+        return "seen", f"It was published to {_place(last)}, and nothing more is recorded. {why}"
     if last["is_loss"]:
         return "left", f"It ended at {_place(last)}: {last['text']}."
     return "seen", f"It was last seen at {_place(last)}: {last['text']}."
