@@ -11,6 +11,8 @@ import pytest
 from integration.harness import Cluster, wait_for
 from node.session.monitoring.stats import STUCK_MS
 
+pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
+
 JOBS_S = {"healthy": 0.02, "slow": 1.5, "stuck": None}
 
 
@@ -54,7 +56,6 @@ def _work(cluster: Cluster, prefix: str, until: dict[str, str]) -> dict[str, Any
 
         wait_for(look, STUCK_MS / 1000 + 60)
         listed = json.loads(cluster.nodes[0].command("consumers", "--json").stdout)
-        print(*[getattr(cluster.nodes[0].command("consumers"), each) for each in ("stdout", "stderr")])
         return {row["client_name"]: row for row in listed}
 
 

@@ -5,6 +5,7 @@ A node may have 100,000 consumers, and a row takes far longer than a state. So i
 
 from bisect import bisect_left, insort
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import lru_cache
 from itertools import accumulate
 from typing import Any, Final, NamedTuple
 
@@ -13,7 +14,7 @@ from node.management.name_search import is_found
 from node.session.clients.client import ClientSession, Row
 from node.session.delivery.consumer import ClientConsumer
 from node.session.monitoring.latencies import AT_CONSUMER, BOUNDS_MS, IN_QUEUE, NOTHING, SUM
-from node.session.monitoring.stats import STATES, STUCK, state_of
+from node.session.monitoring.stats import STATES, STUCK, client_name_of, state_of
 
 SCAN_BATCH: Final = 20
 """Consumers or queues between two checks of the time slice."""
@@ -86,14 +87,22 @@ def choose(
     """How many further consumers match, and how many do not; and then the rows of the chosen ones."""
     chosen: list[tuple[int, str, str, int, Seen]] = []
     matching, others, is_visible = 0, 0, _visible(choice, name_of)
+
+    @lru_cache(maxsize=1)  # the consumers of a connection are mostly neighbours
+    def is_client_found(session: ClientSession) -> bool:
+        return is_found(
+            choice.search, session.vhost, client_name_of(session), name_of(session.conn), session.user
+        )
+
     for batch in scan(core, with_idle=True):
         for seen in filter(is_visible, batch):
             session, consumer, state, _ = seen
             is_match = state in (choice.states or STATES) and choice.text in consumer.tag.lower()
             if is_match and choice.search:
-                yield None
-                row = describe(session, consumer)
-                is_match = row is not None and is_found(choice.search, session.vhost, *names_of(row))
+                queue = core.metadata.topology.queue_by_uid(consumer.uid)
+                is_match = is_client_found(session) or is_found(
+                    choice.search, "/", consumer.tag, queue and queue.name
+                )
             if not is_match:
                 others += 1
                 continue
@@ -115,7 +124,7 @@ def names_of(consumer: Row) -> tuple[str | None, ...]:
     """By which a search finds it."""
     channel = consumer["channel_details"]
     names = (consumer["consumer_tag"], consumer["queue"]["name"], consumer.get("client_name"))
-    return *names, channel["name"], channel["user"], channel["node"]
+    return *names, channel["connection_name"], channel["user"]
 
 
 def summarize(

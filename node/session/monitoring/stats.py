@@ -75,16 +75,20 @@ def _progress_row(session: ClientSession, consumer: ClientConsumer) -> Row:
     """The API puts these fields at the end of the row."""
     progress, now_ms = consumer.progress, session.context.stopwatch.now_ms()
     (state, quiet_ms), held_since_ms = state_of(consumer, session, now_ms), progress.held_since_ms
-    properties = session.handshake.client_properties
-    names = (properties.get("connection_name"), session.client_id, properties.get("product"))
     return {
-        "client_name": next((name for name in names if name and isinstance(name, str)), None),
+        "client_name": client_name_of(session),
         "state": state,
         "state_reason": _reason_for(state, session, consumer, now_ms),
         "ack_rate": round(progress.rate(now_ms), 3),
         "oldest_unacked_ms": None if held_since_ms is None else max(now_ms - held_since_ms, 0),
         "without_progress_ms": max(quiet_ms, 0),
     }
+
+
+def client_name_of(session: ClientSession) -> str | None:
+    properties = session.handshake.client_properties
+    names = (properties.get("connection_name"), session.client_id, properties.get("product"))
+    return next((name for name in names if name and isinstance(name, str)), None)
 
 
 def _reason_for(state: str, session: ClientSession, consumer: ClientConsumer, now_ms: int) -> str | None:
