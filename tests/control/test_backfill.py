@@ -77,7 +77,7 @@ def test_sizes_count_as_far_as_they_cut_runs(sizes: tuple[int, int], counts: lis
         leader.run(enqueue([7], 100, (packed(1, sizes[0]) + packed(1, sizes[1])) * 50))
     leader.change(7, x_max_length_bytes=1 << 30)
     assert leader.finish() == counts
-    assert leader.machine.message_bytes(7) == 500 * sum(sizes)
+    assert leader.machine.stored_bytes(7) == 500 * sum(sizes)
 
 
 def test_queues_share_the_work_of_a_tick_and_take_turns() -> None:
@@ -128,7 +128,7 @@ def test_backlog_that_became_ready_in_random_order_is_backfilled_in_pieces(
     leader.change(7, **arguments, x_max_length_bytes=1 << 30)
     counts = leader.finish()
     assert max(counts) <= RUNS_MAX and sum(counts) == count
-    assert leader.machine.message_bytes(7) == count * sum((1, 2)[:run_count])
+    assert leader.machine.stored_bytes(7) == count * sum((1, 2)[:run_count])
     leader.checkpoint()
     assert state_bytes(leader.restored()) == state_bytes(leader.machine) == state_bytes(leader.machines[2])
     assert leader.restored().message_bytes(7) == leader.machine.message_bytes(7)

@@ -48,7 +48,7 @@ def backfill_a_queue(fleet: Fleet, _patch: pytest.MonkeyPatch) -> None:
     limited = QueueConfig.decode(config(x_max_length_bytes=1_000)).arguments
     core.submit(record.group, commands.change_queue(0, record.uid, core.metadata.revision, limited))
     fleet.wait(300)
-    assert core.shards[record.group].message_bytes(record.uid) == len(b"older than the limit")
+    assert core.shards[record.group].stored_bytes(record.uid) == len(b"older than the limit")
 
 
 def send_a_will(fleet: Fleet, _patch: pytest.MonkeyPatch) -> None:

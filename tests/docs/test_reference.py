@@ -19,7 +19,8 @@ SCRAPES = {
     "/metrics": "",
     "/metrics/queues": "",
     "/metrics/per-object": "",
-    "/metrics/detailed": "?family=queue_coarse_metrics&family=queue_consumer_count",
+    "/metrics/detailed": "?family=queue_coarse_metrics&family=queue_metrics&family=queue_delivery_metrics"
+    "&family=queue_exchange_metrics&family=stream_consumer_metrics",
 }
 """Path -> query."""
 WAIT_S_MAX = 60

@@ -156,7 +156,7 @@ class Engine:
             self.refcounts.release(queue, queue.gone)
             queue.gone = []
             if queue.gone_blocks:
-                self._release_blocks(queue, queue.gone_blocks)
+                self._release_blocks(queue.gone_blocks)
                 queue.gone_blocks = []
         if queue.outbox.run_count:
             self.with_dead_letters[uid] = None
@@ -196,9 +196,9 @@ class Engine:
                 )
         self.starved = {}
 
-    def _release_blocks(self, queue: Queue, blocks: Iterable[bytes]) -> None:
+    def _release_blocks(self, blocks: Iterable[bytes]) -> None:
         for block in blocks:
-            self.refcounts.release_block(queue, block)
+            self.refcounts.release_block(block)
             self.unsaved_runs += columns.length(block)
 
     def add_target(self, queue: Queue, sources: Iterable[int]) -> None:
@@ -313,9 +313,8 @@ class Engine:
     def drop(self, queue: Queue) -> None:
         """Remove a queue with its messages and consumers."""
         queue.book_deletion()
-        queue.stored_bytes = 0  # so that no block is weighed
         self.refcounts.release(queue, queue.gone + queue.loose_runs())
-        self._release_blocks(queue, chain(queue.gone_blocks, queue.blocks()))
+        self._release_blocks(chain(queue.gone_blocks, queue.blocks()))
         for _, consumer in sorted(queue.consumers.by_key.items()):
             consumer.release(1, consumer.next_id)
             if consumer.attached:

@@ -58,9 +58,9 @@ class Kind(Generic[Q, E]):
 
         Args:
             queue: messages that it does not keep are released, or become its dead letters.
-            run: has plain traits, and is not in the queue yet.
+            run: is not in the queue yet. Its only trait may be the mean size, which is in `stored_bytes`.
             options: None for plain messages.
-            sizes: bytes of the body of each message of the command. Empty if no queue counts them.
+            sizes: bytes of the body of each message of the command. It may be empty unless the queue counts them.
             data: of the entry.
             is_warned: False: nothing is rejected for a limit; see `UNWARNED`.
 

@@ -18,6 +18,7 @@ from typing import NamedTuple, TypeVar
 from cluster.replication.hollow import MARK
 from cluster.replication.state_machine import Meta, Relayed, Row
 from node.broker.effects import QueueEffect, QueueFlow, QueueState, Rejection
+from node.broker.queues.books_summary import BooksSummary, bytes_of, losses_of, summarize_books
 from node.broker.queues.browse import (
     BrowsedRun,
     MessageState,
@@ -331,24 +332,25 @@ class QueueMachine:
         return queue.delayed.count, queue.outbox.message_count
 
     def stored_bytes(self, uid: int) -> int:
-        """Return the bytes of all messages of a queue, wherever they wait. 0: the queue does not count them."""
+        """Return the bytes of all messages of a queue, wherever they wait, as far as it knows them."""
         queue = self._queues.get(uid) or self._engine.ended.get(uid)
         if queue is None:
             return 0
         return queue.stored_bytes + (queue.kind.history.size_bytes if queue.kind.history is not None else 0)
 
-    def message_bytes(self, uid: int) -> int | None:
-        """Return what `stored_bytes` does. None: the queue has messages whose bytes it has not counted."""
+    def message_bytes(self, uid: int) -> tuple[int, int, int] | None:
+        """See `bytes_of`."""
         queue = self._queues.get(uid)
-        if queue is None or not (
-            queue.ready_count
-            or queue.unacked_count
-            or queue.delayed.count
-            or queue.outbox.run_count
-            or queue.kind.keeps_messages
-        ):
-            return 0
-        return self.stored_bytes(uid) if queue.counts_bytes and not queue.backfill_pending[1] else None
+        return bytes_of(queue) if queue is not None else (0, 0, 0)
+
+    def books(self, uid: int) -> BooksSummary | None:
+        queue = self._queues.get(uid)
+        return summarize_books(queue) if queue is not None else None
+
+    def losses(self, uid: int, now: int) -> tuple[int, int] | None:
+        """See `losses_of`."""
+        queue = self._queues.get(uid)
+        return losses_of(queue, now) if queue is not None else None
 
     def holding(self, indexes: Iterable[int]) -> dict[int, int]:
         """Return uid -> number of messages in these log entries. This is slow, as it scans all messages."""

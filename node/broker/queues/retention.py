@@ -6,6 +6,7 @@ from node.broker.queue_arguments import NEVER_REACHED_BYTES, Settings
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.history import BODIES, HEADS, History
 from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import size_of
 
 PRECISION: Final = 1024
 """An extent with bodies of different sizes can only go as a whole. It takes at most this part of the size limit."""
@@ -43,10 +44,11 @@ def enforce_size(queue: Queue, history: History) -> None:
 
 def truncate(queue: Queue, history: History, position: int, reason: Exit | None) -> int:
     """Drop the messages before a position, and return their number. No reason: they left when they were acked."""
-    before = history.count
+    before, acked_bytes = history.count, history.acked_bytes
     runs, blocks = history.drop_before(position)
     if reason is not None:
         queue.book(reason, before - history.count, runs, blocks)
     queue.gone += runs
-    queue.gone_blocks += blocks
+    if blocks:
+        queue.drop_blocks(blocks, acked_bytes - history.acked_bytes - size_of(runs))
     return before - history.count

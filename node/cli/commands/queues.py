@@ -21,6 +21,7 @@ _COLUMNS = {
     "STATE": "state",
     "LEADER": "leader",
     "TYPE": "type",
+    "LOST": "messages_lost",
 }
 _KEY_COLUMNS = {
     "KEY": "key",

@@ -31,7 +31,7 @@ _INTEGER: Final = re.compile(r"[-+]?[0-9]{1,18}")
 
 def show_lengths(lengths: Lengths) -> dict[str, Any]:
     """Message counts with their rates of change."""
-    ready, unacked, _, ready_rate, unacked_rate, _ = lengths
+    ready, unacked, _, ready_rate, unacked_rate, *_ = lengths
     return {
         "messages": ready + unacked,
         "messages_details": {"rate": round(ready_rate + unacked_rate, 2)},

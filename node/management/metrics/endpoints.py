@@ -15,7 +15,7 @@ from node.broker.queues.machine import QueueMachine
 from node.management.api.request import ManagedNode
 from node.management.health import own_processes
 from node.management.interfaces import StatusSource
-from node.management.metrics import deliveries, links, queues, rabbitmq, streams
+from node.management.metrics import books, deliveries, links, queues, rabbitmq, streams
 from node.management.metrics.core import of_status
 from node.management.metrics.exposition import Parts, render
 from node.management.metrics.processes import merge
@@ -111,14 +111,20 @@ class Scrapes:
         yield render(PREFIX, rabbitmq.identity(status, endpoint))
         if managed.links is not None:
             yield render("warren_", links.totals(managed.links))
+        yield render("warren_", books.totals(core.exit_counts))
         yield render("warren_", await streams.totals(core))
         yield render("warren_", await deliveries.totals(core))
         await yield_if_due()  # the next step reads /proc, which takes a while
         yield render(PREFIX, rabbitmq.of_node(core, managed.stats.local.describe()))
         yield render("", rabbitmq.of_peers(status))
         yield render(PREFIX, rabbitmq.of_queues(await count(led_queues(core)), is_aggregated=is_aggregated))
-        if not is_aggregated:
+        if is_aggregated:
+            yield render(PREFIX, await rabbitmq.sums(core))
+        else:
             yield queues.lines(core, PREFIX, queues.RABBITMQ, vhosts)
+            yield queues.contents(core, PREFIX, vhosts)
+            yield queues.reader_lags(core, PREFIX, vhosts)
+            yield queues.traffic(core, PREFIX, (queues.PUBLISHED, *queues.DELIVERED), vhosts)
             yield deliveries.capacities(core, managed.stats.local.samples, PREFIX, vhosts)
             yield deliveries.of_queues(core, vhosts)
 
@@ -127,7 +133,16 @@ class Scrapes:
             # Families may overlap, and a metric must appear only once.
             columns = dict.fromkeys([each for family in families for each in queues.DETAILED.get(family, ())])
             yield render(PREFIX, rabbitmq.identity(self._source.status(), "detailed"))
-            yield queues.lines(self._managed.core, f"{PREFIX}detailed_", columns, vhosts)
+            core, prefix = self._managed.core, f"{PREFIX}detailed_"
+            yield queues.lines(core, prefix, columns, vhosts)
+            if "queue_delivery_metrics" in families:
+                yield queues.traffic(core, prefix, queues.DELIVERED, vhosts)
+            if "queue_exchange_metrics" in families:
+                yield queues.traffic(core, prefix, [queues.PUBLISHED_DETAILED], vhosts)
+            if "stream_consumer_metrics" in families:
+                yield queues.reader_lags(core, prefix, vhosts)
+            if "queue_metrics" in families:
+                yield queues.contents(core, prefix, vhosts)
             if "queue_metrics" in families:
                 samples = self._managed.stats.local.samples
                 yield deliveries.capacities(self._managed.core, samples, f"{PREFIX}detailed_", vhosts)
@@ -137,6 +152,7 @@ class Scrapes:
             return
         core, manager = self._managed.core, self._managed.links
         yield queues.lines(core, "warren_", queues.WARREN, vhosts)
+        yield books.of_queues(core, vhosts)
         for section in await streams.sections(core, vhosts):
             yield section
         yield queues.lines(core, "warren_", queues.HISTORY, vhosts, QueueMachine.history_summary)

@@ -24,7 +24,8 @@ _SUMMED: Final = (
     "rabbitmq_channel_consumers", "rabbitmq_global_consumers", "rabbitmq_global_publishers", "rabbitmq_queues",
     "rabbitmq_queue_messages", "rabbitmq_queue_messages_ready", "rabbitmq_queue_messages_unacked",
     "rabbitmq_queue_consumers", "rabbitmq_process_resident_memory_bytes", "rabbitmq_resident_memory_limit_bytes",
-    "rabbitmq_process_open_fds", "rabbitmq_process_max_fds",
+    "rabbitmq_process_open_fds", "rabbitmq_process_max_fds", "rabbitmq_queue_messages_bytes",
+    "rabbitmq_queue_messages_ready_bytes", "rabbitmq_queue_messages_unacked_bytes",
 )  # fmt: skip
 _HIGHEST: Final = (
     "warren_raft_log_bytes", "warren_replica_lag_entries", "rabbitmq_alarms_memory_used_watermark",

@@ -1,7 +1,10 @@
-"""The metrics of each queue. Only the leader of its group exports a queue, so sums over all nodes are correct."""
+"""The metrics of each queue. Sums over all nodes are correct.
+
+Only the leader of its group exports what a queue holds. Each node exports the `traffic` of its own clients.
+"""
 
 from collections.abc import Callable, Collection, Iterable
-from operator import attrgetter
+from operator import attrgetter, itemgetter
 from typing import Any, Final, NamedTuple, TypeVar
 
 from node.broker.queues.machine import QueueMachine
@@ -9,7 +12,10 @@ from node.broker.queues.ordering.summary import OrderSummary
 from node.broker.queues.replay.summary import HistorySummary
 from node.core import NodeCore
 from node.management.metrics.exposition import Column, Parts, label, series
+from node.management.stats.replicas import read_oldest_s
+from node.management.stats.streams import consumer_lag_max
 from node.management.stats.totals import led_queues
+from node.session.monitoring.counters import Traffic
 from node.system.cooperative import map_cooperatively
 
 T = TypeVar("T")
@@ -47,7 +53,37 @@ DETAILED: Final = {
     "queue_consumer_count": (CONSUMERS,),
     "queue_metrics": (CONSUMERS,),
 }
-"""The families of `/metrics/detailed`, by RabbitMQ's names."""
+"""The families of `/metrics/detailed`, by RabbitMQ's names. `Scrapes` adds those that need more than `Counts`."""
+BYTES: Final[tuple[Column[tuple[int, int, int]], ...]] = (
+    Column("queue_messages_bytes", "Bytes of the bodies of all messages that are kept.", itemgetter(0)),
+    Column("queue_messages_ready_bytes", "Bytes of the bodies of the ready messages.", itemgetter(1)),
+    Column(
+        "queue_messages_unacked_bytes", "Bytes of the bodies of the unacknowledged messages.", itemgetter(2)
+    ),
+)
+
+
+def _counter(name: str, text: str, kind: str, *, is_rare: bool = False) -> Column[Traffic]:
+    """`is_rare`: it has no series while it is 0."""
+    read = attrgetter(kind)
+    return Column(
+        f"queue_{name}_total", text, (lambda each: read(each) or None) if is_rare else read, "counter"
+    )
+
+
+PUBLISHED: Final = _counter("messages_published", "Messages routed to queues.", "publish")
+PUBLISHED_DETAILED: Final = PUBLISHED._replace(name="queue_exchange_messages_published_total")
+DELIVERED: Final = (
+    _counter("messages_delivered_ack", "Messages delivered to manual-ack consumers.", "deliver"),
+    _counter(
+        "messages_delivered", "Messages delivered to auto-ack consumers.", "deliver_no_ack", is_rare=True
+    ),
+    _counter("messages_redelivered", "Messages redelivered.", "redeliver"),
+    _counter("messages_acked", "Messages acked by consumers.", "ack"),
+    _counter("get_ack", "Messages fetched by basic.get with manual ack.", "get", is_rare=True),
+    _counter("get", "Messages fetched by basic.get with auto-ack.", "get_no_ack", is_rare=True),
+    _counter("get_empty", "Times that basic.get found no message.", "get_empty", is_rare=True),
+)
 HISTORY: Final[tuple[Column[HistorySummary], ...]] = (
     Column(
         "queue_messages_retained", "Acknowledged messages that can be replayed.", lambda each: each.messages
@@ -100,6 +136,46 @@ async def lines(
         yield part
 
 
+async def contents(core: NodeCore, prefix: str, vhosts: Collection[str] | None) -> Parts:
+    """The bytes of each queue, and since when its first ready message has waited."""
+
+    def read_head(machine: QueueMachine, uid: int) -> int | None:
+        record = core.metadata.topology.queue_by_uid(uid)
+        return None if record is None else read_oldest_s(core, machine, record.group, uid)
+
+    head = Column[int](
+        "queue_head_message_timestamp", "When the first ready message came into the queue.", int
+    )
+    async for part in lines(core, prefix, BYTES, vhosts, QueueMachine.message_bytes):
+        yield part
+    async for part in lines(core, prefix, [head], vhosts, read_head):
+        yield part
+
+
+def reader_lags(core: NodeCore, prefix: str, vhosts: Collection[str] | None) -> Parts:
+    def read(machine: QueueMachine, uid: int) -> tuple[int] | None:
+        return None if machine.stream(uid) is None else (consumer_lag_max(machine, uid),)
+
+    text = "The highest lag of an attached reader of a stream."
+    return lines(core, prefix, [Column("stream_consumer_max_offset_lag", text, itemgetter(0))], vhosts, read)
+
+
+async def traffic(
+    core: NodeCore, prefix: str, columns: Iterable[Column[Traffic]], vhosts: Collection[str] | None
+) -> Parts:
+    """The series of the queues that clients of this node have used."""
+    counters, found = core.frontend.counters, []
+    counters.collect()
+
+    def note(uid: int) -> None:
+        if uid in counters.queues and (labels := _labels(core, uid, vhosts)):
+            found.append((labels, counters.queues[uid]))
+
+    await map_cooperatively(note, list(counters.queues))
+    async for part in series(prefix, columns, found):
+        yield part
+
+
 async def rows(
     core: NodeCore, vhosts: Collection[str] | None, read: Callable[[QueueMachine, int], T | None]
 ) -> list[tuple[str, T]]:
@@ -107,9 +183,16 @@ async def rows(
     found: list[tuple[str, T]] = []
 
     def note(queue: tuple[QueueMachine, int]) -> None:
-        record = core.metadata.topology.queue_by_uid(queue[1])
-        if record is not None and (vhosts is None or record.vhost in vhosts) and (row := read(*queue)):
-            found.append((f"{label('vhost', record.vhost)},{label('queue', record.name)}", row))
+        if (row := read(*queue)) and (labels := _labels(core, queue[1], vhosts)):
+            found.append((labels, row))
 
     await map_cooperatively(note, led_queues(core))
     return found
+
+
+def _labels(core: NodeCore, uid: int, vhosts: Collection[str] | None) -> str:
+    """Empty: the queue is deleted, or in another vhost."""
+    record = core.metadata.topology.queue_by_uid(uid)
+    if record is None or (vhosts is not None and record.vhost not in vhosts):
+        return ""
+    return f"{label('vhost', record.vhost)},{label('queue', record.name)}"

@@ -5,6 +5,7 @@ Those join every series with rabbitmq_identity_info, which identifies the node.
 
 from collections import Counter
 from collections.abc import Iterator
+from operator import itemgetter
 from typing import Final
 
 import node
@@ -12,11 +13,13 @@ from cluster.types import METADATA_GROUP
 from node.core import NodeCore
 from node.management.health import own_processes
 from node.management.interfaces import HistogramMetric, Metric, NodeStatus, by_label
-from node.management.metrics.queues import RABBITMQ
+from node.management.metrics.books import dead_lettered
+from node.management.metrics.queues import BYTES, DELIVERED, PUBLISHED, RABBITMQ
 from node.management.stats.message_stats import NONE, add
-from node.management.stats.totals import Totals
+from node.management.stats.totals import Totals, led_queues
 from node.session.clients.client import Row
 from node.session.monitoring.counters import Counted
+from node.system.cooperative import map_cooperatively
 
 PREFIX: Final = "rabbitmq_"
 
@@ -92,6 +95,7 @@ def of_node(core: NodeCore, process: Row) -> Iterator[Metric | HistogramMetric]:
     """All that are not about queues or peers. `process`: its row of `/api/nodes`."""
     yield from _process(process)
     yield from _messages(core)
+    yield from dead_lettered(core.exit_counts)
     yield from _raft(core)
     yield from _clients(core)
 
@@ -103,6 +107,22 @@ def of_queues(totals: Totals, *, is_aggregated: bool) -> Iterator[Metric]:
     if is_aggregated:
         for column, total in zip(RABBITMQ, (ready, unacked, ready + unacked, consumers), strict=True):
             yield Metric.gauge(column.name, "Sum over the queues that this node leads.", total)
+
+
+async def sums(core: NodeCore) -> list[Metric]:
+    """The other sums that stand for the series of each queue. A counter keeps what deleted queues have counted."""
+    sizes = await map_cooperatively(
+        lambda queue: queue[0].message_bytes(queue[1]) or (0, 0, 0), led_queues(core)
+    )
+    vhosts = core.frontend.counters.vhosts.values()
+    metrics = [
+        Metric.gauge(each.name, each.help, sum(map(itemgetter(at), sizes))) for at, each in enumerate(BYTES)
+    ]
+    counts = [(PUBLISHED, sum([traffic.publish_out for traffic in vhosts]))]
+    counts += [(each, sum([int(each.read(traffic) or 0) for traffic in vhosts])) for each in DELIVERED]
+    return metrics + [
+        Metric.counter(each.name.removesuffix("_total"), each.help, count) for each, count in counts
+    ]
 
 
 def of_peers(status: NodeStatus) -> list[Metric]:
@@ -176,9 +196,6 @@ def _messages(core: NodeCore) -> Iterator[Metric | HistogramMetric]:
         yield Metric.counter(
             f"channel_{name}", "Total over all channels since the node started.", _count(counted, kind)
         )
-    yield Metric.counter(
-        "queue_messages_published", "Messages routed to queues.", _count(counted, "publish_out")
-    )
     churn = counters.churn.counted(now_ms)
     for name, kind in _CHURN:
         yield Metric.counter(name, "Total since the node started.", _count(churn, kind))

@@ -40,6 +40,7 @@ class ClusterTraffic:
         open: the numbers of connections and channels.
         held: ready, unacked and consumers of each exclusive queue, by uid.
         grown: the growth of those among them that have any; see `Samples.growth`.
+        losses, stats: of those among them that have lost messages; the `QueueStats` of those that were asked for.
         capacities: of those among them that have one; see `read_capacity`.
     """
 
@@ -47,6 +48,8 @@ class ClusterTraffic:
         self.open: dict[str, int] = {"connections": 0, "channels": 0}
         self.held: dict[int, tuple[int, int, int]] = {}
         self.grown: dict[int, int] = {}
+        self.losses: dict[int, Sequence[int]] = {}
+        self.stats: dict[int, Sequence[Any]] = {}
         self.capacities: dict[int, float] = {}
         self._latencies: dict[int, list[Sequence[int]]] = {}  # by uid, of each node that has any
         self._counted: dict[tuple[str, Any], list[Counted]] = {}  # by each node that has counted something
@@ -57,6 +60,10 @@ class ClusterTraffic:
                 self.open[name] += value
             elif kind == "held":
                 self.held[name] = value
+            elif kind == "losses":
+                self.losses[name] = value
+            elif kind == "stats":
+                self.stats[name] = value
             elif kind == "grown":
                 self.grown[name] = value
             elif kind == "capacity":

@@ -305,9 +305,17 @@ class LocalStats:
             recent = timed[uid].recent(frontend.context.stopwatch.now_ms()) if uid in timed else None
             yield recent and ["latencies", uid, recent]
         # The other nodes know of the exclusive queues of this one, but not what is in them.
-        machine = self.core.queues[transient_group_of(self.core.node_id)]
+        group, wanted = transient_group_of(self.core.node_id), set(query.queues or ())
+        machine, cluster_ms = self.core.queues[group], self.core.cluster_ms()
         for uid in list(machine.queue_uids()):
             yield ["held", uid, machine.counts(uid)]
+            if losses := machine.losses(uid, cluster_ms):
+                yield ["losses", uid, losses]
+            if query.queues is None or uid in wanted:
+                found = replicas.read_queue_stats(
+                    self.core, self.samples, machine, group, uid, has_books=True
+                )
+                yield ["stats", uid, found]
             if (capacity := read_capacity(self.samples, machine, uid)) is not None:
                 yield ["capacity", uid, capacity]
             if growth := replicas.read_growth(self.samples, machine, uid, "exclusive queue"):

@@ -42,9 +42,11 @@ class QueueReader:
         self._core = core = stats.local.core
         self._machines = dict(core.queues)  # a replica may leave during the request
         self._loaded: dict[int, QueueStats] = {}
+        self._has_books = False
         self.unreachable: set[int] = set()
 
-    async def load(self, records: Iterable[QueueRecord]) -> None:
+    async def load(self, records: Iterable[QueueRecord], *, has_books: bool = False) -> None:
+        self._has_books = has_books
         remote = self._core.host.handles.keys() - self._machines.keys() - {0}
         if remote:
             records = await filter_cooperatively(lambda record: record.group in remote, records)
@@ -57,7 +59,7 @@ class QueueReader:
             uids.setdefault(record.group, []).append(record.uid)
         rows, unreachable = await self._stats.query_shards(
             uids.keys() - self.unreachable,
-            lambda gids: ShardQueues(gids, {str(gid): uids[gid] for gid in gids}),
+            lambda gids: ShardQueues(gids, {str(gid): uids[gid] for gid in gids}, self._has_books),
         )
         self.unreachable.update(unreachable)
         for uid, *values in rows:
@@ -73,7 +75,11 @@ class QueueReader:
     def queue_stats(self, record: QueueRecord) -> QueueStats | None:
         group, uid = record.group, record.uid
         if (machine := self._machines.get(group)) is not None:
-            found = read_queue_stats(self._core, self._stats.local.samples, machine, group, uid)
+            found = read_queue_stats(
+                self._core, self._stats.local.samples, machine, group, uid, has_books=self._has_books
+            )
+        elif uid in self.traffic.stats:
+            found = read_row(QueueStats, self.traffic.stats[uid])
         elif owner_of(group):
             found = QueueStats(
                 *self.traffic.held.get(uid, (0, 0, 0)),
@@ -114,6 +120,16 @@ class QueueReader:
             return read_growth(self._stats.local.samples, machine, record.uid)
         return self._loaded.get(record.uid, IDLE).growth
 
+    def losses(self, record: QueueRecord) -> Sequence[int]:
+        """See `losses_of`. 0 if it is out of reach."""
+        if (machine := self._machines.get(record.group)) is not None:
+            found: Sequence[int] | None = machine.losses(record.uid, self._core.cluster_ms())
+        elif owner_of(record.group):
+            found = self.traffic.losses.get(record.uid)
+        else:
+            found = self._loaded.get(record.uid, IDLE).losses
+        return found or (0, 0)
+
     def sole_consumer(self, record: QueueRecord) -> tuple[int, int] | None:
         machine = self._machines.get(record.group)
         if machine is not None:
@@ -123,11 +139,15 @@ class QueueReader:
 
 
 async def read_queues(
-    stats: ClusterStats, records: Iterable[QueueRecord], traffic: ClusterTraffic | None = None
+    stats: ClusterStats,
+    records: Iterable[QueueRecord],
+    traffic: ClusterTraffic | None = None,
+    *,
+    has_books: bool = False,
 ) -> QueueReader:
     """A reader that has loaded these queues."""
     reader = QueueReader(stats, traffic)
-    await reader.load(records)
+    await reader.load(records, has_books=has_books)
     return reader
 
 
@@ -145,6 +165,7 @@ class Lengths(NamedTuple):
     ready_rate: float = 0.0
     unacked_rate: float = 0.0
     in_streams: int = 0
+    lost_recently: int = 0
 
 
 def add_lengths(parts: Iterable[Lengths]) -> Lengths:

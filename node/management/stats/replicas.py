@@ -21,7 +21,7 @@ class QueueStats(NamedTuple):
     """What only a replica knows of a queue.
 
     Args:
-        size_bytes: None: the queue does not count them.
+        size_bytes: None: they are not known. Older releases do not tell its parts `ready_bytes` and `unacked_bytes`.
         oldest_s: enqueue time of the oldest ready message, in Unix seconds.
         pause: who has paused the queue, and when.
         ready_rate, unacked_rate: how fast these numbers change.
@@ -31,6 +31,8 @@ class QueueStats(NamedTuple):
         retained: see `HistorySummary`.
         order: see `OrderSummary`.
         capacity: see `read_capacity`.
+        losses: see `losses_of`.
+        books: see `BooksSummary`. They are read only for the queues that are shown.
     """
 
     ready: int = 0
@@ -49,20 +51,25 @@ class QueueStats(NamedTuple):
     retained: Sequence[Any] | None = None
     order: Sequence[Any] | None = None
     capacity: float | None = None
+    ready_bytes: int | None = None
+    unacked_bytes: int | None = None
+    losses: Sequence[int] | None = None
+    books: Sequence[Any] | None = None
 
 
-IDLE: Final = QueueStats()
+IDLE: Final = QueueStats(ready_bytes=0, unacked_bytes=0)
 """Most queues of a large cluster are like this, so it is not sent."""
 
 
 def read_queue_stats(
-    core: NodeCore, samples: Samples, machine: QueueMachine, group: int, uid: int
+    core: NodeCore, samples: Samples, machine: QueueMachine, group: int, uid: int, *, has_books: bool
 ) -> QueueStats:
     pause = machine.pause(uid)
+    size_bytes, ready_bytes, unacked_bytes = machine.message_bytes(uid) or (None, None, None)
     return QueueStats(
         *machine.counts(uid),
         *machine.waiting(uid),
-        machine.message_bytes(uid),
+        size_bytes,
         read_oldest_s(core, machine, group, uid),
         None if pause is None else (pause.by.decode(errors="replace"), pause.ts),
         *length_rates(samples.rates(("replicated queue", uid))),
@@ -72,6 +79,10 @@ def read_queue_stats(
         machine.history_summary(uid),
         machine.order(uid),
         read_capacity(samples, machine, uid),
+        ready_bytes=ready_bytes,
+        unacked_bytes=unacked_bytes,
+        losses=machine.losses(uid, core.cluster_ms()),
+        books=machine.books(uid) if has_books else None,
     )
 
 
@@ -93,6 +104,7 @@ class ShardQueues(ShardQuery, about="queues"):
     """The uid and `QueueStats` of those queues that are not idle. `uids`: by shard, whose id JSON wants as text."""
 
     uids: Mapping[str, Sequence[int]]
+    has_books: bool = False
 
 
 class ShardVhosts(ShardQuery, about="vhosts"):
@@ -144,7 +156,9 @@ class _Replicas:
     def queues(self, query: ShardQueues) -> Iterator[Any]:
         for gid, machine in self.machines.items():
             for uid in query.uids[str(gid)]:
-                queue_stats = read_queue_stats(self._core, self._samples, machine, gid, uid)
+                queue_stats = read_queue_stats(
+                    self._core, self._samples, machine, gid, uid, has_books=query.has_books
+                )
                 yield None if queue_stats == IDLE else (uid, *queue_stats)
 
     def readers(self, query: ShardReaders) -> Iterator[Any]:
@@ -167,22 +181,24 @@ class _Replicas:
         Only the queues with the `wanted` uids count, and the rates go with the first range. A uid stands for the vhost
         of a queue that this node's metadata does not have yet.
         """
-        machine, metadata = self.machines[gid], self._core.metadata
+        machine, metadata, now_ms = self.machines[gid], self._core.metadata, self._core.cluster_ms()
         totals: dict[str | int, list[int]] = {}
         uids = list(machine.queue_uids())
         for start in range(0, len(uids), SCAN_BATCH):
             for uid in filter(wanted.__contains__, uids[start : start + SCAN_BATCH]):
                 ready, unacked, consumers = machine.counts(uid)
-                if ready or unacked or consumers:
+                _, lost = machine.losses(uid, now_ms) or (0, 0)
+                if ready or unacked or consumers or lost:
                     record = metadata.topology.queue_by_uid(uid)
-                    total = totals.setdefault(uid if record is None else record.vhost, [0, 0, 0, 0])
+                    total = totals.setdefault(uid if record is None else record.vhost, [0] * 5)
                     total[0 if machine.stream(uid) is None else 3] += ready
                     total[1:3] = total[1] + unacked, total[2] + consumers
+                    total[4] += lost
             yield None
         for vhost in dict.fromkeys([*totals, *metadata.vhosts.names()]):
             rates = {} if wanted.start else self._samples.rates(("shard vhost", (gid, vhost)))
-            *counts, in_streams = totals.get(vhost, (0, 0, 0, 0))
-            values = (*counts, *length_rates(rates), in_streams)
+            *counts, in_streams, lost = totals.get(vhost, [0] * 5)
+            values = (*counts, *length_rates(rates), in_streams, lost)
             yield (gid, vhost, *values) if any(values) else None
 
     def changes(self, query: ShardSamples) -> Iterator[Any]:

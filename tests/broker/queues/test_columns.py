@@ -108,7 +108,8 @@ class Numbered(Driver):
             [[(number, run[-1]) for run in runs for number in run[:-1]] for runs in waiting],
             sorted(number for _, dead in self.machine.dead_letters(Q) for number in self._each(dead.run[:4])),
             self.machine.counts(Q),
-            self.machine.stored_bytes(Q),
+            self.machine.stored_bytes(Q)
+            * self.machine._queues[Q].counts_bytes,  # else by the mean of a command
         )
 
     def _each(self, run: tuple[int, ...]) -> Iterator[int]:

@@ -39,7 +39,7 @@ def test_live_entry_never_counts_as_dead_and_each_dead_one_is_reported(
             case 0:
                 counts.release(queue, [runs.pop()])
             case 1:
-                counts.release_block(queue, packed.pack([runs.pop() for _ in runs[:3]]))
+                counts.release_block(packed.pack([runs.pop() for _ in runs[:3]]))
             case 2:  # a stream's reader
                 runs.append(runs[0])
                 counts.recent[runs[0][LOG_INDEX]] += runs[0][COUNT]
@@ -68,7 +68,7 @@ def test_restore_and_release_cost_a_few_lines_a_block() -> None:
     with counted() as work:
         counts = EntryRefCounts([queue])
         for block in queue.blocks():
-            counts.release_block(queue, block)
+            counts.release_block(block)
         LiveSnapshot(counts)
     assert work.lines < 2_000
 

@@ -410,7 +410,7 @@ def test_replay_serves_basic_get_unless_paused():
 
 def test_backfill_gives_retained_messages_sizes_and_no_expiry():
     scene = Scene().handle(7, apart_ms=1000)
-    assert scene.machine.message_bytes(UID) is None
+    assert scene.machine.message_bytes(UID) == (28, 0, 0)
     scene.change(x_retain_acked="1h", x_max_length_bytes=1 << 62, x_message_ttl=1)
     assert scene.machine.stored_bytes(UID) == 28
     scene.attach()

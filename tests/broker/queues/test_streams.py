@@ -188,7 +188,7 @@ def test_the_size_limit_bounds_the_headers_too(bytes_max, kept, delay_ms, monkey
         for command in scene.merges():
             scene.do(command)
     assert (scene.stream.history.count, scene.stream.history.head_bytes) == (kept, 100 * kept)
-    assert scene.machine.message_bytes(UID) == 0
+    assert scene.machine.message_bytes(UID) == (0, 0, 0)
 
 
 def test_an_upgrade_drops_nothing_for_the_headers_of_older_messages(monkeypatch):

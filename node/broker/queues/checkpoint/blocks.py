@@ -85,8 +85,9 @@ def restore(queue: Queue) -> None:
                 queue.stored_bytes += packed.size_of(remainder.as_block())
                 queue.is_timed = True
             elif section == DEAD_LETTER_BLOCK:
-                queue.outbox.add_block(number, checked(block, dead_letter_outbox.FIELDS))
-                queue.stored_bytes += packed.size_of(block)
+                size_bytes = packed.size_of(checked(block, dead_letter_outbox.FIELDS))
+                queue.outbox.add_block(number, block, size_bytes)
+                queue.stored_bytes += size_bytes
     queue.kind.restore_blocks(queue)
 
 
@@ -102,8 +103,8 @@ def put_ready(queue: Queue, priority: int, number: int, block: bytes) -> None:
 
 
 def count_ready(queue: Queue, block: bytes) -> None:
-    size_bytes = packed.size_of(block)
-    queue.ready_count += packed.message_count(block)
+    count, size_bytes = packed.weigh(block)
+    queue.ready_count += count
     queue.ready_bytes += size_bytes
     queue.stored_bytes += size_bytes
     queue.is_timed = queue.is_timed or packed.expiries(block)[1] > 0

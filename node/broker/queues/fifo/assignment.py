@@ -15,7 +15,7 @@ from node.broker.queues.read_ahead import EXPIRY_MS_MIN, may_read_ahead
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, FAILURES, PLAIN, PRIORITY, TRAITS, Run, first_part
+from node.broker.queues.state.runs import COUNT, FAILURES, PRIORITY, TRAITS, Run, first_part
 
 Assigned = Callable[[Consumer, Run, int, int], None]
 """Called for each assignment with: the consumer, the run, its first delivery id, and the number of failed deliveries
@@ -37,6 +37,7 @@ def assign(
     slice_count = 0
     with_credit, with_read_ahead_credit = queue.consumers.with_credit, queue.consumers.with_read_ahead_credit
     counts_attempts = queue.settings.counts_attempts
+    is_cut_by_size = queue.counts_bytes or not queue.books.since_ms
     while queue.ready_count and slice_count < slices_max:
         is_read_ahead = not with_credit
         if is_read_ahead and not (allow_read_ahead and with_read_ahead_credit and may_read_ahead(queue, now)):
@@ -48,7 +49,8 @@ def assign(
         run = lane.next_run()
         assert run is not None
         left = run_count = run[COUNT]
-        if run[TRAITS] != PLAIN and by_stretch and not lane.returned:
+        rank, expires_at, size = run[TRAITS]
+        if (rank or expires_at or (size and is_cut_by_size)) and by_stretch and not lane.returned:
             left = _stretch_count(lane, rotation, now, is_read_ahead=is_read_ahead)
         is_stretch, share = left > run_count, -(-left // len(rotation))
         while left and rotation:
@@ -97,7 +99,7 @@ def hand_over(queue: Queue, run: Run, now: int, assigned: Assigned) -> bool:
     credit = consumer.window - consumer.unacked
     if count > credit or (count > 1 and len(rotation) > 1):
         return False
-    lane = queue.base if run[TRAITS] is PLAIN else queue.lane(run[TRAITS][PRIORITY])
+    lane = queue.lane(run[TRAITS][PRIORITY]) if run[TRAITS][PRIORITY] else queue.base
     lane.head += 1
     lane.is_head_taken = True
     queue.unacked_count += count

@@ -8,7 +8,7 @@ from node.broker.queues.commands.special_ids import LINKED
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.admission import is_linked
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, Run, first_part, last_part
+from node.broker.queues.state.runs import COUNT, SIZE, TRAITS, Run, first_part, last_part
 from node.broker.queues.state.sequence_window import SequenceWindow
 
 SEQUENCES_MAX: Final = 4_096
@@ -31,6 +31,7 @@ def admit_numbered(  # noqa: PLR0917 - as `admit`
             part = first_part(last_part(run, first - base), last - first + 1)
             live[meta.index] = live.get(meta.index, 0) + part[COUNT]
             queue.books.received += part[COUNT]
+            queue.stored_bytes += part[COUNT] * part[TRAITS][SIZE]
             if engine.witness.marked:
                 engine.witness.arrived(queue.uid, part, is_followed=queue.kind.HAS_COMPETING_CONSUMERS)
             overflow = queue.kind.admit(queue, part, options, sizes, engine, data)

@@ -5,11 +5,12 @@ from node.broker.effects import Overflowed, Rejection
 from node.broker.queues.commands import IF_CONSUMED, MalformedCommand, Range
 from node.broker.queues.commands.framing import HEAD
 from node.broker.queues.commands.publishing import (
+    ENQUEUE,
     KIND_ENQUEUE,
-    body_sizes,
+    OPTIONS_LENGTH,
+    UID_BYTES,
     decode_enqueue,
     decode_enqueue_with,
-    enqueue_layout,
 )
 from node.broker.queues.commands.special_ids import UNWARNED
 from node.broker.queues.commands.tracing import decode_trace
@@ -19,6 +20,7 @@ from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import PLAIN
 from node.broker.queues.state.sequence_window import merge_ranges
 from node.broker.version import Behaviour
+from node.message import codec
 
 
 def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:  # noqa: C901 - the hot path
@@ -41,16 +43,24 @@ def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
     if missing and options is not None and engine.version >= Behaviour.RELEASE_0_5:
         uids = _without_unconsumed(engine, uids)
         queues, missing, sizes = _find_queues(engine, uids, data, command_offset)
-    run = (index, command_offset, 0, count, 0, 0, PLAIN)
+    size_bytes = 0
+    if sizes and engine.version >= Behaviour.RELEASE_1_0:
+        size_bytes = sizes[0] if count == 1 else sum(sizes)
     rejected: list[Range] = []
     for queue in queues:
         engine.enqueued += count
         engine.dirty.touched[queue.uid] = None
+        books, size = queue.books, 0
+        if not queue.counts_bytes:
+            shared = size_bytes + (books.odd_bytes if queue.ready_count or queue.stored_bytes else 0)
+            size, books.odd_bytes = shared // count, shared % count
+        run = (index, command_offset, 0, count, 0, 0, (0, 0, size) if size else PLAIN)
         if options is not None and options.source_uid:
             rejected += admit_numbered(queue, run, options, sizes, meta, engine, data)
             continue
         live[index] = live.get(index, 0) + count
-        queue.books.received += count
+        books.received += count
+        queue.stored_bytes += count * size
         if engine.witness.marked:
             engine.witness.arrived(queue.uid, run, is_followed=queue.kind.HAS_COMPETING_CONSUMERS)
         if options is not None or not queue.skips_admission:
@@ -82,19 +92,27 @@ def trace(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None
 def _find_queues(
     engine: Engine, uids: tuple[int, ...], data: bytes, command_offset: int
 ) -> tuple[list[Queue], int, list[int]]:
-    """The queues of a command, how many are missing, and the bytes of each body if a queue counts them."""
+    """The queues of a command, how many are missing, and the bytes of each body if a queue needs them."""
     queues: list[Queue] = []
-    sizes: list[int] = []
-    missing = 0
+    missing, counts_bytes = 0, engine.version >= Behaviour.RELEASE_1_0
     for uid in uids:
         if uid in engine.queues:
             queue = engine.queues[uid]
             queues.append(queue)
-            if queue.counts_bytes and not sizes:
-                sizes = body_sizes(data, *enqueue_layout(data, command_offset))
+            counts_bytes = counts_bytes or queue.counts_bytes
         else:
             missing += 1
-    return queues, missing, sizes
+    if not (queues and counts_bytes):
+        return queues, missing, []
+    # As `body_sizes` with `enqueue_layout`, in a third of their calls: the command is decoded already.
+    kind, _, _, count, targets = ENQUEUE.unpack_from(data, command_offset)
+    records = command_offset + ENQUEUE.size + UID_BYTES * targets
+    if kind != KIND_ENQUEUE:
+        records += OPTIONS_LENGTH.size + OPTIONS_LENGTH.unpack_from(data, records)[0]
+    try:
+        return queues, missing, codec.body_sizes(data, records, count)
+    except ValueError as error:
+        raise MalformedCommand from error
 
 
 def _without_unconsumed(engine: Engine, uids: tuple[int, ...]) -> tuple[int, ...]:

@@ -83,6 +83,8 @@ def change(queue: Queue, revision: int, config: QueueConfig, meta: Meta) -> None
         queue.ready_count or queue.unacked_count or queue.delayed.count or queue.kind.keeps_messages
     )
     counts_bytes_now = settings.counts_bytes and not before.counts_bytes
+    if counts_bytes_now:
+        queue.books.odd_bytes = 0
     if settings.order_by != before.order_by:
         rekey(queue, has_messages=bool(has_messages))
     has_new_keys = settings.order_by not in ("", before.order_by)

@@ -59,7 +59,7 @@ class ReplayableKind(Kind[Queue, Engine]):
     def _enforce_bytes(self, queue: Queue) -> None:
         """The limit does not wait for a replay, which loses messages. Or a tenant could hold it off."""
         history, bytes_max = self.history, queue.settings.history_bytes_max
-        if history is not None and 0 <= bytes_max < history.acked_bytes:
+        if history is not None and 0 <= bytes_max < history.acked_bytes and not queue.awaits_sizes:
             self.truncate(queue, history, history.position_behind(history.acked_bytes - bytes_max, ACKED))
 
     # --- time: the messages of a running replay stay whatever their age ---

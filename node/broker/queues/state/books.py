@@ -50,15 +50,24 @@ class Exit(IntEnum):
 
 SENT: Final = 64
 """Added to an `Exit`, it is the account of the messages that went into the outbox for that reason."""
-DEATHS: Final = (Exit.REJECTED, Exit.EXPIRED, Exit.MAXLEN, Exit.DELIVERY_LIMIT, Exit.REFUSED)
-"""The reasons for which a dead letter exchange takes messages."""
-LOSSES: Final[frozenset[int]] = frozenset([*DEATHS, *[each for each in Exit if each > Exit.FORWARDED]])
+TO_OUTBOX: Final = frozenset([each + SENT for each in Exit if each < Exit.FORWARDED])
+FROM_QUEUE: Final = TO_OUTBOX.union([each for each in Exit if each < Exit.FORWARDED])
+FROM_OUTBOX: Final[frozenset[int]] = frozenset([each for each in Exit if each >= Exit.FORWARDED])
+LOSSES: Final = (FROM_OUTBOX - {Exit.FORWARDED}).union(
+    [Exit.REJECTED, Exit.EXPIRED, Exit.MAXLEN, Exit.DELIVERY_LIMIT, Exit.REFUSED]
+)
 """The accounts of messages that are gone although no consumer has finished them, and nobody has removed them."""
 RECENT_MS: Final = 300_000
 """A loss is recent in its own period of this length, and in the next."""
 
-_HEAD: Final = struct.Struct(">8QB")
+_NAMES: Final = {each.value: each.name.lower() for each in Exit}
+_HEAD: Final = struct.Struct(">9QB")
 _ACCOUNT: Final = struct.Struct(">BQ")
+
+
+def name_of(account: int) -> str:
+    """The public name of its reason."""
+    return _NAMES[account % SENT]
 
 
 @dataclass(slots=True)
@@ -71,6 +80,7 @@ class Books:
         received: also the messages that the queue did not take.
         replayed: acknowledged messages that came back from the history.
         lost_now, lost_before: the losses in the period of `last_lost_ms`, and in the one before it.
+        odd_bytes: what the mean size of the last command's messages has left over. The next command gets them.
         left: by account: an `Exit`, perhaps with `SENT`. No count is 0.
     """
 
@@ -82,6 +92,7 @@ class Books:
     last_lost_ms: int = 0
     lost_now: int = 0
     lost_before: int = 0
+    odd_bytes: int = 0
     left: defaultdict[int, int] = field(default_factory=lambda: defaultdict(int))
 
     def note_loss(self, count: int, now: int) -> None:
@@ -97,7 +108,7 @@ class Books:
     def encode(self) -> bytes:
         head = _HEAD.pack(
             self.since_ms, self.opening, self.opening_outbox, self.received, self.replayed, self.last_lost_ms,
-            self.lost_now, self.lost_before, len(self.left),
+            self.lost_now, self.lost_before, self.odd_bytes, len(self.left),
         )  # fmt: skip
         return head + b"".join(starmap(_ACCOUNT.pack, sorted(self.left.items())))
 

@@ -12,6 +12,7 @@ A block has at least one record.
 import struct
 from collections.abc import Mapping, Sequence
 from functools import cache, lru_cache
+from operator import mul
 from typing import NamedTuple
 
 _HEAD = struct.Struct(">IB")
@@ -100,6 +101,16 @@ def total(block: bytes, field: int) -> int:
     count, low, high = _summary_layout(block[4], field).unpack_from(block)
     result: int = low * count
     return result + sum(_distances(block, field)[1]) if low < high else result
+
+
+def weighted_total(block: bytes, field: int, factor: int) -> tuple[int, int]:
+    """Return the sum of a column, and the sum of its products with the column `factor`."""
+    count, low, high = _summary_layout(block[4], field).unpack_from(block)
+    distances = _distances(block, field)[1] if low < high else ()
+    result = low * count + sum(distances)
+    factor_low, factors = _distances(block, factor)
+    spread = low * sum(factors) + sum(map(mul, distances, factors)) if factors else 0
+    return result, factor_low * result + spread
 
 
 def positions_within(block: bytes, field: int, first: int, last: int) -> Sequence[int]:

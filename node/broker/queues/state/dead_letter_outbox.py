@@ -13,7 +13,7 @@ from operator import itemgetter
 from typing import Final, NamedTuple
 
 from node.broker.queues.state import columns, packed
-from node.broker.queues.state.runs import COUNT, Run, first_part, last_part
+from node.broker.queues.state.runs import COUNT, SIZE, TRAITS, Run, first_part, last_part
 
 BLOCK_DEAD_LETTERS = 256
 """Runs of dead letters in one block."""
@@ -53,13 +53,14 @@ Numbered = tuple[int, DeadLetter]
 class DeadLetterOutbox:
     """Invariant: `_front`, `blocks` and `_tail`, in this order, number messages without gaps up to `next_number`.
 
-    `run_count` counts their runs. Each of `blocks` stands with the number of its first message.
+    `run_count` counts their runs, `size_bytes` their bodies.
+    Each of `blocks` stands with the number of its first message.
     """
 
-    __slots__ = ("_front", "_tail", "blocks", "next_number", "run_count")
+    __slots__ = ("_front", "_tail", "blocks", "next_number", "run_count", "size_bytes")
 
     def __init__(self) -> None:
-        self.run_count = 0
+        self.run_count = self.size_bytes = 0
         self.next_number = 1
         self._front: list[Numbered] = []  # last first, so that the next is popped from the end
         self.blocks: deque[tuple[int, bytes]] = deque()
@@ -93,22 +94,24 @@ class DeadLetterOutbox:
         self.next_number += dead_letter.run[COUNT]
         return first
 
-    def append_block(self, block: bytes, count: int, reason: DeathReason, ts: int) -> None:
+    def append_block(self, block: bytes, count: int, size_bytes: int, reason: DeathReason, ts: int) -> None:
         """Add packed runs of `count` messages as dead letters for the dead letter exchange, without unpacking them."""
-        self.add_block(self.next_number, columns.extended(block, (reason, ts, 0)))
+        self.add_block(self.next_number, columns.extended(block, (reason, ts, 0)), size_bytes)
         self.next_number += count
 
     def add(self, first: int, dead_letter: DeadLetter) -> None:
         """Append dead letters that already have their numbers."""
         self.run_count += 1
+        self.size_bytes += dead_letter.run[COUNT] * dead_letter.run[TRAITS][SIZE]
         self._tail.append((first, dead_letter))
         if len(self._tail) >= BLOCK_DEAD_LETTERS:
             self._pack_tail()
 
-    def add_block(self, first: int, block: bytes) -> None:
+    def add_block(self, first: int, block: bytes, size_bytes: int) -> None:
         """Like `add`, for a packed block."""
         self._pack_tail()
         self.run_count += columns.length(block)
+        self.size_bytes += size_bytes
         self.blocks.append((first, block))
 
     def peek(self) -> Numbered:
@@ -124,11 +127,14 @@ class DeadLetterOutbox:
     def take(self, limit: int) -> Run:
         """Remove the first run, or its first `limit` (>= 1) messages. Returns their run."""
         first, dead_letter = self.peek()
+        size = dead_letter.run[TRAITS][SIZE]
         if limit < dead_letter.run[COUNT]:
+            self.size_bytes -= limit * size
             self._front[-1] = (first + limit, dead_letter._replace(run=last_part(dead_letter.run, limit)))
             return first_part(dead_letter.run, limit)
         self._front.pop()
         self.run_count -= 1
+        self.size_bytes -= dead_letter.run[COUNT] * size
         return dead_letter.run
 
     def take_untargeted_block(self) -> bytes | None:
@@ -137,6 +143,7 @@ class DeadLetterOutbox:
             return None
         _, block = self.blocks.popleft()
         self.run_count -= columns.length(block)
+        self.size_bytes -= packed.size_of(block)
         return block
 
     def pack(self) -> None:

@@ -13,7 +13,7 @@ from heapq import heapify, heappop, heappush, heapreplace
 from typing import Final, NamedTuple
 
 from node.broker.queues.state import columns, packed
-from node.broker.queues.state.runs import COUNT, LOG_INDEX, RETURNS, Run
+from node.broker.queues.state.runs import COUNT, LOG_INDEX, RETURNS, SIZE, TRAITS, Run, size_of
 
 Item = tuple[int, Run]
 """When a run is due, in ms since the epoch, and the run."""
@@ -56,15 +56,15 @@ class DelayedRuns:
     """Invariant: each run is in `fresh` or in one block, and `_heads` has the first remaining run of each block.
 
     Attributes:
-        count: messages.
+        count, size_bytes: messages, and the bytes of their bodies.
         fresh: a heap of the runs that are not packed yet.
         blocks: by ascending numbers.
     """
 
-    __slots__ = ("_heads", "_next_number", "blocks", "count", "fresh")
+    __slots__ = ("_heads", "_next_number", "blocks", "count", "fresh", "size_bytes")
 
     def __init__(self) -> None:
-        self.count = 0
+        self.count = self.size_bytes = 0
         self.fresh: list[Item] = []
         self.blocks: dict[int, Remainder] = {}
         self._heads: list[tuple[Item, int]] = []  # a heap of (first run, block number)
@@ -85,13 +85,16 @@ class DelayedRuns:
 
     def add(self, due: int, run: Run) -> None:
         self.count += run[COUNT]
+        self.size_bytes += run[COUNT] * run[TRAITS][SIZE]
         heappush(self.fresh, (due, run))
         if len(self.fresh) >= BLOCK_RUNS:
             self.pack()
 
     def restore(self, number: int, remainder: Remainder) -> None:
         """Add a block that was saved. Numbers must come in ascending order."""
-        self.count += packed.message_count(remainder.as_block())
+        count, size_bytes = packed.weigh(remainder.as_block())
+        self.count += count
+        self.size_bytes += size_bytes
         self._next_number = number
         self._add_block(remainder)
 
@@ -125,6 +128,7 @@ class DelayedRuns:
             item = self._take_head() if heads and heads[0][0][0] <= now else None
         if item is not None:
             self.count -= item[1][COUNT]
+            self.size_bytes -= item[1][COUNT] * item[1][TRAITS][SIZE]
         return item
 
     def take_of(
@@ -164,6 +168,7 @@ class DelayedRuns:
         self._heads = [(item, number) for number, item in heads.items()]
         heapify(self._heads)
         self.count -= sum([run[COUNT] for _, run in matches])
+        self.size_bytes -= size_of([run for _, run in matches])
         return matches
 
     def _add_block(self, remainder: Remainder) -> None:

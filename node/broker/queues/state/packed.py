@@ -10,7 +10,6 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
-from operator import mul
 from typing import Final
 
 from node.broker.queues.state import columns
@@ -32,8 +31,8 @@ def unpack(block: bytes) -> list[Run]:
     if columns.length(block) == 1:
         return [first_run(block)]
     fields = columns.decode(block, FIELDS)
-    traits = [PLAIN if one == PLAIN else one for one in zip(*fields[TRAITS:], strict=True)]
-    return list(zip(*fields[:TRAITS], traits, strict=True))
+    traits, shared = list(zip(*fields[TRAITS:], strict=True)), {PLAIN: PLAIN}
+    return list(zip(*fields[:TRAITS], map(shared.setdefault, traits, traits), strict=True))
 
 
 def run_of(values: Sequence[int]) -> Run:
@@ -63,16 +62,15 @@ def message_count(block: bytes) -> int:
     return columns.total(block, COUNT)
 
 
-@lru_cache(maxsize=1)  # a limit weighs a block, and then takes it
 def size_of(block: bytes) -> int:
     """Return the bytes of all bodies, as far as they were counted."""
-    low, high = columns.bounds(block, COUNT)
-    if low == high:
-        return low * columns.total(block, TRAITS + SIZE)
-    low, high = columns.bounds(block, TRAITS + SIZE)
-    if low == high:
-        return low and low * message_count(block)
-    return sum(map(mul, columns.column(block, COUNT), columns.column(block, TRAITS + SIZE)))
+    return weigh(block)[1]
+
+
+@lru_cache(maxsize=1)  # a limit weighs a block, and then takes it
+def weigh(block: bytes) -> tuple[int, int]:
+    """Return its `message_count` and its `size_of`."""
+    return columns.weighted_total(block, COUNT, TRAITS + SIZE)
 
 
 def expiries(block: bytes) -> tuple[int, int]:

@@ -29,7 +29,6 @@ from node.broker.queues.state.runs import (
     LOG_INDEX,
     NO_ENTRY,
     OFFSET,
-    PLAIN,
     PRIORITY,
     PRIORITY_MASK,
     RANKED,
@@ -77,7 +76,7 @@ class Queue:
     in_order: list[Lane] = field(default_factory=list)  # all lanes, highest priority first
     fronts: Sequence[Lane | ParkedRuns] = ()  # all places of ready messages: `in_order`, and the parked ones
     ready_count: int = 0  # messages in all of them
-    ready_bytes: int = 0  # bytes of their bodies; 0 if the queue does not count bytes
+    ready_bytes: int = 0  # bytes of their bodies; see `Traits`
     stored_bytes: int = 0  # bytes of all bodies that the queue still needs, as far as it has counted them
     unacked_count: int = 0
     consumers: ConsumerSet = field(default_factory=ConsumerSet)
@@ -166,6 +165,11 @@ class Queue:
         self.book(reason, sum(map(count_of, runs)), runs)
         self.gone += runs
 
+    def drop_blocks(self, blocks: Sequence[bytes], size_bytes: int) -> None:
+        """Dispose of blocks that were booked. The caller knows their bytes, and to weigh thousands would take long."""
+        self.gone_blocks += blocks
+        self.stored_bytes -= size_bytes
+
     def book_deletion(self) -> None:
         """Call this when the queue ends with all that it has."""
         runs, blocks = self._queued_runs(), list(self._queued_blocks())
@@ -197,20 +201,17 @@ class Queue:
 
     def put(self, run: Run) -> None:
         """Append a new run to the lane of its priority."""
-        traits = run[TRAITS]
+        priority, _, size = run[TRAITS]
         self.ready_count += run[COUNT]
-        if traits is PLAIN:
-            self.base.tail.append(run)
-        else:
-            self.lane(traits[PRIORITY] & PRIORITY_MASK).tail.append(run)
-            self.ready_bytes += run[COUNT] * traits[SIZE]
+        self.ready_bytes += run[COUNT] * size
+        (self.lane(priority & PRIORITY_MASK) if priority else self.base).tail.append(run)
 
     def put_all(self, runs: list[Run]) -> None:
-        """Append new runs of one priority, at least one."""
+        """Append new runs of one command, at least one."""
         self.lane(runs[0][TRAITS][PRIORITY] & PRIORITY_MASK).tail.extend(runs)
-        self.ready_count += sum(map(count_of, runs))
-        if self.counts_bytes:
-            self.ready_bytes += size_of(runs)
+        count = sum(map(count_of, runs))
+        self.ready_count += count
+        self.ready_bytes += size_of(runs) if self.counts_bytes else count * runs[0][TRAITS][SIZE]
 
     def pack_backlog(self) -> None:
         """Pack the lanes that have many loose runs, without waiting for a checkpoint."""
@@ -252,7 +253,7 @@ class Queue:
         blocks = [block for lane in self.fronts for block in lane.blocks()]
         self.book(Exit.PURGED, self.ready_count, runs, blocks)
         self.gone += runs
-        self.gone_blocks += blocks
+        self.drop_blocks(blocks, self.ready_bytes - size_of(runs))
         for lane in self.fronts:
             lane.clear()
         self.ready_count = self.ready_bytes = 0
@@ -444,6 +445,14 @@ class Queue:
                 lane = self._oldest_front()
             while lane.is_empty:
                 lane = next(lanes)
+            if (
+                excess_bytes > 0
+                and self.awaits_sizes
+                and self.backfill_pending[0] <= lane.first_index <= self.backfill_pending[1]
+            ):
+                if excess <= 0:
+                    break
+                excess_bytes = 0
             block = lane.next_block() if lane.packed else None
             if block is not None and (
                 excess >= packed.message_count(block) or excess_bytes > packed.size_of(block)
@@ -459,6 +468,11 @@ class Queue:
             dropped.append(self.take_from(lane, excess))
         if dropped:
             self.dead_letter(dropped, DeathReason.MAXLEN, now)
+
+    @property
+    def awaits_sizes(self) -> bool:
+        """Whether some runs may have a mean size until their backfill. No limit may drop messages by that."""
+        return self.backfill_pending[1] > 0 and self.books.since_ms > 0
 
     def _oldest_front(self) -> Lane | ParkedRuns:
         """The parked messages stand between the returned ones and the rest."""
@@ -487,14 +501,14 @@ class Queue:
         if before:
             self.dead_letter(before, reason, now)
         block = lane.take_block()
-        count = packed.message_count(block)
+        count, size_bytes = packed.weigh(block)
         self.ready_count -= count
-        self.ready_bytes -= packed.size_of(block) if self.ready_bytes else 0
+        self.ready_bytes -= size_bytes
         self.book(_EXITS[reason], count, (), (block,), is_sent=self.settings.dead_letters)
         if not self.settings.dead_letters:
-            self.gone_blocks.append(block)
+            self.drop_blocks((block,), size_bytes)
         elif self.is_in_blocks:
-            self.outbox.append_block(block, count, reason, now)
+            self.outbox.append_block(block, count, size_bytes, reason, now)
         else:
             self._append_to_outbox(packed.unpack(block), reason, 0, now)
 
@@ -521,8 +535,7 @@ class Queue:
     def take_outbox(self, other: "Queue") -> None:
         """Begin with the outbox of another object of this queue, and go on with its numbers."""
         self.outbox, other.outbox = other.outbox, DeadLetterOutbox()
-        if other.stored_bytes:
-            self.stored_bytes = size_of(self.loose_runs()) + sum(map(packed.size_of, self.blocks()))
+        self.stored_bytes = self.outbox.size_bytes
 
     def dead_letters_done(self, last: int, reason: Exit = Exit.FORWARDED) -> None:
         """Remove the dead letters up to number `last`."""
@@ -543,7 +556,7 @@ class Queue:
         while dead_letters.run_count and not self.settings.dead_letters:
             if self.is_in_blocks and (block := dead_letters.take_untargeted_block()) is not None:
                 self.book(Exit.ABANDONED, packed.message_count(block), (), (block,))
-                self.gone_blocks.append(block)
+                self.drop_blocks((block,), packed.size_of(block))
                 continue
             first, dead_letter = dead_letters.peek()
             if dead_letter.target:

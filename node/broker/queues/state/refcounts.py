@@ -17,7 +17,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from cluster.replication.state_machine import LiveEntries
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, LOG_INDEX, NO_ENTRY, Run, size_of
+from node.broker.queues.state.runs import COUNT, LOG_INDEX, NO_ENTRY, SIZE, TRAITS, Run
 
 PAGE_SHIFT = 13
 """A page covers 2 ** PAGE_SHIFT indexes. An item has the rest of its index in the high bits, and then the count."""
@@ -153,13 +153,12 @@ class EntryRefCounts(Mapping[int, int]):
 
     def release(self, queue: Queue, runs: list[Run]) -> None:
         """Drop a queue's references to these messages, and their share of its `stored_bytes`."""
-        if queue.stored_bytes:
-            queue.stored_bytes -= size_of(runs)
         recent = self.recent
         for run in runs:
             index = run[LOG_INDEX]
             if index == NO_ENTRY:
                 continue
+            queue.stored_bytes -= run[COUNT] * run[TRAITS][SIZE]
             left = recent[index] - run[COUNT]
             if left:
                 recent[index] = left
@@ -167,9 +166,8 @@ class EntryRefCounts(Mapping[int, int]):
                 del recent[index]
                 self.dead.append(index)
 
-    def release_block(self, queue: Queue, block: bytes) -> None:
-        """Like `release`, for packed runs. Their entries stay live until `count_more` gets to them."""
-        queue.stored_bytes -= packed.size_of(block) if queue.stored_bytes else 0
+    def release_block(self, block: bytes) -> None:
+        """Drop the references of packed runs. Their entries stay live until `count_more` gets to them."""
         self._unreleased.append(block)
         self.is_counting = True
 

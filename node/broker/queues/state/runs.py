@@ -9,7 +9,11 @@ from operator import itemgetter
 from typing import Final
 
 Traits = tuple[int, int, int]
-"""Priority, time of expiry (ms since 1970, 0: never), bytes of each body (0 if the queue does not count them)."""
+"""Priority, time of expiry (ms since 1970, 0: never), bytes of each body.
+
+Unless the queue `counts_bytes`, that is the mean size of the bodies in the enqueue command, so that no run is cut for
+it. Before `Behaviour.RELEASE_1_0` it is 0 then.
+"""
 Run = tuple[int, int, int, int, int, int, Traits]
 """Log index, command offset, first record, count, returns, failures, traits. Sorted runs are in publish order."""
 

@@ -94,7 +94,9 @@ async def _totals(request: ApiRequest, traffic: ClusterTraffic) -> dict[str, Any
     return {
         "object_totals": {**traffic.open, **objects},
         "queue_totals": await SampleRange(request, "lengths").fill(
-            show_lengths(lengths) | {"messages_in_streams": lengths.in_streams}, lengths_keys(vhosts)
+            show_lengths(lengths)
+            | {"messages_in_streams": lengths.in_streams, "messages_lost_recently": lengths.lost_recently},
+            lengths_keys(vhosts),
         ),
         **show_unreachable(request, {gid for each in counted for gid in each.unreachable_shards}),
     }

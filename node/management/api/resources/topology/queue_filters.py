@@ -15,7 +15,7 @@ from node.management.partial_results import check_shards_reachable
 from node.management.stats.queue_reader import QueueReader, read_queues
 from node.system.cooperative import filter_cooperatively
 
-FILTERS: Final = ("mqtt", "not_mqtt", "no_consumer", "growing", "stream")
+FILTERS: Final = ("mqtt", "not_mqtt", "no_consumer", "growing", "stream", "losing")
 FEATURES: Final[dict[str, Callable[[Settings], object]]] = {
     "stream": lambda settings: settings.is_stream,
     "retains": lambda settings: settings.retain_acked,
@@ -54,7 +54,7 @@ async def filter_queues(request: ApiRequest, records: list[QueueRecord]) -> list
         records = await filter_cooperatively(lambda record: not _is_mqtt(request, record), records)
     if "stream" in wanted:
         records = await filter_cooperatively(lambda record: record.settings.is_stream, records)
-    if "no_consumer" not in wanted and "growing" not in wanted:
+    if {"no_consumer", "growing", "losing"}.isdisjoint(wanted):
         return records
     reader = await read_queues(request.node.stats, records, await request.node.stats.traffic([]))
     check_shards_reachable(reader.unreachable, request.headers)
@@ -62,6 +62,8 @@ async def filter_queues(request: ApiRequest, records: list[QueueRecord]) -> list
         records = await filter_cooperatively(lambda record: _is_unused(record, reader), records)
     if "growing" in wanted:
         records = await filter_cooperatively(lambda record: reader.growth(record) > 0, records)
+    if "losing" in wanted:
+        records = await filter_cooperatively(lambda record: reader.losses(record)[1] > 0, records)
     return records
 
 

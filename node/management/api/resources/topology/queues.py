@@ -26,6 +26,7 @@ from node.management.api.request import ApiRequest, ManagedNode, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.resources.config.policies import effective_settings, queue_policy_fields
 from node.management.api.resources.connections import consumers_of
+from node.management.api.resources.topology.queue_books import LOST, show_books
 from node.management.api.resources.topology.queue_filters import QueueFilterParams, filter_queues, show_marks
 from node.management.api.responses.pagination import PAGE_SIZE_MAX, Listing, column_value
 from node.management.api.warnings import preview, warning_of
@@ -122,7 +123,7 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
         record = find_queue(request)
         await request.node.changes.queue_barrier(record)
         reader = await read_queues(
-            request.node.stats, [record], await request.node.stats.traffic([record.uid])
+            request.node.stats, [record], await request.node.stats.traffic([record.uid]), has_books=True
         )
         check_shards_reachable(reader.unreachable, request.headers)
         clients = await find_sole_clients(request.node.queries, reader, [record])
@@ -220,17 +221,16 @@ async def _list(request: ApiRequest, records: Iterable[QueueRecord]) -> Listing[
     placement = cache(partial(_placement, request.node))
     # The counters of 10,000 queues are expensive: fetch all of them only to show all, or to sort by them.
     traffic = await stats.traffic(None if request.query.get("sort", "").startswith((STATS, *HALVES)) else [])
-    reader, is_loaded = QueueReader(stats, traffic), False
+    reader = QueueReader(stats, traffic)
     clients: dict[int, SoleClients] = {}
     has_settings = request.params(ListParams).settings
 
     async def prepare_sort(rows: Sequence[QueueRecord], column: str) -> None:
-        nonlocal is_loaded
-        if is_loaded := column not in METADATA_COLUMNS and not column.startswith(STATS):
-            await reader.load(rows)
+        if column not in METADATA_COLUMNS and not column.startswith(STATS):
+            await reader.load(rows, has_books=column.startswith("books"))
 
     async def prepare(rows: Sequence[QueueRecord]) -> None:
-        await reader.load(() if is_loaded else rows)
+        await reader.load(rows, has_books=True)
         check_shards_reachable(reader.unreachable, request.headers)
         clients.update(await find_sole_clients(request.node.queries, reader, rows))
         reader.traffic = await stats.traffic(
@@ -254,6 +254,8 @@ async def _list(request: ApiRequest, records: Iterable[QueueRecord]) -> Listing[
             return lambda record: reader.oldest_s(record) or never_s
         if column in COUNTS:
             return lambda record: (counts := reader.counts(record)) and COUNTS[column](counts)
+        if column in LOST:
+            return lambda record: reader.losses(record)[LOST.index(column)]
         if column in RATES:
             return lambda record: column_value(_show_stats(reader.queue_stats(record)), column)
         if column in PLACEMENT_COLUMNS:
@@ -300,6 +302,7 @@ def _show(
         **show_marks(request, record, reader),
         **_show_stream(record, queue_stats),
         **_show_retention(record, queue_stats),
+        **show_books(record, queue_stats),
         **show_latencies(reader.traffic.latencies(record.uid)),
     }
 
@@ -402,15 +405,18 @@ class VhostTotals(NamedTuple):
 async def count_vhost(
     node: ManagedNode, vhost: str, traffic: ClusterTraffic, shards: ShardTotals
 ) -> VhostTotals:
-    reader, exclusive = QueueReader(node.stats, traffic), []
+    reader, exclusive, lost = QueueReader(node.stats, traffic), [], []
 
     def note(record: QueueRecord) -> int:
         if owner_of(record.group):
             exclusive.append(reader.counts(record) or (0, 0, 0))
+            lost.append(reader.losses(record)[1])
         return record.group
 
     groups = await map_cooperatively(note, node.core.metadata.topology.queues(vhost))
-    held = Lengths(*total(exclusive)[:3], *length_rates(traffic.growth(("exclusive vhost", vhost))))
+    held = Lengths(
+        *total(exclusive)[:3], *length_rates(traffic.growth(("exclusive vhost", vhost))), 0, sum(lost)
+    )
     unreachable = set(shards.unreachable).intersection(groups) if shards.unreachable else set()
     return VhostTotals(add_lengths([held, shards.by_vhost.get(vhost, Lengths())]), len(groups), unreachable)
 

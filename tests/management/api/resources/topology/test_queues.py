@@ -22,14 +22,13 @@ def test_queues_are_listed_with_their_counts(api: ApiDriver) -> None:
     assert (jobs["vhost"], jobs["messages"], jobs["node"], jobs["members"]) == ("/", 0, "n1", ["n1"])
 
 
-def test_message_bytes_is_reported_where_it_is_tracked(api: ApiDriver) -> None:
-    """A queue counts them only if there is a limit for them. An empty one has none in any case."""
+def test_message_bytes_is_reported_with_and_without_a_limit(api: ApiDriver) -> None:
     api("PUT", "queues/%2F/bounded", {"durable": True, "arguments": {"x-max-length-bytes": 100}})
     assert [queue["message_bytes"] for queue in api("GET", "queues").json] == [0, 0, 0]
     for name in ("bounded", "bounded", "jobs"):
         message = {"properties": {}, "routing_key": name, "payload": "four", "payload_encoding": "string"}
         api("POST", "exchanges/%2F/amq.default/publish", message)
-    assert [queue.get("message_bytes") for queue in api("GET", "queues").json] == [8, None, 0]
+    assert [queue.get("message_bytes") for queue in api("GET", "queues").json] == [8, 4, 0]
 
 
 def test_head_message_timestamp_is_reported(api: ApiDriver) -> None:

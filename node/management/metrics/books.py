@@ -1,0 +1,106 @@
+"""The metrics of what has left the queues: those of a node's `ExitCounts`, and the books of each queue."""
+
+from collections import Counter
+from collections.abc import Collection, Container, Iterator
+from operator import attrgetter
+from typing import Final
+
+from node.broker.queues.books_summary import BooksSummary
+from node.broker.queues.machine import QueueMachine
+from node.broker.queues.state.books import FROM_OUTBOX, FROM_QUEUE, LOSSES, TO_OUTBOX, Exit, name_of
+from node.control.exit_counts import ExitCounts
+from node.core import NodeCore
+from node.management.interfaces import Metric, by_label
+from node.management.metrics import queues
+from node.management.metrics.exposition import Column, Parts, series
+from node.system.cooperative import map_cooperatively
+
+_DISCARDS: Final = (Exit.PURGED, Exit.REMOVED, Exit.DELETED, Exit.TRUNCATED, Exit.DUPLICATE)
+_DEATHS: Final = (Exit.EXPIRED, Exit.REJECTED, Exit.MAXLEN, Exit.DELIVERY_LIMIT)
+_STRATEGIES: Final = ("disabled", "at_most_once", "at_least_once")
+
+_OF_QUEUES: Final[tuple[Column[BooksSummary], ...]] = (
+    Column(
+        "queue_messages_received_total",
+        "Messages that have come to the queue, also dead letters and those that it refused.",
+        attrgetter("received"),
+        "counter",
+    ),
+    Column(
+        "queue_messages_lost_total",
+        "Messages that it has dropped although no consumer had finished them, and nobody had removed them.",
+        lambda books: sum([count for account, count in books.left if account in LOSSES]),
+        "counter",
+    ),
+)
+_BY_REASON: Final = (
+    ("queue_messages_left_total", "Messages that have left the queue, by `reason`.", FROM_QUEUE),
+    (
+        "queue_messages_dead_lettered_total",
+        "Those of them that went into its outbox, by `reason`.",
+        TO_OUTBOX,
+    ),
+    ("queue_dead_letters_left_total", "Messages that have left its outbox, by `reason`.", FROM_OUTBOX),
+)
+"""A reason has no series until it has counted something."""
+
+
+def totals(exits: ExitCounts) -> Iterator[Metric]:
+    """Each reason has its series from the start, so that `increase` sees the first loss."""
+    dropped: Counter[int] = Counter()
+    for (reason, is_sent, _), count in exits.counts.items():
+        dropped[reason] += 0 if is_sent else count
+    for name, text, reasons in (
+        ("messages_lost", "Messages that were dropped unfinished and unasked", sorted(LOSSES)),
+        ("messages_discarded", "Messages that were dropped on request, or as duplicates", _DISCARDS),
+    ):
+        samples = by_label("reason", {name_of(reason): dropped[reason] for reason in reasons})
+        yield Metric.counter(name, f"{text}, in the queues that this node led then.", samples)
+
+
+def dead_lettered(exits: ExitCounts) -> Iterator[Metric]:
+    """As in RabbitMQ, the strategy is `disabled` for a queue without a dead letter exchange."""
+    counts: Counter[tuple[Exit, str]] = Counter()
+    for (reason, is_sent, is_kept), count in exits.counts.items():
+        death = Exit.MAXLEN if reason is Exit.REFUSED and is_sent else reason
+        counts[death, _STRATEGIES[is_sent and 1 + is_kept]] += count
+
+    def labels(strategy: str) -> dict[str, str]:
+        return {"queue_type": "rabbit_quorum_queue", "dead_letter_strategy": strategy}
+
+    for reason in _DEATHS:
+        yield Metric.counter(
+            f"global_messages_dead_lettered_{name_of(reason)}",
+            f"Messages dead-lettered or dropped with the reason {name_of(reason)}.",
+            [(labels(strategy), counts[reason, strategy]) for strategy in _STRATEGIES],
+        )
+    yield Metric.counter(
+        "global_messages_dead_lettered_confirmed",
+        "Dead letters of queues with the strategy at-least-once that their targets have taken.",
+        [(labels("at_least_once"), exits.counts.get((Exit.FORWARDED, False, True), 0))],
+    )
+
+
+async def of_queues(core: NodeCore, vhosts: Collection[str] | None) -> Parts:
+    """These counters are replicated: the next leader goes on with them."""
+    rows = await queues.rows(core, vhosts, QueueMachine.books)
+    async for part in series("warren_", _OF_QUEUES, rows):
+        yield part
+    for name, text, accounts in _BY_REASON:
+        found = await _rows_by_reason(rows, accounts)
+        async for part in series("warren_", [Column[int](name, text, int, "counter")], found):
+            yield part
+
+
+async def _rows_by_reason(
+    rows: list[tuple[str, BooksSummary]], accounts: Container[int]
+) -> list[tuple[str, int]]:
+    found: list[tuple[str, int]] = []
+
+    def note(row: tuple[str, BooksSummary]) -> None:
+        found.extend(
+            [(f'{row[0]},reason="{name}"', count) for name, count in row[1].by_reason(accounts).items()]
+        )
+
+    await map_cooperatively(note, rows)
+    return found
