@@ -18,6 +18,7 @@ from tests.sim import swarm, workloads
 from tests.sim.features import chosen
 from tests.sim.mutants import (
     backups,
+    books,
     clocks,
     disks,
     divergence,
@@ -53,6 +54,7 @@ MUTANTS = {
         *clocks.MUTANTS,
         *read_ahead.MUTANTS,
         *partitions.MUTANTS,
+        *books.MUTANTS,
     ],
     "liveness": partitions.LIVENESS_MUTANTS,
     "members": [*members.MUTANTS, *relay.MOVE_MUTANTS],

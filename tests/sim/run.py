@@ -18,6 +18,7 @@ from node.broker.version import NEWEST, Behaviour
 from node.message.field_types import Table
 from tests.amqp_client import Received
 from tests.sim.checks import calm, relay
+from tests.sim.checks.books import check_books
 from tests.sim.checks.history import History, Message, Violation
 from tests.sim.checks.log_model import LogModel
 from tests.sim.checks.members import MemberChecks
@@ -395,6 +396,7 @@ class Run:
         for node, core in self.cluster.cores.items():
             for machine in core.queues.values():
                 audit(f"n{node}", machine)
+        check_books(self)
         self._check_relay()
         if not self.has_fixed_members and self.model.roster != at_rest:
             self._check_late_plan(at_rest)

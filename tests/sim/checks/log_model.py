@@ -22,7 +22,7 @@ _HEADER = struct.Struct(">HQQ")
 _GONE = struct.Struct(">HQ")
 _COMMAND = struct.Struct(">BI")
 _ENQUEUE, _ENQUEUE_WITH, _ENQUEUE_COLUMNS = 13, 14, 55
-_QUEUES = struct.Struct(">8x4xH")  # after request id and count of messages
+_QUEUES = struct.Struct(">8xIH")  # after the request id: the counts of messages and of queues
 _OPTIONS = struct.Struct(
     ">BqqqQQQH"
 )  # priority, three times, of dead letters: queue, low, number; count of dedup ids
@@ -54,6 +54,18 @@ class Options(NamedTuple):
     priority: int = 0
     is_dead_letter: bool = False
     has_dedup_ids: bool = False
+    messages: int = 0
+    source: int = 0
+    number: int = 0
+
+
+class Offer(NamedTuple):
+    """The messages of one enqueue command. If they have a `source`, the first has the `number` there."""
+
+    ts: int
+    messages: int
+    source: int
+    number: int
 
 
 @dataclass(slots=True)
@@ -72,6 +84,7 @@ class GroupModel:
     messages: dict[Message, list[Place]] = field(default_factory=dict)  # the newest place is the last one
     arrivals: dict[Message, Arrival] = field(default_factory=dict)
     enqueued: dict[int, list[Message]] = field(default_factory=dict)  # by uid, in the order of the log
+    offers: dict[int, list[Offer]] = field(default_factory=dict)  # by uid
     last: dict[tuple[int, int, int], int] = field(
         default_factory=dict
     )  # (channel, uid, priority): number of the newest message
@@ -124,6 +137,8 @@ class GroupModel:
 
     def _hold(self, group: int, entry: Entry) -> None:
         for offset, uids, options, records in _enqueued(entry.data):
+            for uid in set(uids):
+                self.offers.setdefault(uid, []).append(Offer(entry.ts, *options[-3:]))
             for record, found in enumerate(_BODY.findall(records)):
                 message = channel, number = int(found[0]), int(found[1])
                 self.messages.setdefault(message, []).append((entry.index, offset, record))
@@ -152,13 +167,13 @@ def _enqueued(data: bytes) -> Iterator[tuple[int, tuple[int, ...], Options, byte
         offset += _COMMAND.size
         if kind in (_ENQUEUE, _ENQUEUE_WITH, _ENQUEUE_COLUMNS):
             body = data[offset : offset + size]
-            (count,) = _QUEUES.unpack_from(body)
+            messages, count = _QUEUES.unpack_from(body)
             at = end = _QUEUES.size + 8 * count
-            options = Options()
+            options = Options(messages=messages)
             if kind != _ENQUEUE:
                 (length,) = _LENGTH.unpack_from(body, end)
                 found = _OPTIONS.unpack_from(body, end + _LENGTH.size)
-                options = Options(found[0], found[4] != 0, found[7] != 0)
+                options = Options(found[0], found[4] != 0, found[7] != 0, messages, found[4], found[6])
                 at += _LENGTH.size + length
             yield (
                 offset - _COMMAND.size,

@@ -26,7 +26,7 @@ from node.broker.queues.state.runs import (
 from node.broker.queues.streams import readers
 from node.broker.queues.streams.kind import stream_of
 from node.core import NodeCore
-from tests.broker.queues.whole_state import state_bytes
+from tests.broker.queues.whole_state import state_bytes, unbalanced
 from tests.sim.checks.history import Violation
 from tests.sim.checks.hollow import serves
 from tests.sim.checks.log_model import LogModel
@@ -95,6 +95,7 @@ class QueueChecks:
         self._bodies(sim, group)
         if isinstance(machine, QueueMachine):
             count = self._changes[key] = self._changes.get(key, 0) + 1
+            _balance(f"n{sim.id} g{group.id}", machine)
             if self.has_steady_windows:
                 self._prefetch(f"n{sim.id} g{group.id}", machine)
             if count % AUDIT_EVERY == 0:
@@ -143,6 +144,7 @@ def state_of(machine: Any) -> int:
 def audit(who: str, machine: QueueMachine) -> None:
     """Recount everything: each message is in one place, and every number is the sum of its parts."""
     references: Counter[int] = Counter()
+    _balance(who, machine)
     for uid, queue in machine._engine.stored.items():
         seen: set[tuple[int, int, int]] = set()
         ready = _place(who, uid, _ready(queue), seen)
@@ -173,6 +175,8 @@ def audit(who: str, machine: QueueMachine) -> None:
         ):
             raise Violation("counts", f"{who} queue {uid}: {queue.consumers.attached_count} attached")
         everything = [run for _, run in queue.delayed] + [dead_letter.run for _, dead_letter in queue.outbox]
+        if size_of(everything) != queue.delayed.size_bytes + queue.outbox.size_bytes:
+            raise Violation("counts", f"{who} queue {uid}: {size_of(everything)} bytes delayed or dead")
         everything += _ready(queue)
         for consumer in queue.consumers.by_key.values():
             everything += [run for chunk in consumer.chunks.values() for _, run in chunk]
@@ -188,6 +192,11 @@ def audit(who: str, machine: QueueMachine) -> None:
         references.update([index for index, _, _ in seen])
     if dict(references) != machine.live():
         raise Violation("live", f"{who}: {references}, not {dict(machine.live())}")
+
+
+def _balance(who: str, machine: QueueMachine) -> None:
+    if wrong := unbalanced(machine):
+        raise Violation("books", f"{who} {wrong}")
 
 
 def _ready(queue: Queue) -> list[Run]:
@@ -236,7 +245,7 @@ def _rules(who: str, queue: Queue) -> None:
     if [lane.priority for lane in queue.in_order] != sorted(queue.lanes, reverse=True):
         raise Violation("lanes", f"{who}: {[lane.priority for lane in queue.in_order]}")
     size = sum(run[3] * run[6][2] for run in ready)
-    if settings.bytes_max >= 0 and size != queue.ready_bytes:
+    if size != queue.ready_bytes:
         raise Violation("counts", f"{who}: {size} bytes, not {queue.ready_bytes}")
     if settings.rejects_publish:
         # What comes back, from a consumer or after a delay, comes in whatever there is.
