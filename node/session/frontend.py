@@ -250,7 +250,8 @@ class Frontend:
         self._context.events.tick()
         if self._context.tracer.deleted:
             self._context.tracer.expire_deleted()
-        self._context.firehose.tick()
+        if self._context.firehose.was_used:
+            self._context.firehose.tick()
         self._context.counters.tick(self._node.now_ms(), self._node.metadata)
 
     def is_connected(self, conn: int) -> bool:

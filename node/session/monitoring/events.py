@@ -111,7 +111,8 @@ class EventPublisher:
         while self._held and (plan := self._sender.plan(EVENT_VHOST, *self._held[0])) is not None:
             self._submit(plan, *self._held.popleft())
         self._steps_left = STEPS_MAX
-        self._drain()
+        if self._backlog:
+            self._drain()
         self._sender.tick()
 
     def _drain(self) -> None:

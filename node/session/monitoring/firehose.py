@@ -58,15 +58,17 @@ class Firehose:
 
     Attributes:
         vhosts: those in which it is on. The message path calls nothing for any other.
+        was_used: it needs ticks.
     """
 
-    __slots__ = ("_backlog", "_backlog_bytes", "_node", "sender", "vhosts")
+    __slots__ = ("_backlog", "_backlog_bytes", "_node", "sender", "vhosts", "was_used")
 
     def __init__(self, node: NodeInterface, sender: BoundedSender) -> None:
         self._node = node
         self._backlog: deque[_Waiting] = deque()
         self._backlog_bytes = 0
         self.sender = sender
+        self.was_used = False
         self.vhosts = node.metadata.vhosts.traced
 
     def published(self, client: Client, exchange: str, plan: RoutePlan, packed: bytes) -> None:
@@ -79,6 +81,7 @@ class Firehose:
         key = cut_to_shortstr(key)
         if not self._node.metadata.topology.is_trace_key_bound(client.vhost, key):
             return
+        self.was_used = True
         for record in codec.split([packed]):
             if all(map(head_of(record).__contains__, _MARKS)):
                 continue
