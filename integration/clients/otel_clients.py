@@ -39,9 +39,13 @@ def send_with_pika(url: str) -> None:
 
 def send_with_celery(url: str) -> None:
     app, has_run = Celery("shop", broker=url), threading.Event()
-    task = app.task(name="bill")(lambda: has_run.set())  # noqa: PLW0108 - Celery wants a function
+
+    @app.task(name="bill")
+    def bill() -> None:
+        has_run.set()
+
     with start_worker(app, pool="solo", perform_ping_check=False, shutdown_timeout=60):
-        task.delay()
+        bill.delay()
         assert has_run.wait(60)
 
 

@@ -101,7 +101,7 @@ def test_pika_and_celery_have_one_trace_each_with_the_brokers_spans(
         brokers = [span for span in spans if span.name in expected[client]]
         assert (sorted(span.name for span in brokers), len(by_id)) == (expected[client], len(spans)), spans
         (producer,) = {by_id[span.parent_id] for span in brokers}
-        assert by_id[producer.parent_id].name == client
+        assert [span.name for span in spans if span.parent_id not in by_id] == [client]
         assert [span for span in spans if span.parent_id == producer.id and span not in brokers], (
             "no consumer's span"
         )
