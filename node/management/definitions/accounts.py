@@ -27,6 +27,7 @@ from node.management.interfaces import Command
 
 PermissionRow = tuple[str, str, Permission] | tuple[str, str, str, TopicPermission]
 """A user, a vhost, for a topic permission also an exchange, and the patterns."""
+_FLAGS = (True, False, "true", "false")
 
 
 class VhostSection(Section):
@@ -50,8 +51,8 @@ class VhostSection(Section):
             vhost["description"] = get_string(info, "description", "")
         if "tags" in info:
             vhost["tags"] = _tags(info)
-        if raw.get("tracing") is not None:
-            vhost["tracing"] = get_bool(raw, "tracing")
+        if raw.get("tracing") in _FLAGS:
+            vhost["tracing"] = raw["tracing"] in (True, "true")
         return vhost
 
     def without_defaults(self, before: Entity | None, entity: Entity) -> Entity:
@@ -65,6 +66,8 @@ class VhostSection(Section):
         kind = (get_object(raw, "metadata") | raw).get("default_queue_type")
         if kind not in (None, "", "classic", "undefined"):
             yield "default_queue_type has no effect: a queue without x-queue-type counts as classic"
+        if raw.get("tracing") and raw["tracing"] not in _FLAGS:
+            yield "tracing has no effect: it must be true or false"
 
     def commands(self, entity: Entity) -> list[Command]:
         name, info = (

@@ -63,6 +63,7 @@ def form(*fields: tuple[str, bytes]) -> bytes:
         ({"queues": [QUEUE | {"exclusive": True}]}, "'exclusive' is not read"),
         ({"exchanges": [EXCHANGE | {"arguments": {"x-alternate-exchange": "a"}}]}, "'x-alternate-exchange'"),
         ({"vhosts": [{"name": "v", "metadata": {"default_queue_type": "quorum"}}]}, "default_queue_type"),
+        ({"vhosts": [{"name": "v", "tracing": "on"}]}, "must be true or false"),
         ({"vhosts": [{"name": "v", "limits": {"max-queues": 1}}]}, "'limits' is not read"),
         (
             {"users": [ANNA | {"hashing_algorithm": "own"}]},
@@ -188,6 +189,22 @@ def test_a_refusal_by_the_cluster_names_everything(api: ApiDriver) -> None:
         (queue(x_queue_type="classic"), Behaviour.RELEASE_0_3),
         (queue(x_queue_type="undefined"), Behaviour.RELEASE_0_4),
         ({"permissions": [ALL | {"user": "guest", "vhost": "/", "read": r"\bx"}]}, Behaviour.RELEASE_0_4),
+        ({"vhosts": [{"name": "v", "tracing": False}]}, Behaviour.RELEASE_0_3),
+        ({"vhosts": [{"name": "v", "tracing": True}]}, Behaviour.RELEASE_1_0),
+        (
+            {
+                "queues": [QUEUE],
+                "bindings": [
+                    {
+                        "vhost": "/",
+                        "source": "amq.rabbitmq.trace",
+                        "destination": QUEUE["name"],
+                        "destination_type": "queue",
+                    }
+                ],
+            },
+            Behaviour.RELEASE_1_0,
+        ),
     ],
 )
 def test_a_plan_knows_what_older_nodes_would_misread(api: ApiDriver, wanted: Any, version: Behaviour) -> None:
