@@ -203,7 +203,6 @@ class Node:
             marks=bootstrap.marks,
             now_ms=self._clock.now_ms(),
         )
-        core.frontend.context.stopwatch.now_ms = self._clock.peek_ms
         self._resync_task = bootstrap.attach(core.host)
         self._resources.tls.has_user = lambda name: core.metadata.accounts.user(name) is not None
         self._authenticator = Authenticator(
@@ -254,6 +253,7 @@ class Node:
         )
 
     def _build_clients(self) -> None:
+        self._core.frontend.context.stopwatch.now_ms = self._clock.peek_ms
         config, core = self._config, self._core
         self._listener = Listener(
             core.frontend,

@@ -56,9 +56,9 @@ class Scene:
         return sum(latencies.numbers[half : half + SUM]), latencies.numbers[half + SUM]
 
 
-@pytest.mark.parametrize("is_exclusive", [False, True])
-def test_each_message_counts_with_its_own_times(is_exclusive: bool) -> None:
-    scene = Scene(exclusive=is_exclusive)
+@pytest.mark.parametrize("declared", [{}, {"exclusive": True}, {"arguments": {"x-max-priority": 3}}])
+def test_each_message_counts_with_its_own_times(declared: dict[str, Any]) -> None:
+    scene = Scene(**declared)
     scene.publish(3)
     scene.broker.tick(700)
     scene.consume(prefetch=2)
@@ -68,6 +68,15 @@ def test_each_message_counts_with_its_own_times(is_exclusive: bool) -> None:
     scene.ack(3, multiple=True)
     assert scene.counted(IN_QUEUE) == (3, 700 + 700 + 740)
     assert scene.counted(AT_CONSUMER) == (3, 40 + 45 + 5)
+
+
+def test_message_behind_a_busy_key_waits_for_it() -> None:
+    scene = Scene(arguments={"x-order-by": "routing-key"})
+    scene.consume()
+    scene.publish(2)
+    scene.broker.tick(300)
+    scene.ack(1)
+    assert (scene.counted(IN_QUEUE), scene.counted(AT_CONSUMER)) == ((2, 300), (1, 300))
 
 
 def test_message_waits_until_it_is_really_sent() -> None:
