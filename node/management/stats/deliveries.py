@@ -101,7 +101,7 @@ def choose(
             if is_match and choice.search:
                 queue = core.metadata.topology.queue_by_uid(consumer.uid)
                 is_match = is_client_found(session) or is_found(
-                    choice.search, "/", consumer.tag, queue and queue.name
+                    choice.search, "/", consumer.tag, queue.name if queue else None
                 )
             if not is_match:
                 others += 1

@@ -72,7 +72,6 @@ def consumer_row(
 
 
 def _progress_row(session: ClientSession, consumer: ClientConsumer) -> Row:
-    """The API puts these fields at the end of the row."""
     progress, now_ms = consumer.progress, session.context.stopwatch.now_ms()
     (state, quiet_ms), held_since_ms = state_of(consumer, session, now_ms), progress.held_since_ms
     return {

@@ -26,6 +26,10 @@ from node.session.monitoring.stats import STATES
 from node.system.cooperative import filter_cooperatively, map_cooperatively
 
 NO_ACCESS = "User not authorised to access object"
+_LAST_FIELDS = (
+    "client_address", "client_name", "state", "state_reason", "ack_rate", "oldest_unacked_ms", "without_progress_ms",
+)  # fmt: skip
+"""They follow the fields of earlier releases: scripts count the columns of CSV."""
 _RANKS = {state: rank for rank, state in enumerate(STATES)}
 
 
@@ -287,8 +291,10 @@ def _show_consumer(
 ) -> Row:
     """Add what depends on its queue. Its own timeout comes before the queue's; 0: none."""
     queue = _queue_of(request, row)
+    last = {name: row[name] for name in _LAST_FIELDS if name in row}
+    row = {name: value for name, value in row.items() if name not in last}
     if queue is None:
-        return {**row, "consumer_timeout": 0}
+        return {**row, "consumer_timeout": 0, **last}
     timeout_ms = row["arguments"].get("x-consumer-timeout") or queue.settings.consumer_timeout_ms
     shown = {**row, "consumer_timeout": timeout_ms}
     active = clients[queue.uid].consumer if queue.uid in clients else None
@@ -299,7 +305,7 @@ def _show_consumer(
         shown["stream"] = {"offset": cursor.offset, "lag": cursor.lag, "missed": cursor.missed}
         if cursor.is_standby:
             shown |= {"active": False, "activity_status": "waiting"}
-    return shown
+    return shown | last
 
 
 def _queue_of(request: ApiRequest, consumer: Row) -> QueueRecord | None:

@@ -75,6 +75,11 @@ def test_page_needs_only_its_own_rows_and_is_the_same_with_older_nodes(
     assert api("GET", f"consumers?page=2&page_size=1&{query}").json == page
 
 
+def test_new_columns_follow_those_of_earlier_releases(api: ApiDriver) -> None:
+    header = api("GET", "consumers?format=csv").body.decode().splitlines()[0]
+    assert '"queue","user","channel_details","consumer_timeout","client_address"' in header
+
+
 def test_overview_names_the_stuck_and_the_longest_waits_to_those_who_may_see_them(api: ApiDriver) -> None:
     overview = api("GET", "overview").json
     stuck = overview["stuck_consumers"]
