@@ -60,6 +60,6 @@ def ids_of(record: Record) -> MessageIds:
 
 
 def _text(value: FieldValue) -> str:
-    """AMQP 1.0 and MQTT put an id into a header if it is binary or long."""
+    """Other protocols put an id into a header if it is binary or long."""
     encoded = value.encode("utf-8", "surrogateescape") if isinstance(value, str) else value
     return encoded[:NAME_BYTES_MAX].decode("utf-8", "surrogateescape") if isinstance(encoded, bytes) else ""

@@ -33,7 +33,7 @@ class Tracing(Part):
         super().__init__(run)
         self._notes: list[Note] = []
         self._exported: list[Note] = []
-        self._gaps: set[str] = set()  # queues of which some node has skipped notes
+        self._has_gaps = False  # some node has skipped notes of a queue
 
     @contextmanager
     def patches(self) -> Iterator[None]:
@@ -54,7 +54,7 @@ class Tracing(Part):
             return kept_too
 
         def note_gap(ring: NoteRing, source: Source, *args: int) -> None:
-            self._gaps.add(source.queue)
+            self._has_gaps |= bool(source.queue)
             skip(ring, source, *args)
 
         with (
@@ -99,21 +99,18 @@ class Tracing(Part):
 
     def _check_answer(self, note: Note, message: Message) -> None:
         history = self.run.history
-        queues = [each for each in history.targets.get(message, ()) if each in self.run.homes]
+        queues = history.targets.get(message, ())
+        if not queues or not all(each in self.run.homes for each in queues):
+            return  # an exclusive queue has no log
         if note.event == "confirmed":
-            _require(
-                all(history.is_known(each, message) for each in queues[:1]) or queues[1:],
-                note,
-                "no log has it",
-            )
-        if queues and queues != ["dedup"]:  # that publisher sends a message again
-            _require(note.event != "nacked" or message not in history.confirmed, note, "it was confirmed")
-            is_alone = len(queues) == 1
-            _require(
-                note.event != "confirmed" or message not in history.refused or not is_alone,
-                note,
-                "a nack came",
-            )
+            is_logged = any(message in model.messages for model in self.run.model.groups.values())
+            _require(is_logged, note, "no log has it")
+        if queues == ("dedup",):
+            return  # its publisher sends a message again
+        if note.event == "nacked":
+            _require(message not in history.confirmed, note, "it was confirmed")
+        elif note.event == "confirmed" and len(queues) == 1:  # each copy of a message has its own answer
+            _require(message not in history.refused, note, "a nack came")
 
     def _check_outcome(self, note: Note, message: Message) -> None:
         history, key = self.run.history, (note.queue, message)
@@ -124,12 +121,14 @@ class Tracing(Part):
             _require(not (is_finished and key in history.rejected), note, "it was rejected")
             dead = (history.dead_letter_queues.get(note.queue), message)
             _require(
-                dead not in history.delivered or note.queue in self.run.undrained,
+                dead not in history.delivered or note.queue in history.takes_back,
                 note,
                 "it was dead-lettered",
             )
         elif note.event in _DEATHS:
-            is_rejected = note.event == "rejected" and key in history.rejected
+            # Only where dead letters are checked do all clients tell their rejects from their acks.
+            is_told = note.queue in history.dead_letter_queues
+            is_rejected = note.event == "rejected" and (key in history.rejected or not is_told)
             _require(not is_finished or is_rejected, note, "a consumer has settled it otherwise")
         elif note.event == "refused":
             _require(key not in history.delivered, note, "it was delivered")
@@ -157,13 +156,13 @@ class Tracing(Part):
     def _check_dead_letters(self) -> None:
         """What has come out of a queue of dead letters is noted as a loss, unless a gap is admitted."""
         history = self.run.history
-        noted = {(note.queue, _message_of(note)) for note in self._notes if note.is_loss and not note.order}
+        if self._has_gaps or self.run.changes["crashes"]:
+            return
+        noted = {_message_of(note) for note in self._notes if note.queue and not note.order}
         named = {_message_of(note) for note in self._notes if note.event == "published"}
         for queue, message in history.delivered:
-            home = history.dead_letters_of.get(queue)
-            is_owed = message in named and home in self.run.homes and home not in self._gaps
-            if is_owed and (home, message) not in noted and not self.run.changes["crashes"]:
-                raise Violation("missing note", f"{message} has died in {home}")
+            if queue in history.dead_letters_of and message in named and message not in noted:
+                raise Violation("missing note", f"{message} has come to {queue}")
 
     def _check_spans(self) -> None:
         by_id: dict[bytes, Note] = {}

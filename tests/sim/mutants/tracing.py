@@ -24,4 +24,4 @@ def a_mark_goes_to_the_first_message_of_its_command(patch: Patch) -> None:
     patch.setattr(Witness, "arrived", arrive_first)
 
 
-MUTANTS: list[tuple[Any, int]] = [(a_mark_goes_to_the_first_message_of_its_command, 0)]
+MUTANTS: list[tuple[Any, int]] = [(a_mark_goes_to_the_first_message_of_its_command, 14)]
