@@ -27,6 +27,8 @@ Copy = tuple[str, bytes]
 class BindingCopies:
     """The copies that one connection has made, which lead to the internal exchange `target`.
 
+    Each copy carries the `nonce`, so an unbind that comes late does not remove the copy of a later connection.
+
     Attributes:
         refused: why the upstream does not take a copy. One such binding does not hold up the others.
     """
@@ -39,11 +41,14 @@ class BindingCopies:
         *,
         own: Site,
         upstream: Site,
+        nonce: str,
     ) -> None:
         self._topology = metadata.topology
         self._federated = federated
         self.target = target
-        self._own, self._upstream = own, upstream
+        self._upstream = upstream
+        # RabbitMQ passes each unbind on, so copies for different targets must differ.
+        self._hop = {**own.as_hop(), "exchange": target, "nonce": nonce}
         self._copies: dict[Copy, None] = {}
         self._copied_mark = (0, 0)
         self._renewed_count = 0
@@ -88,8 +93,7 @@ class BindingCopies:
             return b""
         if arguments.get("x-match") == "all-with-x":  # it would require the header x-bound-from
             arguments["x-match"] = "all"
-        # RabbitMQ passes each unbind on, so copies for different targets must differ.
-        arguments[BOUND_FROM] = [{**self._own.as_hop(), "exchange": self.target, "hops": Short(hops)}, *path]
+        arguments[BOUND_FROM] = [{**self._hop, "hops": Short(hops)}, *path]
         return encode_table(arguments)
 
     def _request(self, method: type[ExchangeBind | ExchangeUnbind], copies: Sequence[Copy]) -> Script:

@@ -7,11 +7,16 @@ At its upstream it keeps:
 AMQP cannot list bindings, so a new connection does not know which copies are outdated. It replaces the internal
 exchange, while a spare one stands in. One of the two is complete at each step, so no message is missed, and nothing
 has to be remembered between connections or owners.
+
+Two connections may act at once: those of two owners, or a new one and the last bytes of a lost one. If each deleted
+one exchange, none would be left. So a replacement needs a lock, an exclusive queue, which outlasts all requests of its
+connection. A connection without the lock only fills both exchanges, and tries again later.
 """
 
+from collections.abc import Generator
 from dataclasses import replace
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from node.broker.exchanges.federation_upstream import DOWNSTREAM, MAX_HOPS, FederationUpstream, Site
 from node.limits import NAME_BYTES_MAX
@@ -29,6 +34,7 @@ from node.message.field_types import Long, Table
 from node.protocols.amqp091.wire.methods import (
     ExchangeDeclare,
     ExchangeDelete,
+    Method,
     QueueBind,
     QueueDeclare,
     QueueDelete,
@@ -36,8 +42,9 @@ from node.protocols.amqp091.wire.methods import (
 
 RENEW_MS: Final = IDLE_POLL_MS
 """Nothing tells a link that its exchanges or bindings upstream are gone, so it checks them this often."""
+RESOURCE_LOCKED: Final = 405
 PRECONDITION_FAILED: Final = 406
-_MAIN, _SPARE = " A", " B"
+_MAIN, _SPARE, _LOCK = " A", " B", " L"
 
 
 def _buffer_name(federated: Federated) -> str:
@@ -55,12 +62,13 @@ class ExchangeLink:
         context, upstream = start.context, federated.upstream
         self._federated = federated
         self._metadata = start.node.metadata
-        self._now_ms = context.now_ms
+        self._now_ms, self._random_bytes = context.now_ms, context.random_bytes
         self._site = federated.own_site(start)
         self._buffer = _buffer_name(federated)
         self._hop: Table = {}
         self._connection: tuple[AmqpClient, BindingCopies] | None = None
         self._renewed_ms = 0
+        self._has_replaced = False
         self._stop: Stop | None = None
         self._upstream_has_type = True
         self._warning, self._warning_ms = "", 0
@@ -112,8 +120,8 @@ class ExchangeLink:
             return
         if self._now_ms() >= self._renewed_ms + RENEW_MS:
             self._renewed_ms = self._now_ms()
-            client.run(self._renew(copies))
-        if copies.is_stale:
+            client.run(self._renew(client, copies))
+        elif copies.is_stale:
             client.run(copies.update())
 
     # -- scripts
@@ -125,17 +133,38 @@ class ExchangeLink:
         self._hop = {"uri": str(client.uri), "exchange": self._federated.upstream_name, **site.as_hop()}
         yield from self._declare_exchange()
         yield from self._declare_buffer()
-        spare, main = self._copies(_SPARE, site), self._copies(_MAIN, site)
+        yield from self._copy_bindings(client, has_lock=(yield from self._lock()))
+
+    def _lock(self) -> Generator[Method, Any, bool]:
+        try:
+            yield QueueDeclare(queue=self._buffer + _LOCK, exclusive=True, arguments=INTERNAL)
+        except ChannelError as error:
+            if error.code != RESOURCE_LOCKED:
+                self._warn(
+                    f"outdated bindings stay until the link may declare one more queue: {str(error)!r}"
+                )
+            return False
+        return True
+
+    def _copy_bindings(self, client: AmqpClient, *, has_lock: bool) -> Script:
+        """Only an exchange that begins empty gets copies with a nonce: in any other they would pile up."""
+        site = self._federated.upstream_site(client, self._site)
+        nonce = self._random_bytes(8).hex() if has_lock else ""
+        spare, main = self._copies(_SPARE, site, ""), self._copies(_MAIN, site, nonce)
         for new, old in ((spare, main), (main, spare)):
             yield from self._declare_internal(new.target)
             yield QueueBind(queue=self._buffer, exchange=new.target)
             yield from new.update()
-            yield ExchangeDelete(exchange=old.target)
+            if has_lock:
+                yield ExchangeDelete(exchange=old.target)
+        if has_lock:
+            yield QueueDelete(queue=self._buffer + _LOCK)
+        self._has_replaced = has_lock
         self._connection, self._renewed_ms, self._upstream_has_type = (client, main), self._now_ms(), True
 
-    def _copies(self, suffix: str, site: Site) -> BindingCopies:
+    def _copies(self, suffix: str, site: Site, nonce: str) -> BindingCopies:
         return BindingCopies(
-            self._metadata, self._federated, self._buffer + suffix, own=self._site, upstream=site
+            self._metadata, self._federated, self._buffer + suffix, own=self._site, upstream=site, nonce=nonce
         )
 
     def _declare_exchange(self) -> Script:
@@ -161,11 +190,13 @@ class ExchangeLink:
         except ChannelError as error:
             if error.code != PRECONDITION_FAILED or "inequivalent" not in str(error):
                 raise
-            self._warning_ms = self._now_ms()
-            self._warning = (
-                f"source: queue {self._buffer!r} keeps its former expires, message-ttl and queue-type: "
+            self._warn(
+                f"queue {self._buffer!r} keeps its former expires, message-ttl and queue-type: "
                 "delete it there to apply the new ones"
             )
+
+    def _warn(self, text: str) -> None:
+        self._warning, self._warning_ms = f"source: {text}", self._now_ms()
 
     def _declare_internal(self, name: str) -> Script:
         """A RabbitMQ without its federation plugin gets a fanout. Some releases close the connection to say so."""
@@ -189,12 +220,20 @@ class ExchangeLink:
                     raise
         self._upstream_has_type = has_type
 
-    def _renew(self, copies: BindingCopies) -> Script:
-        yield QueueBind(queue=self._buffer, exchange=copies.target)
-        yield from copies.renew()
+    def _renew(self, client: AmqpClient, copies: BindingCopies) -> Script:
+        if not self._has_replaced and (yield from self._lock()):
+            yield from self._copy_bindings(client, has_lock=True)
+        else:
+            yield QueueBind(queue=self._buffer, exchange=copies.target)
+            yield from copies.renew()
 
     def _clean_up(self, _client: AmqpClient) -> Script:
+        """The exchanges that are bound to the buffer end with it.
+
+        These requests may come late, when the link exists again. It notices the end of its buffer, but not that of
+        an exchange.
+        """
         if self._federated.upstream.cleans_up:
-            yield ExchangeDelete(exchange=self._buffer + _MAIN)
-            yield ExchangeDelete(exchange=self._buffer + _SPARE)
             yield QueueDelete(queue=self._buffer)
+            yield ExchangeDelete(exchange=self._buffer + _MAIN, if_unused=True)
+            yield ExchangeDelete(exchange=self._buffer + _SPARE, if_unused=True)

@@ -4,9 +4,13 @@ import pytest
 
 from node.broker.exchanges.federation_upstream import FederationUpstream
 from node.broker.metadata import changes
+from node.broker.metadata.records import Scope
 from node.links.federation.exchange import RENEW_MS
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods
+
+SET_UP_STEPS = 24
+"""More than the round trips of a new connection."""
 
 
 @pytest.fixture
@@ -57,7 +61,7 @@ def test_a_new_owner_uses_the_same_buffer_and_removes_outdated_copies(net, pair)
 def test_no_message_is_missed_wherever_a_set_up_breaks(net, pair):
     up, down = pair
     sent, exchanges = [], set()
-    for steps in range(1, 22):
+    for steps in range(1, SET_UP_STEPS):
         net.kill_links(down.broker)
         down.upstream(up, max_hops=steps)
         net.start_links(down.broker)
@@ -68,8 +72,106 @@ def test_no_message_is_missed_wherever_a_set_up_breaks(net, pair):
             up.publish(sent[-1])
         exchanges.add("".join(sorted(name[-1] for name in up.left_by_links()[1:])))
     net.wait(2)
-    assert exchanges == {"A", "AB", "B"}
+    assert exchanges == {"A", "AL", "ABL", "BL"}
     assert (down.got(), up.copies()) == (sent, ["eu.*"])
+
+
+def test_no_message_is_missed_while_two_owners_set_up(net, pair):
+    up, down = pair
+    publisher, sent = up.client(), []
+    for lead in range(SET_UP_STEPS // 2):
+        net.kill_links(down.broker)
+        net.settle()
+        owners = []
+        for steps in (lead, SET_UP_STEPS):
+            net.start_links(down.broker)
+            owners.append(down.broker.manager)
+            owners[-1].tick()
+            for _ in range(steps):
+                net.step()
+                sent.append(f"eu.{len(sent)}")
+                publisher.publish(sent[-1], sent[-1].encode(), exchange="x")
+        net.tickers.remove(owners[0])
+        owners[0].abort()
+    net.wait(3)
+    assert down.got() == sent
+
+
+def _lose_owner(net, down):
+    """Returns its connection to the upstream, whose last request is held up."""
+    wire = net.wire_to("a")
+    wire.is_deaf, last, wire.outgoing = True, wire.outgoing[-1:], wire.outgoing[:-1]
+    wire.carry()
+    wire.is_mute = True
+    net.kill_links(down.broker)
+    wire.outgoing = last
+    net.start_links(down.broker)
+    return wire
+
+
+def test_no_message_is_missed_after_a_late_request_of_a_set_up(net, pair):
+    up, down = pair
+    key = "eu.*"
+    for steps in range(4, 18):  # from the buffer's declaration to the consumer
+        net.kill_links(down.broker)
+        net.start_links(down.broker)
+        net.tick()
+        for _ in range(steps):
+            net.step()
+        late = _lose_owner(net, down)
+        down.do(methods.QueueUnbind(0, "got", "x", key)).exchange(key := f"new.{steps}")
+        net.wait(0.5)
+        late.is_mute = False
+        net.settle()
+        up.publish(key)
+        net.wait(2)  # a late basic.consume makes the link reconnect
+        assert down.got() == [key]
+
+
+def test_a_late_unbind_spares_the_copy_of_a_later_connection(net, pair):
+    up, down = pair
+    down.do(methods.QueueUnbind(0, "got", "x", "eu.*"))
+    net.tick()
+    late = _lose_owner(net, down)
+    down.exchange("eu.*")
+    net.wait(2)
+    late.is_mute = False
+    net.settle()
+    assert up.copies() == ["eu.*"]
+
+
+def test_a_link_that_exists_again_outlives_a_late_request_of_its_clean_up(net, pair):
+    up, down = pair
+    for steps in range(4):
+        down.clear_policy()
+        net.tick()
+        for _ in range(steps):
+            net.step()
+        late = _lose_owner(net, down)
+        down.policy()
+        net.wait(2)
+        late.is_mute = False
+        net.wait(3)
+        up.publish("eu.1")
+        net.wait(1)
+        assert down.got() == ["eu.1"]
+
+
+def test_outdated_copies_stay_only_while_the_upstream_has_no_room_for_the_lock(net, pair):
+    up, down = pair
+    left = up.left_by_links()
+    up.change(changes.set_limits(0, Scope.VHOST, "/", {"max-queues": 1}))
+    net.kill_links(down.broker)
+    down.do(methods.QueueUnbind(0, "got", "x", "eu.*")).exchange("new")
+    net.start_links(down.broker)
+    net.wait(2)
+    up.publish("new")
+    net.wait(1)
+    assert (down.got(), down.link()["state"]) == (["new"], "running")
+    assert "outdated bindings stay" in down.link()["last_error"]
+    up.change(changes.set_limits(0, Scope.VHOST, "/", {"max-queues": None}))
+    net.wait(RENEW_MS / 1000)
+    assert (up.copies(), up.left_by_links()) == (["new"], left)
 
 
 @pytest.mark.parametrize("hosts", ["ab", "aa", "abc", "aaa", "aab"])
