@@ -107,9 +107,11 @@ def weighted_total(block: bytes, field: int, factor: int) -> tuple[int, int]:
     """Return the sum of a column, and the sum of its products with the column `factor`."""
     count, low, high = _summary_layout(block[4], field).unpack_from(block)
     distances = _distances(block, field)[1] if low < high else ()
-    result = low * count + sum(distances)
+    result = low * count + (sum(distances) if distances else 0)
     factor_low, factors = _distances(block, factor)
-    spread = low * sum(factors) + sum(map(mul, distances, factors)) if factors else 0
+    spread = low * sum(factors) if factors else 0
+    if factors and distances:
+        spread += sum(map(mul, distances, factors))
     return result, factor_low * result + spread
 
 

@@ -140,9 +140,11 @@ class Lane:
 
     def take_block(self) -> bytes:
         """Remove and return the block that `next_block` has returned."""
+        before = self.packed_count
         block = self._pop_block()
-        self._join_ends()
-        self.head += columns.length(block)
+        if not self.packed:
+            self._join_ends()
+        self.head += before - self.packed_count
         self.is_head_taken = True
         return block
 

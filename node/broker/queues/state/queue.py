@@ -413,16 +413,21 @@ class Queue:
         """
         for lane in self.fronts if self.ready_count else ():
             expired: list[Run] = []
+            blocks: list[bytes] = []
+            count = 0
             while True:
                 block = lane.next_block() if lane.packed else None
                 if block is not None and packed.has_expired(block, now):
-                    self._dead_letter_block(lane, expired, DeathReason.EXPIRED, now)
+                    count += self._dead_letter_block(lane, expired, DeathReason.EXPIRED, now)
+                    blocks += (block,)
                     expired = []
                     continue
                 run = lane.next_run()
                 if run is None or not 0 < run[TRAITS][EXPIRES_AT] < now + (is_served or run[RETURNS] > 0):
                     break
                 expired.append(self.take_from(lane, run[COUNT]))
+            if blocks:
+                self.book(Exit.EXPIRED, count, (), blocks, is_sent=self.settings.dead_letters)
             if expired:
                 self.dead_letter(expired, DeathReason.EXPIRED, now)
 
@@ -434,7 +439,8 @@ class Queue:
         if settings.rejects_publish:
             return
         dropped: list[Run] = []
-        lanes = reversed(self.in_order)
+        blocks: list[bytes] = []
+        count, lanes = 0, reversed(self.in_order)
         lane: Lane | ParkedRuns = next(lanes)
         while True:
             excess = self.ready_count - settings.length_max if settings.length_max >= 0 else 0
@@ -457,7 +463,8 @@ class Queue:
             if block is not None and (
                 excess >= packed.message_count(block) or excess_bytes > packed.size_of(block)
             ):
-                self._dead_letter_block(lane, dropped, DeathReason.MAXLEN, now)
+                count += self._dead_letter_block(lane, dropped, DeathReason.MAXLEN, now)
+                blocks += (block,)
                 dropped = []
                 continue
             run = lane.next_run()
@@ -466,6 +473,8 @@ class Queue:
                 size = run[TRAITS][SIZE]
                 excess = max(excess, -(-excess_bytes // size) if size else run[COUNT])
             dropped.append(self.take_from(lane, excess))
+        if blocks:
+            self.book(Exit.MAXLEN, count, (), blocks, is_sent=settings.dead_letters)
         if dropped:
             self.dead_letter(dropped, DeathReason.MAXLEN, now)
 
@@ -496,21 +505,24 @@ class Queue:
 
     def _dead_letter_block(
         self, lane: Lane | ParkedRuns, before: list[Run], reason: DeathReason, now: int
-    ) -> None:
-        """Dead-letter some runs, and then the next block. It stays packed, because there may be thousands."""
+    ) -> int:
+        """Dead-letter some runs, and then the next block. Returns the number of its messages.
+
+        There may be thousands of blocks. So each stays packed, and the caller books all at once.
+        """
         if before:
             self.dead_letter(before, reason, now)
         block = lane.take_block()
         count, size_bytes = packed.weigh(block)
         self.ready_count -= count
         self.ready_bytes -= size_bytes
-        self.book(_EXITS[reason], count, (), (block,), is_sent=self.settings.dead_letters)
         if not self.settings.dead_letters:
             self.drop_blocks((block,), size_bytes)
         elif self.is_in_blocks:
             self.outbox.append_block(block, count, size_bytes, reason, now)
         else:
             self._append_to_outbox(packed.unpack(block), reason, 0, now)
+        return count
 
     def send(self, runs: list[Run], reason: DeathReason, target: int, now: int) -> None:
         """Put runs into the outbox; see `DeadLetter` for `target`."""
