@@ -84,3 +84,29 @@ groups:
         annotations:
           summary: "the disk of {{ $labels.instance }} is full within a day"
           description: "Publishers will have to wait then. Empty queues that nobody needs, or make the disk larger."
+
+      # If queues are meant to drop messages, leave those reasons out: add reason!~"expired|maxlen" to the labels.
+      - alert: WarrenMessagesAreLost
+        expr: sum by (job, reason) (increase(warren_messages_lost_total{job="warren"}[10m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "queues have dropped unfinished messages, with the reason {{ $labels.reason }}"
+          description: "The column LOST of `warren queues` shows which queues, and `warren trace` finds a message."
+
+      - alert: WarrenConsumersAreStuck
+        expr: sum by (job) (warren_queues_consumers_stuck{job="warren"}) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} consumers hold messages and make no progress"
+          description: "`warren consumers` shows which they are, and their clients."
+
+      - alert: WarrenMessagesWaitLong
+        expr: >-
+          sum by (job) (rate(warren_queues_wait_seconds_sum{job="warren"}[10m]))
+          / sum by (job) (rate(warren_queues_wait_seconds_count{job="warren"}[10m])) > 300
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "messages wait {{ $value | humanizeDuration }} for a consumer, on average"
+          description: "The overview of the management page lists the queues with the longest waits."

@@ -1166,6 +1166,36 @@ spec:
       for: 1h
       labels:
         severity: warning
+    - alert: WarrenMessagesAreLost
+      annotations:
+        description: The column LOST of `warren queues` shows which queues, and `warren
+          trace` finds a message.
+        summary: queues have dropped unfinished messages, with the reason {{ $labels.reason
+          }}
+      expr: sum by (job, reason) (increase(warren_messages_lost_total{job="shop-warren-nodes",
+        namespace="sales"}[10m])) > 0
+      labels:
+        severity: warning
+    - alert: WarrenConsumersAreStuck
+      annotations:
+        description: '`warren consumers` shows which they are, and their clients.'
+        summary: '{{ $value }} consumers hold messages and make no progress'
+      expr: sum by (job) (warren_queues_consumers_stuck{job="shop-warren-nodes", namespace="sales"})
+        > 0
+      for: 10m
+      labels:
+        severity: warning
+    - alert: WarrenMessagesWaitLong
+      annotations:
+        description: The overview of the management page lists the queues with the longest
+          waits.
+        summary: messages wait {{ $value | humanizeDuration }} for a consumer, on average
+      expr: sum by (job) (rate(warren_queues_wait_seconds_sum{job="shop-warren-nodes",
+        namespace="sales"}[10m])) / sum by (job) (rate(warren_queues_wait_seconds_count{job="shop-warren-nodes",
+        namespace="sales"}[10m])) > 300
+      for: 30m
+      labels:
+        severity: warning
 ---
 # Source: warren/templates/monitoring.yaml
 # Prometheus scrapes every node, also one that is not ready.

@@ -22,7 +22,7 @@ def _rows(page: Path, heading: str) -> list[str]:
 
 
 def test_page_names_a_few_metrics_to_watch() -> None:
-    assert len(_rows(PAGE, "Metrics to watch")) == 6
+    assert len(_rows(PAGE, "Metrics to watch")) == 8
 
 
 @pytest.mark.parametrize(
@@ -35,7 +35,9 @@ def test_metrics_exist(file: Path) -> None:
     known = set(re.findall(r"^# TYPE (\w+)", exported, re.MULTILINE))
     named = set(re.findall(r"\b(?:warren|rabbitmq)_\w+", file.read_text()))
     assert named
-    assert {name for name in named if name.removesuffix("_bucket") not in known} == set()
+    assert {
+        name for name in named if known.isdisjoint([name, re.sub("_(bucket|sum|count)$", "", name)])
+    } == set()
 
 
 def test_lost_peer_shows_in_the_metrics_that_rabbitmqs_rules_read(monkeypatch: pytest.MonkeyPatch) -> None:
