@@ -33,9 +33,9 @@ NAMES = {
 }  # fmt: skip
 QUEUES = {"readers": "log", "keys": "ordered"}
 """By the end of a path that needs a special one."""
-OTHERS = {"watch", "news", "aliveness-test/{vhost}", "connections/{connection}/sessions"}
+OTHERS = {"trace", "watch", "news", "aliveness-test/{vhost}", "connections/{connection}/sessions"}
 """A stream, and a test that sends a message. The node of this test does all that comes of a message at once.
-It has no client of AMQP 1.0, and so no sessions."""
+It has no client of AMQP 1.0, and so no sessions. A trace needs a query."""
 ANSWERS = (200, 404, 503)
 """Some checks fail here, and not all that has a path is there."""
 
@@ -59,6 +59,7 @@ def _paths() -> Iterator[str]:
         yield f"api/queues?page=1&{query}"
     yield from ("api/vhosts/%2F/topology?text=nowhere", "api/matches/%2F?pattern=9$&apply-to=queues")
     yield from ("api/queues?format=csv", "api/queues?format=csv&columns=name", "api/queues?format=json")
+    yield "api/trace?id=nowhere"
     yield from ("status?queues=1000", "metrics", "metrics/per-object", "metrics/queues")
 
 
