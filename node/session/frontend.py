@@ -567,6 +567,7 @@ class Frontend:
             gone = [session for session in self._sessions.values() if session.vhost == effect.name]
             self._force_close(gone, f"vhost '{effect.name}' is deleted")
             self._context.throttles.changed(Scope.VHOST, effect.name)
+            self._context.tracer.on_vhost_deleted(effect.name)
         elif isinstance(effect, UserChanged) and effect.deleted:
             users = [session for session in self._sessions.values() if not isinstance(session.grant, Grant)]
             gone = [session for session in users if session.user == effect.name]

@@ -61,6 +61,10 @@ class NoteRing:
         kept.skipped += count
         kept.skipped_at_ms = at_ms
 
+    def drop_all_in(self, vhost: str) -> None:
+        for source in [each for each in self.by_source if each.vhost == vhost]:
+            self.size_bytes -= 2 * NOTE_BYTES + sum(map(_size_of, self.by_source.pop(source).notes))
+
     def _touch(self, source: Source, at_ms: int) -> Kept:
         if self.size_bytes > self._bytes_max:
             self._make_room(at_ms)

@@ -68,6 +68,12 @@ class Tracer:
             self.deleted.popitem(last=False)
         self.deleted[record.uid] = (record.vhost, record.name, self._node.now_ms())
 
+    def on_vhost_deleted(self, vhost: str) -> None:
+        """A new vhost of this name may be another tenant's."""
+        self.deleted = OrderedDict([each for each in self.deleted.items() if each[1][0] != vhost])
+        for ring in (self.losses, self.timelines, self.sampled):
+            ring.drop_all_in(vhost)
+
     def expire_deleted(self) -> None:
         before_ms = self._node.now_ms() - DELETED_MS
         while self.deleted and next(iter(self.deleted.values()))[2] < before_ms:

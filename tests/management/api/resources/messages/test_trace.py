@@ -191,6 +191,15 @@ def test_only_who_may_read_sees_the_notes(scene: Scene) -> None:
     assert scene.api("PUT", "trace/rules/%2F/r", {}, user="anna").status == 401
 
 
+def test_new_vhost_shows_nothing_of_a_deleted_one(scene: Scene) -> None:
+    scene.declare("q", {"x-max-length": 1})
+    scene.publish("q", "x", "x", headers=MARKED)
+    scene.core.submit(0, changes.delete_vhost(0, "/") + changes.add_vhost(0, "/"))
+    scene.add_user("next", ".*")
+    scene.run(300)
+    assert scene.events("x", "next") == []
+
+
 def test_timeline_crosses_nodes_retries_and_dead_letters_and_outlives_a_node() -> None:
     scene, spans = Scene(4), list[Note]()
     for core in scene.sim.cores.values():

@@ -78,7 +78,8 @@ def verdict_of(waiting: list[Row], events: list[Row]) -> tuple[str, str]:
         why = "It may be on its way, or in a transaction that was not committed."
         return "seen", f"It was published to {_place(last)}, and nothing more is recorded. {why}"
     if last["is_loss"]:
-        return "left", f"It ended at {_place(last)}: {last['text']}."
+        verb = "left" if last["details"].get("dead_lettered") else "ended at"
+        return "left", f"It {verb} {_place(last)}: {last['text']}."
     return "seen", f"It was last seen at {_place(last)}: {last['text']}."
 
 
