@@ -3,14 +3,20 @@
 from collections import defaultdict
 from collections.abc import Callable
 from functools import partial
-from typing import Final
+from typing import Final, Protocol
 
+from node.broker.queue_arguments import Settings
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state.books import Departure, Exit
-from node.broker.queues.state.queue import Queue
 
 COUNTED: Final = [each for each in Exit if each not in (Exit.ACKED, Exit.AUTO_ACKED, Exit.RETENTION)]
 """All but the exits that most messages take, which must cost no call."""
+
+
+class _Queue(Protocol):
+    """All that is read of a queue, whose class is private to its machine."""
+
+    settings: Settings
 
 
 class ExitCounts:
@@ -25,7 +31,7 @@ class ExitCounts:
     def __init__(self, leads: Callable[[int], bool]) -> None:
         self.counts: defaultdict[tuple[Exit, bool, bool], int] = defaultdict(int)
         self._leads = leads
-        self._observers: dict[int, Callable[[Queue, Departure], None]] = {}
+        self._observers: dict[int, Callable[[_Queue, Departure], None]] = {}
 
     def watch(self, group: int, machine: QueueMachine) -> None:
         """To watch a machine again changes nothing."""
@@ -34,6 +40,6 @@ class ExitCounts:
     def of(self, reason: Exit) -> int:
         return sum([count for key, count in self.counts.items() if key[0] is reason])
 
-    def _count(self, group: int, queue: Queue, left: Departure) -> None:
+    def _count(self, group: int, queue: _Queue, left: Departure) -> None:
         if self._leads(group):
             self.counts[left.reason, left.is_sent, queue.settings.keeps_dead_letters] += left.messages

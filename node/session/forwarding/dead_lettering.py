@@ -16,12 +16,11 @@ from node.broker.events import is_event_exchange
 from node.broker.exchanges.routable import DecodedMessage
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
-from node.broker.queues.commands import MessageOptions
+from node.broker.queues.commands import MessageOptions, merge_ranges
 from node.broker.queues.commands.hollow import Found
 from node.broker.queues.death_headers import is_cycle, moved, routing_keys_of, with_death_headers
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeathReason
-from node.broker.queues.state.sequence_window import merge_ranges
 from node.broker.topics.names import SHARE_HEADER
 from node.broker.version import Behaviour
 from node.message.content_header import ORIGINAL_PRIORITY

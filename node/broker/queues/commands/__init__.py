@@ -38,7 +38,14 @@ from node.broker.queues.commands.consuming import (
     unsent,
     vouch,
 )
-from node.broker.queues.commands.framing import CommandKind, MalformedCommand, Parts, Range, request_ids
+from node.broker.queues.commands.framing import (
+    CommandKind,
+    MalformedCommand,
+    Parts,
+    Range,
+    merge_ranges,
+    request_ids,
+)
 from node.broker.queues.commands.hollow import find, find_all, read_traits
 from node.broker.queues.commands.internal import (
     answer,
@@ -108,6 +115,7 @@ __all__ = [
     "get_some",
     "is_dead_letter",
     "marked_if_consumed",
+    "merge_ranges",
     "message_op",
     "options_of",
     "pack_keys",

@@ -209,3 +209,14 @@ def decode_pair(data: bytes, body: int, end: int) -> tuple[int, int]:
     if end - body != U64_PAIR.size:
         raise MalformedCommand
     return U64_PAIR.unpack_from(data, body)
+
+
+def merge_ranges(ranges: list[Range]) -> list[Range]:
+    """Sort ranges, and join those that overlap or touch."""
+    merged: list[Range] = []
+    for start, end in sorted(ranges):
+        if merged and merged[-1][1] + 1 >= start:
+            merged[-1] = (merged[-1][0], max(merged[-1][1], end))
+        else:
+            merged.append((start, end))
+    return merged

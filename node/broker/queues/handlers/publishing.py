@@ -2,7 +2,7 @@
 
 from cluster.replication.state_machine import Meta
 from node.broker.effects import Overflowed, Rejection
-from node.broker.queues.commands import IF_CONSUMED, MalformedCommand, Range
+from node.broker.queues.commands import IF_CONSUMED, MalformedCommand, Range, merge_ranges
 from node.broker.queues.commands.framing import HEAD
 from node.broker.queues.commands.publishing import (
     ENQUEUE,
@@ -18,7 +18,6 @@ from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.numbered import admit_numbered
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import PLAIN
-from node.broker.queues.state.sequence_window import merge_ranges
 from node.broker.version import Behaviour
 from node.message import codec
 

@@ -5,7 +5,7 @@ from heapq import nsmallest
 
 from cluster.replication.state_machine import Meta
 from node.broker.effects import AskedToLeave, Overflowed, Rejection, Reply, SessionOpened
-from node.broker.queues.commands import UNLIMITED_WINDOW, CommandKind
+from node.broker.queues.commands import UNLIMITED_WINDOW, CommandKind, merge_ranges
 from node.broker.queues.commands.framing import decode_one
 from node.broker.queues.handlers import acks
 from node.broker.queues.handlers.consuming import serve_or_remove
@@ -14,7 +14,6 @@ from node.broker.queues.mqtt.retained import RetainedMessage
 from node.broker.queues.mqtt.sessions import Session
 from node.broker.queues.mqtt.state import MqttState
 from node.broker.queues.state.dead_letter_outbox import DeathReason
-from node.broker.queues.state.sequence_window import merge_ranges
 from node.broker.version import Behaviour
 
 DROPPED_MAX = 4096

@@ -7,8 +7,7 @@ few in flight.
 
 from dataclasses import dataclass, field
 
-Range = tuple[int, int]
-"""First and last number, both inclusive."""
+from node.broker.queues.commands import Range, merge_ranges
 
 RANGES_MAX = 2_048
 """A link that leaves more gaps than these is refused until its `low` has risen."""
@@ -76,14 +75,3 @@ class SequenceWindow:
 
 def _from(ranges: list[Range], low: int) -> list[Range]:
     return [(max(start, low), end) for start, end in ranges if end >= low]
-
-
-def merge_ranges(ranges: list[Range]) -> list[Range]:
-    """Sort ranges, and join those that overlap or touch."""
-    merged: list[Range] = []
-    for start, end in sorted(ranges):
-        if merged and merged[-1][1] + 1 >= start:
-            merged[-1] = (merged[-1][0], max(merged[-1][1], end))
-        else:
-            merged.append((start, end))
-    return merged
