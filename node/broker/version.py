@@ -32,7 +32,9 @@ class Behaviour(IntEnum):
     counts headers, takes dropped messages from its readers, and notes the incarnations of its log. Consumers without
     acks can have small windows, a sync point can ask for the end of a drain, and x-order-by takes group-id. A full
     queue takes messages whose node did not know that it refuses. The checkpoint of an ordered queue has the index of
-    its parked messages. A read-ahead of 0 takes a consumer out of the rotation for read-ahead."""
+    its parked messages. A read-ahead of 0 takes a consumer out of the rotation for read-ahead. A queue keeps
+    books, each run has the size of its bodies, and the leader reports the dead letters that it gave up. Messages can
+    be marked for a timeline, a vhost can have the firehose on, and changes of the metadata leave audit records."""
 
 
 NEWEST = max(Behaviour)

@@ -31,7 +31,7 @@ BOUNDED_BYTES_MAX = 8 << 20
 WITHOUT_A_ROW = {
     "a node has one, or one for each shard or peer": {
         *(RowKind.HEADER, RowKind.UID_GAP, RowKind.MOVE, RowKind.HOME_SHARDS, RowKind.SUBSCRIBER_NODE),
-        *("local_transient", "node", "options", "moves"),
+        *("local_transient", "node", "options", "moves", "stopwatch"),
     },
     "it is a budget itself": {"input_budget", "memory", "output_budget", "pressure", "throttles", "windows"},
     "it has an entry for a thing that has a row, and is measured with that": {
@@ -41,7 +41,14 @@ WITHOUT_A_ROW = {
     "it is what stays of a connection or a queue, which was charged more": {"closes", RowKind.TOMBSTONE},
     "it lasts for a request, which back-pressure counts": {"dirty", "outputs", "requests"},
     "the audit trail bounds its outboxes and its tallies": {RowKind.AUDIT_RECORD, RowKind.AUDIT_TALLY},
-    "it is a cache or a backlog with a bound of its own": {"events", "firehose", "locator", "topics"},
+    "it is a cache or a backlog with a bound of its own": {
+        "events",
+        "firehose",
+        "locator",
+        "topics",
+        "tracer",
+        "publish_notes",
+    },
 }
 """Entries of the code's tables that nobody can multiply, by the reason."""
 

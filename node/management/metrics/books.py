@@ -46,7 +46,7 @@ _BY_REASON: Final = (
 
 
 def totals(exits: ExitCounts) -> Iterator[Metric]:
-    """Each reason has its series from the start, so that `increase` sees the first loss."""
+    """Each reason has its series from the start, so that an alert sees the first loss."""
     dropped: Counter[int] = Counter()
     for (reason, is_sent, _), count in exits.counts.items():
         dropped[reason] += 0 if is_sent else count
