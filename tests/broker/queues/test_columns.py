@@ -12,6 +12,7 @@ from node.broker.queues.browse import MessageState
 from node.broker.queues.commands import MessageOptions, Parts, QueueConfig, TimeColumns
 from node.broker.queues.handlers import reconfigure
 from node.broker.queues.state import consumer
+from node.broker.queues.state.runs import size_of
 from node.broker.version import Behaviour
 from tests.broker.queues.driver import HEADER_BYTES, Driver, config, enqueue_with, packed, replies, slices_of
 from tests.broker.queues.test_blocks import Q, seen, use_tiny_blocks, view
@@ -108,9 +109,14 @@ class Numbered(Driver):
             [[(number, run[-1]) for run in runs for number in run[:-1]] for runs in waiting],
             sorted(number for _, dead in self.machine.dead_letters(Q) for number in self._each(dead.run[:4])),
             self.machine.counts(Q),
-            self.machine.stored_bytes(Q)
-            * self.machine._queues[Q].counts_bytes,  # else by the mean of a command
+            self._exact_bytes(),
         )
+
+    def _exact_bytes(self) -> int | None:
+        """Without a limit of bytes, a run has its command's mean size. A dead letter keeps the size that it had."""
+        if not self.machine._queues[Q].counts_bytes:
+            return None
+        return self.machine.stored_bytes(Q) - size_of([dead.run for _, dead in self.machine.dead_letters(Q)])
 
     def _each(self, run: tuple[int, ...]) -> Iterator[int]:
         index, offset, first, count = run
