@@ -115,6 +115,11 @@ class Scene(Network):
                 {conn: deaf for conn, end in broker._ends.items() if not isinstance(end, Wire)}
             )
 
+    def forget_losses(self) -> None:
+        """Some things come with unroutable messages. Their notes have a bound of their own."""
+        for broker in self.brokers.values():
+            broker.core.frontend.context.tracer.losses.by_source.clear()
+
 
 Create = Callable[[int], object]
 """Creates the thing with this number."""
@@ -163,6 +168,7 @@ def measure(row: Row, classes: tuple[type, ...]) -> Result:
             scene.wait(row.settle_s)
             del create
             scene.forget_clients()
+            scene.forget_losses()
             gc.collect()
             measured = tracemalloc.get_traced_memory()[0]
         made = {kind for kind, count in (_count(classes) - before).items() if count >= row.count}
