@@ -7,6 +7,8 @@ import copy
 
 import pytest
 
+from cluster.membership.upgrade import Upgrade
+from cluster.types import METADATA_GROUP
 from node.broker.queues.streams import stream
 from node.broker.version import NEWEST, Behaviour
 from node.links.amqp.source import IDLE_POLL_MS
@@ -17,6 +19,7 @@ from tests.links.federation.sites import Sites
 from tests.links.federation.test_queue import Worker, work
 from tests.links.managed import NAMES, Site
 from tests.links.test_streams import STREAM, crash, shovel, write
+from tests.node.single_node import SHARD
 
 FIRST = {"x-stream-offset": "first"}
 
@@ -197,3 +200,102 @@ def test_link_takes_up_incarnations_once_its_own_cluster_is_upgraded(monkeypatch
     site.wait(IDLE_POLL_MS / 1000 + 2)
     assert place_in(saved_checkpoint(site)).incarnation
     assert (ready(site.here), site.row["last_error"]) == (3, "")
+
+
+@pytest.fixture
+def old_site(monkeypatch):
+    """Both brokers run this program, but their groups stay at the last release until `upgrade`."""
+    monkeypatch.setattr(pair, "NEWEST", Behaviour.RELEASE_0_5)
+    site = Site()
+    monkeypatch.setattr(Upgrade, "tick", lambda _: None)
+    restart(site.there)
+    restart_here(site)
+    return site
+
+
+def upgrade(broker, groups=(METADATA_GROUP, SHARD)):
+    for group in groups:
+        assert broker.core.host.groups[group].propose_version(NEWEST)
+    broker.turn()
+
+
+@pytest.mark.parametrize("groups", [(METADATA_GROUP, SHARD), (SHARD,)], ids=["all", "the shard first"])
+def test_nothing_is_repeated_after_a_crash_in_the_upgrade(old_site, groups):
+    site = old_site
+    publish(site.here, 3)
+    site.shovel(dest_uri="amqp://there", src_consumer_args=FIRST, seconds=3)
+    upgrade(site.here, groups)
+    publish(site.here, 2)
+    site.network.settle()
+    assert (ready(site.there), place_in(saved_checkpoint(site)).offset) == (5, 3)
+    site.manager.abort()
+    upgrade(site.here, {METADATA_GROUP} - set(groups))
+    crash(site)
+    site.wait(5)
+    assert (ready(site.there), site.row["offset"]) == (5, 5)
+
+
+@pytest.mark.parametrize("is_filtered", [False, True])
+def test_nothing_is_repeated_after_a_crash_in_the_upgrade_of_the_source(old_site, is_filtered):
+    site = old_site
+    upgrade(site.here)
+    publish(site.there, 3)
+    more = {"x-stream-filter": "any", "x-stream-match-unfiltered": True} if is_filtered else {}
+    site.shovel(src_uri="amqp://there", src_consumer_args=FIRST | more, seconds=3)
+    upgrade(site.there)
+    publish(site.there, 2)
+    site.network.settle()
+    assert (ready(site.here), site.row["last_error"], site.there.counts("in")[1:]) == (5, "", (0, 1))
+    crash(site)
+    site.wait(5)
+    assert (ready(site.here), site.row["offset"]) == (5, 5)
+
+
+def follow_upgraded_source(site):
+    upgrade(site.there)
+    publish(site.there, 3)
+    shovel(site)
+
+
+def crash_in_own_upgrade(site):
+    """With two messages that have arrived, but are behind the saved checkpoint."""
+    site.network.settle()
+    assert (ready(site.here), place_in(saved_checkpoint(site)).offset) == (5, 3)
+    crash(site)
+    upgrade(site.here)
+
+
+def test_nothing_is_repeated_after_a_crash_in_an_upgrade_that_follows_that_of_the_source(old_site):
+    site = old_site
+    follow_upgraded_source(site)
+    publish(site.there, 2)
+    crash_in_own_upgrade(site)
+    site.wait(5)
+    crash(site)
+    publish(site.there, 1)
+    site.wait(5)
+    assert (ready(site.here), site.row["offset"]) == (6, 6)
+
+
+def test_new_messages_arrive_if_the_source_goes_back_in_the_upgrade_of_the_link(old_site):
+    site = old_site
+    follow_upgraded_source(site)
+    earlier = snapshot(site.there)
+    publish(site.there, 2)
+    crash_in_own_upgrade(site)
+    restart(site.there, earlier)
+    publish(site.there, 2)
+    site.wait(5)
+    assert (ready(site.here), site.row["offset"]) == (7, 5)
+
+
+@pytest.mark.xfail(strict=True, reason="to the link, this looks the same as a source that went back")
+def test_nothing_is_repeated_if_the_source_also_restarts_in_the_upgrade_of_the_link(old_site):
+    site = old_site
+    follow_upgraded_source(site)
+    restart(site.there)
+    site.wait(3)
+    publish(site.there, 2)
+    crash_in_own_upgrade(site)
+    site.wait(5)
+    assert ready(site.here) == 5

@@ -92,17 +92,19 @@ class StreamCursor:
 
     def found_incarnations(self, incarnations: Sequence[Incarnation] | None) -> None:
         """They come before the consumer's first delivery. None: the stream's group has none yet."""
-        self.is_pinned = incarnations is not None
-        self.awaits_upgrade = not self.is_pinned or not self._checkpointer.is_upgraded
+        self.is_pinned = True
+        # A shard of the link's own cluster may be upgraded before the metadata, but only when all nodes are.
+        is_upgraded = self._checkpointer.is_upgraded or self._client.uri.is_local
+        self.awaits_upgrade = incarnations is None or not is_upgraded
         self._incarnations = None if self.awaits_upgrade else incarnations
         place = self._place
+        found = self._incarnation_at(place.offset - 1)
         # 0 is also what the stream has forgotten, so then the checksum decides.
-        if place.incarnation is not None and self._incarnation_at(place.offset - 1) not in (
-            None,
-            0,
-            place.incarnation,
-        ):
+        if place.incarnation is not None and found not in (None, 0, place.incarnation):
             raise StreamError(REPLACED)
+        if place.incarnation is None and place.checksum is not None and found is not None:
+            # The next messages may have been sent without their incarnation. Those of this one keep that name.
+            self._checkpointer.place = place._replace(sequence=place.sequence ^ found, incarnation=found)
 
     def number(self, message: Message) -> bool:
         """Give a delivery its identity. False: it is the one that is read again."""
@@ -111,7 +113,6 @@ class StreamCursor:
         if expected is not None and offset == self._next - 1:
             if not message.fault and _checksum(message) != expected:
                 raise StreamError(REPLACED)
-            self._checkpointer.place = self._place._replace(incarnation=self._incarnation_at(offset))
             return False
         if offset is None or offset < self._next:
             offset, message.fault = self._next, f"the message at offset {self._next} has no valid {OFFSET}"

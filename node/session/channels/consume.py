@@ -125,8 +125,8 @@ def _start_consumer(
         value = yield from _attach_in_turn(
             channel, consumer, name, partial(command, is_pinned=options.is_pinned)
         )
-        if isinstance(consumer, StreamReader):
-            consumer.incarnations = value if isinstance(value, bytes) else None
+        if isinstance(consumer, StreamReader) and options.is_pinned:
+            consumer.pin(value)
     if isinstance(value, Rejection):
         raise rejection_error(session, value, name)
     if name != direct_reply.QUEUE:

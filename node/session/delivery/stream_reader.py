@@ -1,8 +1,9 @@
 """The consumer of a stream, on the node of its client; see node/broker/queues/streams/readers.py."""
 
-from typing import Final
+from typing import Any, Final
 
 from node.broker.effects import Slice
+from node.broker.version import Behaviour
 from node.message import codec
 from node.session.delivery.consumer import ClientConsumer
 
@@ -29,13 +30,31 @@ def with_offsets(data: bytes, offset: int, piece: Slice, header_bytes_max: int =
 class StreamReader(ClientConsumer):
     """A delivery id is the offset plus one. So ids begin anywhere, may jump, and come again after a rewind.
 
-    `incarnations` are the stream's, packed, and are set from the group's reply. Only a pinned reader gets them.
+    Attributes:
+        incarnations: the stream's, packed. Only a pinned reader gets them.
     """
 
-    __slots__ = ("incarnations",)
+    __slots__ = ("_awaits_upgrade", "incarnations")
 
-    incarnations: bytes | None
     reads_stream = True
+
+    def __init__(self, *args: Any, **options: Any) -> None:
+        super().__init__(*args, **options)
+        self.incarnations: bytes | None = None
+        self._awaits_upgrade = False
+
+    def pin(self, reply: object) -> None:
+        """Take the group's reply to a reader that has asked to be pinned."""
+        self.incarnations = reply if isinstance(reply, bytes) else None
+        self._awaits_upgrade = self.incarnations is None
+
+    def deliver(self, slices: list[Slice], *, is_late: bool) -> None:
+        """A group cannot pin a reader before its upgrade. So this node cancels it before the first incarnation."""
+        if not (self._awaits_upgrade and self._consumers.node.has_version(self.group, Behaviour.RELEASE_1_0)):
+            super().deliver(slices, is_late=is_late)
+        elif self.writer is not None:
+            self._submit(self.detaching(0))
+            self.writer.cancelled(self)
 
     def settled(self, count: int, *, is_returned: bool) -> None:  # noqa: ARG002 - an override
         """A returned message does not come again, so the read-ahead stays."""
