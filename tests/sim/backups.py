@@ -6,6 +6,7 @@ equals the cut, so each dead letter that was on its way between shards arrives o
 
 import random
 from collections import Counter
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from cluster.backup.export import Pause
@@ -14,8 +15,9 @@ from cluster.backup.merge import Base
 from cluster.backup.restore import FOUNDER, first_rows, first_snapshot
 from cluster.backup.stream import BackupFailed, Entries, Header, Live, Lost, Record, Rows
 from cluster.replication import checkpoint
-from cluster.types import Entry, HardState
+from cluster.types import METADATA_GROUP, Entry, HardState
 from node.broker.metadata.machine import MetadataMachine
+from node.broker.metadata.restored_links import with_links_paused
 from node.broker.queues.machine import QueueMachine
 from node.message.field_types import Table
 from tests.amqp_client import Received
@@ -88,9 +90,16 @@ class RestoredCluster(SimCluster):
         for group, position in enumerate(taken.header.groups):
             index, term = position[:2]
             image = GroupImage(first_snapshot(position), HardState(term, 0, index), index, term, index)
-            image.rows = dict(first_rows(taken.rows[group]))
+            rows = taken.rows[group]
+            image.rows = dict(first_rows(_with_links_paused(rows) if group == METADATA_GROUP else rows))
             image.live = {index: taken.entries[group, index] for index in taken.live.get(group, ())}
             sim.disk.durable[group], sim.disk.images[group] = image, image.copy()
+
+
+def _with_links_paused(rows: list[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
+    for key, value in rows:
+        row_key = key.removeprefix(checkpoint.MACHINE_ROWS)
+        yield key, value if row_key == key else with_links_paused(row_key, value)
 
 
 class Relay(Plain):

@@ -215,7 +215,8 @@ class Links(Part):
         """A restored stream gives out offsets that the link has forwarded. The new messages arrive all the same."""
         second = self._sites[1]
         for hop in [each for each in self._links if isinstance(each, StreamShovel)]:
-            Site("a", cluster, self._network, self._history, Counter())
+            hop.site = Site("a", cluster, self._network, self._history, Counter())
+            hop.control(LinkAction.RESUME)  # a restore pauses all links
             require(
                 publish(cluster, client, hop.source.queue) == [True], "restore does not serve", "a stream"
             )
