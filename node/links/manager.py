@@ -30,7 +30,7 @@ LINKS_MAX: Final = 2_000
 STARTS_MAX: Final = 20
 """In one tick."""
 TAKE_OVER_MS: Final = 4 * TICK_MS
-"""A new leader waits so long, in which a living predecessor usually stops its links and saves their progress."""
+"""A new owner waits so long, in which a living predecessor usually stops its links and saves their progress."""
 
 NO_OWNER: Final = "no node runs it now: if that lasts, see `warren status`"
 NO_ROOM: Final = "its node is low on memory: it starts when there is room"
@@ -71,6 +71,8 @@ class LinkManager:
         self._refused: dict[LinkId, tuple[str, int]] = {}  # why they may not run, and since when
         self._unled_ms: dict[int, int] = {}  # when this node was last seen not to lead a shard
         self._shards: frozenset[int] = frozenset()  # whose links it owns
+        self._counted_ms: dict[int, int] = {}  # when the cluster was last seen to have so many shards
+        self._shard_counts: tuple[int, ...] = (core.shard_count,)  # those of the last `TAKE_OVER_MS`
         self._assigned: Hashable = None  # the inputs of the last `_assign`; None: it is due
         self._is_stopping = False
 
@@ -169,11 +171,11 @@ class LinkManager:
         changes = self._catalog.step(self._core.host.groups[METADATA_GROUP].applied)
         if not (changes or self._catalog.links or self._leftovers):
             return
-        self._shards = self._led_shards()
+        self._shards, self._shard_counts = self._led_shards(), self._recent_shard_counts()
         for old, new in changes:
             if old is not None and needs_cleanup(old, new):
                 self._leftovers.add(old, self._instances.pop(old.id, None))
-        inputs = (self._shards, self._core.metadata.accounts_version)
+        inputs = (self._shards, self._shard_counts, self._core.metadata.accounts_version)
         if changes or inputs != self._assigned:
             self._assigned = inputs
             self._assign()
@@ -189,9 +191,16 @@ class LinkManager:
                 led.append(shard)
         return frozenset(led)
 
+    def _recent_shard_counts(self) -> tuple[int, ...]:
+        now_ms = self._counted_ms[self._core.shard_count] = self._core.now_ms()
+        return tuple(count for count, seen_ms in self._counted_ms.items() if now_ms - seen_ms <= TAKE_OVER_MS)
+
     def _owns(self, desired: DesiredLink) -> bool:
+        """When shards are added, a key may pick another one. Its leader then waits, as a new leader does."""
         spec = desired.spec
-        return (1 if spec is None else spec.shard or 1 + spec.key % self._core.shard_count) in self._shards
+        if spec is None or spec.shard:
+            return (1 if spec is None else spec.shard) in self._shards
+        return all(1 + spec.key % count in self._shards for count in self._shard_counts)
 
     def _assign(self) -> None:
         metadata, links = self._core.metadata, self._catalog.links

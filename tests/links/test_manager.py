@@ -112,6 +112,43 @@ def test_a_successor_waits_for_its_predecessor(site):
     assert site.row["state"] == "running"
 
 
+class Leader:
+    """The core, as the manager of a node sees it that leads one of `shard_count` shards."""
+
+    def __init__(self, core, shard):
+        self._core, self._shard, self.shard_count = core, shard, 2
+
+    def leads(self, group):
+        return group == self._shard
+
+    def __getattr__(self, name):
+        return getattr(self._core, name)
+
+
+def test_each_link_runs_once_when_shards_are_added(site):
+    """The leaders of the first shards lead what they did, but lose some links, and get others."""
+    leaders = [Leader(site.here.core, shard) for shard in (1, 2, 3)]
+    options = manager.ManagerOptions("here")
+    managers = [manager.LinkManager(each, site.here, options, site.reports.append) for each in leaders]
+    site.network.tickers[:] = managers
+    for number in range(12):
+        site.shovel(f"s{number}", src_queue=f"in{number}", seconds=0)
+    site.wait(2)
+    before = [{row["name"] for row in each.rows()} for each in managers]
+    old_wires = set(site.network.wires)
+    assert len(old_wires) == 2 * 12
+
+    for each in leaders:
+        each.shard_count = 3
+    site.wait(0.5)
+    assert set(site.network.wires) < old_wires, "the predecessors stop first"
+    site.wait(2)
+    after = [{row["name"] for row in each.rows()} for each in managers]
+    assert after[0] & before[1] or after[1] & before[0]
+    assert [row["state"] for each in managers for row in each.rows()] == ["running"] * 12
+    assert len(site.network.wires) == 2 * 12
+
+
 def test_a_stopping_node_saves_its_counts(site):
     client = site.here.queue("in")
     site.shovel()
