@@ -19,7 +19,7 @@ from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata import changes
 from node.broker.metadata.audit.commands import Detail, delete_ended, detailed, note
 from node.broker.metadata.effects import QueueDeclared
-from node.broker.metadata.records import BindingRecord
+from node.broker.metadata.records import BindingRecord, QueueRecord
 from node.broker.queue_arguments import read_settings
 from node.broker.queues import commands
 from node.errors import AccessRefused, AmqpError, NotFound, ResourceError
@@ -153,11 +153,7 @@ def inspect_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, Que
         yield from require_any_access(script, "queue", name)
         # Another node may have deleted the queue, and this node has not applied that yet. It would create it again.
         yield from script.barrier()
-        record = yield from find_queue(script, name)
-        session.context.queue_creator.renew(record)
-        state = yield from query_state(script, record.group, record.uid)
-        if state is None:  # it has ended in its group. After the 404, no message may be routed to it
-            yield from _change(script, delete_ended, record)
+        state = yield from renew_queue(script, (yield from find_queue(script, name)))
     elif name != direct_reply.QUEUE:
         target = direct_reply.target(session.node, name)
         if target is None or (yield from query_state(script, *target)) is None:
@@ -165,6 +161,30 @@ def inspect_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, Que
     if state is None:
         raise rejection_error(session, Rejection.NO_QUEUE, name)
     return state
+
+
+def renew_queue(script: Sequencer[Any], record: QueueRecord) -> Generator[None, Any, QueueState | None]:
+    """Declare a queue in its group, which is a use for x-expires. None: it has ended, and is out of the metadata.
+
+    A group forgets a queue that has ended by itself as soon as the metadata has dropped it. A declaration that was
+    under way then creates it anew, as an orphan. So only the metadata can tell whether the state is that of the queue.
+    """
+    session = script.session
+    record = yield from await_move(script, record)
+    session.context.queue_creator.renew(record)
+    state = yield from query_state(script, record.group, record.uid)
+    if state is None:  # after the answer, no message may be routed to it
+        yield from _change(script, delete_ended, record)
+    elif may_end_unnoticed(record):
+        yield from script.barrier()
+        if session.node.metadata.topology.queue_by_uid(record.uid) is None:
+            return None
+    return state
+
+
+def may_end_unnoticed(record: QueueRecord) -> bool:
+    """Whether a shard ends the queue by itself, before the metadata learns of it."""
+    return not record.exclusive and (record.auto_delete or record.settings.expires_ms > 0)
 
 
 def delete_queue(
@@ -288,12 +308,7 @@ def _state_of(script: Sequencer[Any], declared: QueueDeclared) -> Generator[None
         # The shard learns of the queue from the first node that uses it, or from its leader. Until then the queue
         # is empty, which is true for a new queue.
         return QueueState(0, 0)
-    record = yield from await_move(script, record)
-    context.queue_creator.renew(record)
-    state = yield from query_state(script, record.group, record.uid)
-    if state is None:
-        yield from _change(script, delete_ended, record)
-    return state
+    return (yield from renew_queue(script, record))
 
 
 def _change(

@@ -19,7 +19,6 @@ from node.session.clients.sequencer import Sequencer
 from node.session.pending_requests import Script
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
 from node.session.topology import declare
-from node.session.topology.lookup import await_move
 
 
 class PathKind(Enum):
@@ -88,10 +87,12 @@ def ensure_queue(script: Sequencer[Any], name: str, options: QueueOptions = DURA
     session = script.session
     yield from script.barrier()
     record = session.node.metadata.topology.queue(session.vhost, name)
-    if record is None:
+    if record is None or (
+        declare.may_end_unnoticed(record) and (yield from declare.renew_queue(script, record)) is None
+    ):
         yield from declare_with(script, name, options)
-    elif record.settings.expires_ms:
-        session.context.queue_creator.renew((yield from await_move(script, record)))
+    elif record.exclusive and record.settings.expires_ms:
+        session.context.queue_creator.renew(record)
 
 
 def bound_queue(

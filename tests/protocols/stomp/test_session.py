@@ -3,6 +3,7 @@
 import pytest
 
 from node.broker.metadata import changes
+from node.control.reconciler import Reconciler
 from node.protocols.stomp.session import subscribing
 from tests.contract.broker import NONE, PASSWORD, USER, VHOST, Broker
 from tests.protocols.stomp.client import Client, assert_nothing_is_held
@@ -134,3 +135,13 @@ def test_first_send_of_a_connection_renews_x_expires(broker: Broker) -> None:
         Client(broker).log_in().say("SEND destination:q x-expires:2000", "SEND destination:q x-expires:2000")
         broker.wait(800)
     assert len(Client(broker).log_in().say("SUBSCRIBE destination:q")) == 8
+
+
+def test_first_send_declares_a_queue_again_that_has_just_expired(broker: Broker, monkeypatch) -> None:
+    """The leader of its shard has yet to delete it from the metadata."""
+    monkeypatch.setattr(Reconciler, "delete_expired", lambda *_: None)
+    Client(broker).log_in().say("SEND destination:q x-expires:2000")
+    broker.wait(2100)
+    assert broker.cores[1].metadata.topology.queue(VHOST, "q") is not None
+    Client(broker).log_in().say("SEND destination:q x-expires:2000")
+    assert [each.command for each in Client(broker).log_in().say("SUBSCRIBE destination:q")] == ["MESSAGE"]
