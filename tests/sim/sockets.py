@@ -4,6 +4,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from node.connection.lifecycle import ENDING
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
 from node.session.interfaces import NETWORK
 
@@ -63,6 +64,13 @@ class SimSocket(ABC):
     def is_paused(self) -> bool:
         """Whether its node stands still."""
         return self.cluster.world.machines[self.node].paused
+
+    @property
+    def is_ending(self) -> bool:
+        """Whether its node has begun to close it. The client is told only after its messages are requeued."""
+        core = self.cluster.cores.get(self.node)
+        sessions = core.frontend.sessions() if core is not None else ()
+        return any(each.conn == self.conn and each.core.state in ENDING for each in sessions)
 
     def pause(self) -> None:
         """The server stopped reading."""

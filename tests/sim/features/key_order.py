@@ -91,6 +91,7 @@ class KeyOrder(Plain):
             and consumer.is_open
             and not consumer.is_recovering
             and client.is_writable
+            and not client.is_ending
             and self.run.is_current(client, consumer.group)
         )
 

@@ -57,6 +57,7 @@ class SingleActive(Plain):
             client is not None
             and consumer.is_open
             and client.is_writable
+            and not client.is_ending
             and not client.is_paused
             and self.run.is_current(client, consumer.group)
         )
