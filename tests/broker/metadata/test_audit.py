@@ -10,7 +10,7 @@ from cluster.replication.state_machine import Meta
 from node.broker.metadata import changes
 from node.broker.metadata.audit import commands as audit
 from node.broker.metadata.audit import trail
-from node.broker.metadata.audit.redaction import HIDDEN, VALUE_SIZE_MAX, redacted
+from node.broker.metadata.audit.redaction import HIDDEN, VALUE_SIZE_MAX, VALUES_MAX, redacted
 from node.broker.metadata.audit.trail import LASTING, ROUTINE, STREAMS, WINDOW_MS
 from node.broker.metadata.audit.wording import sentence
 from node.broker.metadata.records import Scope, VhostMetadata
@@ -122,6 +122,7 @@ def test_exclusive_queue_of_a_lost_node_is_deleted_by_the_broker() -> None:
             {"x-dead-letter-routing-key": "k", "b": b"user:secret@host"},
             {"x-dead-letter-routing-key": "k", "b": HIDDEN},
         ),
+        ({"a": [None] * VALUES_MAX}, f"more than {VALUES_MAX} values"),
         ("x" * 5_000, '"' + "x" * (VALUE_SIZE_MAX - 1) + "..."),
     ],
     ids=lambda value: str(value)[:30],

@@ -7,10 +7,13 @@ from typing import Any, Final
 
 from node.broker.metadata.policies.parameter import JsonText
 from node.message.field_types import shown
+from node.message.nesting import has_more_values
 
 HIDDEN: Final = "***"
 VALUE_SIZE_MAX: Final = 4_000
 """Characters of a value in JSON. Of a longer one, so many are kept as a text."""
+VALUES_MAX: Final = 256
+"""Of a table or a list with more, nothing is kept. Each takes microseconds of `apply`, and one command may end many."""
 DEPTH_MAX: Final = 8
 
 _SECRET_NAME: Final = re.compile(
@@ -25,6 +28,8 @@ _URI: Final = re.compile(
 
 def redacted(value: Any, name: str = "") -> Any:
     """`name`: that of the value, which may show that it is a secret."""
+    if has_more_values(value, VALUES_MAX):
+        return f"more than {VALUES_MAX} values"
     safe = _redacted(value, name, 0)
     if isinstance(safe, dict | list | str) and len(text := json.dumps(safe, sort_keys=True)) > VALUE_SIZE_MAX:
         return f"{text[:VALUE_SIZE_MAX]}..."
