@@ -23,7 +23,6 @@ from node.session.clients.client import Row
 from node.session.monitoring.counters import Counted
 from node.system.cooperative import filter_cooperatively, yield_if_due
 
-"""Characters of a reason that the log has."""
 TRAFFIC_S: Final = 2.0
 """How long the cluster's counters are cached."""
 KEYS_MAX: Final = 500
