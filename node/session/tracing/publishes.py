@@ -14,8 +14,7 @@ from node.session.clients.connection import ClientConnection
 from node.session.interfaces import NodeInterface
 from node.session.publishing.route_cache import RoutePlan
 from node.session.tracing.notes import NO_DETAILS, Details, Note, client_details, span_of
-from node.session.tracing.ring import Source
-from node.session.tracing.rules import Rule, stored_rules
+from node.session.tracing.rules import Rule, matcher_of, stored_rules
 from node.session.tracing.tracer import Tracer
 
 CHOSEN_PER_S_MAX: Final = 100
@@ -69,7 +68,7 @@ class PublishNotes:
         self, session: ClientConnection, exchange: str, count: int, read: Callable[[], bytes], error: str = ""
     ) -> None:
         """Note messages that are unroutable, or refused with an `error`. `read` returns their records."""
-        node, source = self._node, Source(session.vhost, "", exchange)
+        node, source = self._node, self._tracer.source_at(session.vhost, exchange)
         at_ms, has_tokens = node.cluster_ms(), self._dropped.has_refilled(1, node.now_ms())
         granted = self._allowances.take(source, count, at_ms) if has_tokens else 0
         if granted < count:
@@ -100,7 +99,7 @@ class PublishNotes:
                 at, token = left.pop(), int.from_bytes(node.random_bytes(8)) >> 1
                 marks[at] = Mark(token, 0, node.cluster_ms(), is_sampled, read_ids(records[at], 0)[0])
             if left and not is_sampled:
-                source = Source(vhost, "", destination_of(records[left[-1]])[0])
+                source = self._tracer.source_at(vhost, destination_of(records[left[-1]])[0])
                 self._tracer.timelines.skip(source, len(left), node.cluster_ms())
         return marks
 
@@ -109,8 +108,9 @@ class PublishNotes:
         columns = codec.option_columns(packed, 0, 0, self._tracer.sampled_below)
         found = columns[2] if columns else {}
         if rules := self._rules_of(vhost):
+            matcher = matcher_of(tuple(rules))
             for at, record in enumerate(codec.split(packed)):
-                if any(rule.matches(*destination_of(record)) for rule in rules):
+                if matcher.matches(*destination_of(record)):
                     found[at] = False
         return found
 

@@ -51,8 +51,7 @@ class NoteRing:
         self.by_source: dict[Source, Kept] = {}
         self.size_bytes = self.since_ms = 0
 
-    def add(self, note: Note) -> None:
-        source = Source(note.vhost, note.queue, "" if note.queue else note.ids.exchange)
+    def add(self, source: Source, note: Note) -> None:
         self._touch(source, note.at_ms).notes.append(note)
         self.size_bytes += _size_of(note)
 

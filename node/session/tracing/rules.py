@@ -8,6 +8,8 @@ from node.broker.metadata.machine import MetadataMachine
 
 COMPONENT: Final = "trace_rule"
 """Its parameters have no vhost, so no client lists or writes them, and definitions leave them out."""
+MATCHERS_MAX: Final = 64
+"""So many stay built."""
 
 
 class Rule(NamedTuple):
@@ -20,8 +22,21 @@ class Rule(NamedTuple):
     until_ms: int
     user: str
 
+
+class Matcher:
+    """The rules of a vhost in one trie, so that a key is looked up once."""
+
+    def __init__(self, rules: tuple[Rule, ...]) -> None:
+        self._exchanges = TopicTrie[str | None]()
+        for number, rule in enumerate(rules):
+            self._exchanges.add(rule.routing_key, number, rule.exchange)
+
     def matches(self, exchange: str, routing_key: str) -> bool:
-        return self.exchange in (None, exchange) and _is_bound(self.routing_key, routing_key)
+        nodes = self._exchanges.reached(routing_key)
+        return any(wanted in (None, exchange) for node in nodes for wanted in node.bound.values())
+
+
+matcher_of: Final = lru_cache(MATCHERS_MAX)(Matcher)
 
 
 def stored_rules(metadata: MetadataMachine) -> dict[str, Rule]:
@@ -31,10 +46,3 @@ def stored_rules(metadata: MetadataMachine) -> dict[str, Rule]:
         for each in metadata.parameters.of_components((COMPONENT,))
         if not each.vhost
     }
-
-
-@lru_cache(1024)
-def _is_bound(pattern: str, routing_key: str) -> bool:
-    trie = TopicTrie[None]()
-    trie.add(pattern, 0, None)
-    return any(node.bound for node in trie.reached(routing_key))

@@ -15,6 +15,8 @@ TIMELINES_BYTES_MAX: Final = 4 << 20
 DELETED_MAX: Final = 16_384
 DELETED_MS: Final = 30_000
 """The names of so many deleted queues are kept so long. Their groups drop the messages after the metadata does."""
+MISSING: Final = "(missing)"
+"""The one source of all exchanges that do not exist. Otherwise a client could push out all notes by making up names."""
 
 
 class Tracer:
@@ -44,7 +46,9 @@ class Tracer:
         self.sampled_below = round(share * (1 << 32))
 
     def note(self, note: Note, *, is_sampled: bool = False) -> None:
-        (self.losses if not note.order else self.sampled if is_sampled else self.timelines).add(note)
+        vhost, queue = note.vhost, note.queue
+        source = Source(vhost, queue) if queue else self.source_at(vhost, note.ids.exchange)
+        (self.losses if not note.order else self.sampled if is_sampled else self.timelines).add(source, note)
         self.export(note)
 
     def export(self, note: Note) -> None:
@@ -62,6 +66,10 @@ class Tracer:
         if record is not None:
             return Source(record.vhost, record.name)
         return Source(*self.deleted[uid][:2]) if uid in self.deleted else None
+
+    def source_at(self, vhost: str, exchange: str) -> Source:
+        is_missing = self._node.metadata.topology.exchange(vhost, exchange) is None
+        return Source(vhost, "", MISSING if is_missing else exchange)
 
     def on_queue_deleted(self, record: QueueRecord) -> None:
         if len(self.deleted) >= DELETED_MAX:

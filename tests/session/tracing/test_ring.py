@@ -8,7 +8,7 @@ BYTES_MAX = 100_000
 
 
 def lose(ring: NoteRing, queue: str, at_ms: int) -> None:
-    ring.add(Note("expired", at_ms, MessageIds("", queue, str(at_ms)), "/", queue))
+    ring.add(Source("/", queue), Note("expired", at_ms, MessageIds("", queue, str(at_ms)), "/", queue))
 
 
 def test_noisy_queue_pushes_out_only_its_own_notes() -> None:

@@ -1,9 +1,11 @@
 """`/api/trace` says where a message waits, or when and why it left, and what it cannot know."""
 
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
+from node.broker.exchanges.topic_trie import TopicTrie
 from node.broker.metadata import changes
 from node.broker.queues import witness
 from node.control import sightings
@@ -11,7 +13,7 @@ from node.management.api.resources.messages.trace import queries
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods
-from node.session.tracing import publishes
+from node.session.tracing import publishes, tracer
 from node.session.tracing.notes import Note
 from tests.amqp_client import Received
 from tests.management.api.simulated import apis_of
@@ -125,6 +127,19 @@ def test_error_refuses_its_message_and_the_rest_of_the_burst(scene: Scene) -> No
     assert (scene.trace("before")["verdict"], scene.events("before")) == ("waiting", [])
     assert "refused: user_id property set to 'other'" in scene.trace("wrong")["summary"]
     assert "an earlier message has closed the channel" in scene.trace("behind")["summary"]
+
+
+def test_publishes_to_many_missing_exchanges_push_out_no_other_notes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """As from a client that has swapped the exchange and the routing key."""
+    monkeypatch.setattr(tracer, "LOSSES_BYTES_MAX", 50_000)
+    scene = Scene()
+    scene.declare("q", {"x-max-length": 0})
+    scene.publish("q", "early")
+    for number in range(100):
+        scene.amqp.publish(1, f"order-{number}", "shop", b"", BasicProperties(message_id=f"late-{number}"))
+    scene.run()
+    assert scene.events("early") == [("q", "maxlen")]
+    assert [each["exchange"] for each in scene.trace("late-99")["events"]] == ["order-99"]
 
 
 def test_waiting_message_is_found_wherever_it_is(scene: Scene) -> None:
@@ -251,6 +266,21 @@ def test_rule_follows_its_keys_until_it_ends(scene: Scene) -> None:
     assert [scene.api("DELETE", "trace/rules/%2F/next").status for _ in range(2)] == [204, 404]
     scene.publish("c", "after")
     assert scene.events("after") == []
+
+
+def test_key_is_matched_once_however_many_rules_there_are(scene: Scene) -> None:
+    for number in range(4):
+        rule = {"routing_key": f"{number}.*", "exchange": "amq.fanout" if number else "amq.direct"}
+        assert scene.api("PUT", f"trace/rules/%2F/{number}", rule).status == 201
+    with patch.object(TopicTrie, "reached", autospec=True, side_effect=TopicTrie.reached) as reached:
+        for key in ("0.a", "3.a", "4.a"):
+            scene.publish(key, key, exchange="amq.fanout")
+    assert reached.call_count == 3
+    assert [scene.trace(key)["events"][0]["is_followed"] for key in ("0.a", "3.a", "4.a")] == [
+        False,
+        True,
+        False,
+    ]
 
 
 @pytest.mark.parametrize(
