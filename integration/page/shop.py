@@ -105,11 +105,7 @@ READINGS: Final = (
 def running(nodes: list[Node]) -> Iterator[None]:
     """Set the shop up, and let its programs work. The nodes must serve MQTT."""
     nodes[0].api("POST", "definitions", DEFINITIONS)
-    for name in ("orders", "orders", "stock"):  # three dead letters
-        message = {"properties": {}, "routing_key": name, "payload": "{}", "payload_encoding": "string"}
-        nodes[0].api("POST", "exchanges/%2F/amq.default/publish", message)
-        how = {"count": 1, "ackmode": "reject_requeue_false", "encoding": "auto"}
-        nodes[0].api("POST", f"queues/%2F/{name}/get", how)
+    _cause_incidents(nodes[1])
     stopped = threading.Event()
     thread = threading.Thread(target=_publish_events, args=(nodes[0], stopped))
     with contextlib.ExitStack() as stack:
@@ -133,11 +129,29 @@ def running(nodes: list[Node]) -> Iterator[None]:
             thread.join()
 
 
-def _connected(node: Node, program: str) -> Client:
-    parameters = pika.ConnectionParameters(
-        HOST, node.amqp, client_properties={"connection_name": program, "product": "shop", "version": "2.1"}
+def _cause_incidents(node: Node) -> None:
+    """Three dead letters, of which one is followed; a review that expires; and a queue that anna deletes."""
+    with _connected(node, "deploy", "anna") as client:
+        channel = client.channel()
+        for number, name in enumerate(("orders", "orders", "stock"), 4700):
+            headers = {"x-trace": True} if number == 4700 else {}
+            properties = pika.BasicProperties(message_id=f"{name}-{number}", headers=headers)
+            channel.basic_publish("", name, json.dumps({"order": number}).encode(), properties)
+            channel.basic_reject(channel.basic_get(name)[0].delivery_tag, requeue=False)
+        channel.basic_publish(
+            "", "reviews", b"{}", pika.BasicProperties(message_id="review-17", expiration="1")
+        )
+        channel.queue_declare("coupons", durable=True, arguments={"x-max-length": 500})
+        channel.basic_publish("", "coupons", b"{}")
+        channel.queue_delete("coupons")
+
+
+def _connected(node: Node, program: str, user: str = "guest") -> Client:
+    properties = {"connection_name": program, "product": "shop", "version": "2.1"}
+    credentials = pika.PlainCredentials(user, user)
+    return Client(
+        pika.ConnectionParameters(HOST, node.amqp, credentials=credentials, client_properties=properties)
     )
-    return Client(parameters)
 
 
 def _publish_events(node: Node, stopped: threading.Event) -> None:
@@ -146,7 +160,9 @@ def _publish_events(node: Node, stopped: threading.Event) -> None:
         channel = client.channel()
         for number, (key, event) in enumerate(itertools.cycle(EVENTS)):
             properties = pika.BasicProperties(
-                content_type="application/json", headers={"customer": event.get("customer", "")}
+                content_type="application/json",
+                message_id=f"event-{number}",
+                headers={"customer": event.get("customer", "")},
             )
             channel.basic_publish("shop", key, json.dumps(event).encode(), properties)
             if number % 10 == 0:

@@ -22,6 +22,8 @@ const PAGES = {
   "mqtt-topics": ["mqtt/topics?topic=store/fridge/temperature", "celsius"],
   "mqtt-live": ["mqtt/live?filter=store/%23", /Messages: \d\d/],
   "mqtt-sessions": ["mqtt/sessions", "van-7"],
+  trace: ["trace?id=orders-4700", "Timeline"],
+  audit: ["audit", "coupons"],
   nodes: ["nodes", "All replicas are up."],
   log: ["log?area=changes", "'guest'"],
   users: ["admin/users", "billing"],
@@ -32,6 +34,8 @@ const PAGES = {
   policy: ["admin/policies/%2F/dead-letters", "delivery-limit"],
   "operator-policies": ["admin/operator-policies", "No policies found."],
   definitions: ["admin/definitions", "Import"],
+  // From here on, the warehouse has been stuck for long enough.
+  consumers: ["consumers", "no ack for"],
   queue: ["queues/%2F/orders?last=1m", "warehouse"],
   // Late, because no queue counts as growing in its first minute.
   queues: ["queues?sort=messages_ready&reverse=true", "thumbnails"],

@@ -8,6 +8,7 @@ import { AdminPage } from "./pages/admin";
 import { CLUSTER_TABS, ClusterPage } from "./pages/cluster";
 import { ConnectionPage } from "./pages/connection";
 import { ConnectionsPage } from "./pages/connections";
+import { ConsumersPage } from "./pages/consumers";
 import { ExchangePage } from "./pages/exchange";
 import { ExchangesPage } from "./pages/exchanges";
 import { LinksPage } from "./pages/links";
@@ -16,6 +17,7 @@ import { OverviewPage } from "./pages/overview";
 import { QueuePage } from "./pages/queue";
 import { QueuesPage } from "./pages/queues";
 import { TopologyPage } from "./pages/topology";
+import { TracePage } from "./pages/trace";
 import { route } from "./state/router";
 import { tiersInRange } from "./api/samples";
 import { useLive } from "./state/live";
@@ -55,6 +57,8 @@ export function Layout() {
 function pageFor(path: readonly string[], hasMqtt: boolean, overview: ClusterOverview | null) {
   const [page, vhost, name] = path;
   if (page === "admin") return <AdminPage />;
+  if (page === "trace") return <TracePage />;
+  if (page === "consumers") return <ConsumersPage />;
   if (page === "mqtt") return <MqttPage />;
   if (page === "links") return maySeeLinks() ? <LinksPage /> : <p class="stale">{t.value.links.closed}</p>;
   const tab = CLUSTER_TABS.find((each) => each === page);

@@ -8,6 +8,7 @@ import "./styles/mqtt.css";
 import "./styles/links.css";
 import "./styles/live.css";
 import "./styles/streams.css";
+import "./styles/tracing.css";
 import { App } from "./app";
 
 render(<App />, document.body);

@@ -4,15 +4,21 @@ import { recordLeaders } from "../state/leader-changes";
 import { isMonitor } from "../state/session";
 import { request } from "./client";
 import type { Cluster } from "./cluster";
+import type { Consumer } from "./queues";
 import { seed } from "./samples";
-import { rate, type MessageStats } from "./stats";
+import { rate, type Latencies, type Latency, type MessageStats } from "./stats";
 
-export interface Overview {
+export interface Overview extends Latencies {
   cluster_name: string;
   product_version: string;
   object_totals: { connections: number; channels: number; exchanges: number; queues: number; consumers: number };
-  queue_totals: { messages: number; messages_ready: number; messages_unacknowledged: number; messages_in_streams: number };
+  queue_totals: {
+    messages: number; messages_ready: number; messages_unacknowledged: number; messages_in_streams: number; messages_lost_recently?: number;
+  };
   message_stats: MessageStats;
+  /** The queues in which messages wait for a second or more, the longest wait first. */
+  longest_waits: { vhost: string; name: string; time_in_queue: Latency }[];
+  stuck_consumers: { count: number; worst: Consumer[]; unanswered_nodes: string[] };
   /** The node has a listener for MQTT, or the cluster has had an MQTT client. */
   mqtt_enabled?: boolean;
   /** Those whose messages and consumers are missing in the totals. */

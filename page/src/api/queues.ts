@@ -1,13 +1,13 @@
 /** Queues and their consumers. */
 import { request } from "./client";
 import type { Order } from "./keys";
-import { listOf } from "./lists";
+import { listOf, type ListPage } from "./lists";
 import type { Retained } from "./replay";
-import type { MessageStats } from "./stats";
+import type { Latencies, MessageStats } from "./stats";
 import type { Stream } from "./streams";
 import { dryRun, type Warning } from "./warnings";
 
-export interface Queue {
+export interface Queue extends Latencies {
   name: string;
   vhost: string;
   type: string;
@@ -38,9 +38,34 @@ export interface Queue {
   leader: string | null;
   online: string[];
   members: string[];
+  /** Absent while it is down, or a node runs an older release. */
+  books?: Books;
+  /** Those of the last five to ten minutes. */
+  messages_lost_recently?: number;
   order?: Order;
   stream?: Stream;
   retained?: Retained;
+}
+
+/** By reason; a reason without messages is absent. */
+export type Counts = Readonly<Record<string, number>>;
+
+/** opening + received + replayed = waiting + left. */
+export interface Books {
+  since_ms: number;
+  opening: number;
+  received: number;
+  replayed: number;
+  waiting: number;
+  left: Counts;
+  /** The part of `left` that went into the outbox. */
+  dead_lettered: Counts;
+  outbox: { waiting: number; left: Counts };
+  /** Gone, although no consumer finished and no operator removed them. */
+  lost: Counts;
+  last_lost_at_ms: number | null;
+  /** false: some messages bypass the queue. */
+  is_complete: boolean;
 }
 
 export interface QueueSetting {
@@ -62,14 +87,35 @@ export interface Consumer {
   messages_unacknowledged?: number;
   /** When its oldest unacked message was delivered, in ms since 1970; absent if it has none. */
   held_since_ms?: number;
+  /** These are absent if its node runs an older release. */
+  state?: "stuck" | "slow" | "healthy" | "idle";
+  state_reason?: string | null;
+  without_progress_ms?: number | null;
+  oldest_unacked_ms?: number | null;
+  ack_rate?: number;
+  client_name?: string | null;
   channel_details: { connection_name: string; number: number; user: string; node: string };
 }
 
 export const QUEUES = listOf<Queue>("queues", [
   "name", "vhost", "state", "messages_ready", "messages_unacknowledged", "head_message_timestamp", "consumers", "leader",
   "shard", "exclusive", "auto_delete", "features", "messages_growth", "members", "online",
-  "message_stats.publish_details.rate", "message_stats.deliver_get_details.rate",
+  "message_stats.publish_details.rate", "message_stats.deliver_get_details.rate", "messages_lost_recently",
 ]);
+
+export const CONSUMERS = listOf<Consumer>("consumers");
+
+/** The longest of the queues that grow, and how many grow. */
+export function loadGrowing(count: number, signal: AbortSignal): Promise<ListPage<Queue>> {
+  const columns = "name,vhost,messages_ready,messages_growth,consumers";
+  return request(["queues"], { query: { only: "growing", sort: "messages", sort_reverse: "true", page: 1, page_size: count, columns }, signal });
+}
+
+/** The queues that have lost the most messages recently, and how many have lost any. */
+export function loadLosing(count: number, signal: AbortSignal): Promise<ListPage<Queue>> {
+  const [sort, columns] = ["messages_lost_recently", "name,vhost,messages_lost_recently,books"];
+  return request(["queues"], { query: { only: "losing", sort, sort_reverse: "true", page: 1, page_size: count, columns }, signal });
+}
 
 export function loadQueue(vhost: string, name: string, signal: AbortSignal): Promise<Queue> {
   return request(["queues", vhost, name], { signal });

@@ -5,6 +5,8 @@ import { listOf } from "./lists";
 export interface Vhost {
   name: string;
   description: string;
+  /** Whether its firehose is on. */
+  tracing: boolean;
   queues: number;
   messages: number;
   /** Absent from a node of an older release. */
@@ -26,6 +28,10 @@ export function loadVhost(name: string, signal?: AbortSignal): Promise<Vhost> {
 /** Create a vhost, or update its description. */
 export function putVhost(name: string, description: string): Promise<void> {
   return request(["vhosts", name], { method: "PUT", body: { description } });
+}
+
+export function setFirehose(name: string, tracing: boolean): Promise<void> {
+  return request(["vhosts", name], { method: "PUT", body: { tracing } });
 }
 
 export function deleteVhost(name: string): Promise<void> {

@@ -1,12 +1,13 @@
-/** The top bar: navigation, and a menu with the user's preferences. */
+/** The top bar: navigation, the search for a message, and a menu with the user's preferences. */
 import { t } from "../i18n";
 import { linkTo, route } from "../state/router";
 import { isMonitor, isPolicymaker, login, logOut, maySeeLinks } from "../state/session";
 import { Preferences } from "./preferences";
+import { TraceBox } from "./trace-box";
 
 const PAGES = ["overview", "queues", "exchanges", "connections", "mqtt", "links", "cluster", "admin"] as const;
 /** The pages that are tabs of another. The first tab is where its link leads. */
-const TABS: Readonly<Record<string, readonly string[]>> = { cluster: ["nodes", "log"] };
+const TABS: Readonly<Record<string, readonly string[]>> = { connections: ["connections", "consumers"], cluster: ["nodes", "audit", "log"] };
 /** Of a cluster. It would only repeat the brand. */
 const DEFAULT_NAME = "warren";
 
@@ -23,6 +24,7 @@ export function Header({ cluster, hasMqtt }: { cluster: string; hasMqtt: boolean
           return <a key={page} href={linkTo(tabs.slice(0, 1))} aria-current={tabs.includes(current) ? "page" : undefined}>{t.value.pages[page]}</a>;
         })}
       </nav>
+      <TraceBox />
       <button type="button" class="quiet user" popovertarget="user-menu" aria-label={t.value.userMenu(user)}><span>{user}</span></button>
       <div id="user-menu" class="card" popover="auto">
         <Preferences />

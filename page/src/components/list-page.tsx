@@ -1,6 +1,6 @@
 /** The frame of every list: title, search, export and pager. */
 import type { ComponentChildren } from "preact";
-import type { List, ListPage as Page } from "../api/lists";
+import type { Filters, List, ListPage as Page } from "../api/lists";
 import { route } from "../state/router";
 import { useLive, type Live } from "../state/live";
 import { t } from "../i18n";
@@ -11,8 +11,8 @@ import { Pager } from "./pager";
 import { Search } from "./search";
 
 /** The page of a list that the URL's query selects. */
-export function useList<Row>(list: List<Row>): Live<Page<Row>> {
-  const { query } = route.value;
+export function useList<Row>(list: List<Row>, defaults: Filters = {}): Live<Page<Row>> {
+  const query = { ...defaults, ...route.value.query };
   return useLive((signal) => list.page(query, signal), JSON.stringify([list.name, query]));
 }
 

@@ -8,6 +8,7 @@ import { log } from "./log/en";
 import { members } from "./members/en";
 import { mqtt } from "./mqtt/en";
 import { keys, replay, streams } from "./streams/en";
+import { attention, audit, books, latency, reasons, trace } from "./tracing/en";
 
 export const en = {
   name: "English",
@@ -35,6 +36,12 @@ export const en = {
   keys,
   connection,
   select,
+  attention,
+  audit,
+  books,
+  latency,
+  reasons,
+  trace,
   copy: "Copy",
   copied: "Copied",
   download: "Download",
@@ -47,6 +54,7 @@ export const en = {
   forbidden: "You do not have permission to do this.",
   noVhost: "You have no access to any virtual host.",
   durations: {
+    milliseconds: (n: string) => `${n} ms`,
     seconds: (n: string) => `${n} s`,
     minutes: (n: string) => `${n} min`,
     hours: (n: string) => `${n} h`,
@@ -141,8 +149,9 @@ export const en = {
     down: "down",
     replicas: (up: string, all: string) => `${up} of ${all} replicas`,
     growing: "growing",
+    losing: "losing",
     growth: (n: string) => `${n} more than a minute ago`,
-    filters: { name: "Quick filters", growing: "Growing", no_consumer: "No consumer", stream: "Streams", mqtt: "MQTT", not_mqtt: "Not MQTT" },
+    filters: { name: "Quick filters", growing: "Growing", losing: "Losing", no_consumer: "No consumer", stream: "Streams", mqtt: "MQTT", not_mqtt: "Not MQTT" },
     /** The badge and its explanation, by the node's name of the feature. */
     features: {
       exclusive: ["exclusive", "Deleted when its connection closes"],
@@ -205,6 +214,19 @@ export const en = {
   consumers: {
     title: "Consumers",
     none: "No consumers.",
+    clients: "Clients",
+    search: "Client, queue or user",
+    stuckMeans: "A consumer is stuck when it has had messages and made no progress for a minute.",
+    acks: "Acks /s",
+    states: { stuck: "stuck", slow: "slow", healthy: "healthy", idle: "idle" },
+    /** By the node's name of the reason. */
+    reasons: {
+      no_acks: (time) => `no ack for ${time}`,
+      requeues_all: (time) => `has only requeued for ${time}`,
+      not_reading: (time) => `has not read its socket for ${time}`,
+      blocked: (time) => `blocked by an alarm for ${time}`,
+      no_credit: () => "has given no credit",
+    } as Record<string, (time: string) => string>,
     onlyOwn: "Consumers of other users are listed only with the monitoring tag.",
     about: (user: string, prefetch: string) => `User ${user}, prefetch ${prefetch}, connection`,
     holds: (n: string, when: string) => `Unacked: ${n}. The oldest was delivered ${when}.`,
@@ -237,13 +259,6 @@ export const en = {
     delivered: (when: string) => `delivered ${when}`,
     due: (when: string) => `due ${when}`,
   },
-  /** Why a message has left a queue, by the node's name for it. */
-  reasons: {
-    rejected: "rejected",
-    expired: "expired",
-    maxlen: "over the length limit",
-    delivery_limit: "over the delivery limit",
-  } as Record<string, string>,
   messageActions: {
     selected: (n: string) => `Selected: ${n}`,
     redrive: "Redrive to source queue",

@@ -35,6 +35,14 @@ export function duration(ms: number): string {
   return seconds(count(Math.floor(s)));
 }
 
+/** A duration that can be far below a second, to two digits. */
+export function latency(ms: number): string {
+  const { milliseconds, seconds } = t.value.durations;
+  const digits = (value: number) => value.toLocaleString(language.value, { maximumSignificantDigits: 2 });
+  if (ms < 1) return `< ${milliseconds("1")}`;
+  return ms < 995 ? milliseconds(digits(ms)) : ms < 10_000 ? seconds(digits(ms / 1000)) : duration(ms);
+}
+
 /** Date and time, local or in UTC as the user prefers. */
 export function dateTime(atMs: number): string {
   const isOfThisYear = new Date(atMs).getFullYear() === new Date().getFullYear();

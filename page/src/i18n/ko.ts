@@ -9,6 +9,7 @@ import { log } from "./log/ko";
 import { members } from "./members/ko";
 import { mqtt } from "./mqtt/ko";
 import { keys, replay, streams } from "./streams/ko";
+import { attention, audit, books, latency, reasons, trace } from "./tracing/ko";
 
 export const ko: Texts = {
   name: "한국어",
@@ -33,6 +34,12 @@ export const ko: Texts = {
   keys,
   connection,
   select,
+  attention,
+  audit,
+  books,
+  latency,
+  reasons,
+  trace,
   copy: "복사",
   copied: "복사됨",
   download: "다운로드",
@@ -45,6 +52,7 @@ export const ko: Texts = {
   forbidden: "필요한 권한이 없습니다.",
   noVhost: "접근할 수 있는 가상 호스트가 없습니다.",
   durations: {
+    milliseconds: (n) => `${n}ms`,
     seconds: (n) => `${n}초`,
     minutes: (n) => `${n}분`,
     hours: (n) => `${n}시간`,
@@ -138,8 +146,9 @@ export const ko: Texts = {
     down: "응답 없음",
     replicas: (up, all) => `복제본 ${up}/${all}`,
     growing: "증가 중",
+    losing: "손실 중",
     growth: (n) => `1분 전보다 ${n}개 많음`,
-    filters: { name: "빠른 필터", growing: "증가 중", no_consumer: "소비자 없음", stream: "스트림", mqtt: "MQTT 전용", not_mqtt: "MQTT 제외" },
+    filters: { name: "빠른 필터", growing: "증가 중", losing: "손실 중", no_consumer: "소비자 없음", stream: "스트림", mqtt: "MQTT 전용", not_mqtt: "MQTT 제외" },
     features: {
       exclusive: ["전용", "연결이 닫히면 삭제됩니다"],
       auto_delete: ["자동 삭제", "마지막 소비자가 떠나면 삭제됩니다"],
@@ -201,6 +210,18 @@ export const ko: Texts = {
   consumers: {
     title: "소비자",
     none: "소비자가 없습니다.",
+    clients: "클라이언트",
+    search: "클라이언트, 큐 또는 사용자",
+    stuckMeans: "메시지를 받고도 1분 동안 진행이 없는 소비자는 멈춘 것으로 봅니다.",
+    acks: "초당 Ack",
+    states: { stuck: "멈춤", slow: "느림", healthy: "정상", idle: "유휴" },
+    reasons: {
+      no_acks: (time) => `${time} 동안 Ack 없음`,
+      requeues_all: (time) => `${time} 동안 큐로 되돌리기만 함`,
+      not_reading: (time) => `${time} 동안 소켓을 읽지 않음`,
+      blocked: (time) => `${time} 동안 알람으로 차단됨`,
+      no_credit: () => "크레딧을 주지 않음",
+    },
     onlyOwn: "다른 사용자의 소비자는 monitoring 태그가 있어야 표시됩니다.",
     about: (user, prefetch) => `사용자 ${user}, 프리페치 ${prefetch}, 연결`,
     holds: (n, when) => `미확인(Unacked) 메시지: ${n}개. 가장 오래된 메시지는 ${when}에 전달되었습니다.`,
@@ -232,12 +253,6 @@ export const ko: Texts = {
     died: (reason, queue) => `${queue}에서 ${reason}`,
     delivered: (when) => `${when} 전달`,
     due: (when) => `${when} 전달 예정`,
-  },
-  reasons: {
-    rejected: "거부됨",
-    expired: "만료됨",
-    maxlen: "길이 제한 초과",
-    delivery_limit: "전달 횟수 제한 초과",
   },
   messageActions: {
     selected: (n) => `선택한 메시지: ${n}`,

@@ -3,19 +3,22 @@ import type { ClusterOverview } from "../api/overview";
 import { Tabs } from "../components/tabs";
 import { t } from "../i18n";
 import { linkTo } from "../state/router";
-import { isMonitor } from "../state/session";
+import { isAdministrator, isMonitor } from "../state/session";
+import { AuditPage } from "./audit";
 import { LogPage } from "./log";
 import { NodesPage } from "./nodes";
 
-export const CLUSTER_TABS = ["nodes", "log"] as const;
+export const CLUSTER_TABS = ["nodes", "audit", "log"] as const;
 
 export function ClusterPage({ tab, overview }: { tab: (typeof CLUSTER_TABS)[number]; overview: ClusterOverview | null }) {
+  if (tab === "audit" && !isAdministrator()) return <p class="stale">{t.value.audit.closed}</p>;
   if (!isMonitor()) return <p class="stale">{t.value.log.closed}</p>;
-  const tabs = CLUSTER_TABS.map((id) => ({ id, name: t.value[id].title, href: linkTo([id]) }));
+  const tabs = CLUSTER_TABS.filter((id) => id !== "audit" || isAdministrator()).map((id) => ({ id, name: t.value[id].title, href: linkTo([id]) }));
   return (
     <>
       <Tabs label={t.value.pages.cluster} current={tab} tabs={tabs} />
       {tab === "nodes" && <NodesPage overview={overview} />}
+      {tab === "audit" && <AuditPage />}
       {tab === "log" && <LogPage />}
     </>
   );

@@ -42,6 +42,8 @@ export function useLive<T>(load: (signal: AbortSignal) => Promise<T>, key: strin
       }
     }
     async function refresh() {
+      // Like the stream, polls rest while the tab is hidden.
+      if (intervalMs && document.hidden) return scheduleRefresh(false);
       const signal = trackedSignal(controller.signal, false);
       const status = await attempt(signal);
       if (controller.signal.aborted || (intervalMs === null && status !== 0)) return;

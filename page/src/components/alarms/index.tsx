@@ -8,7 +8,7 @@ import { AlarmList } from "./list";
 export function Alarms({ alarms, isExpanded }: { alarms: readonly MergedAlarm[]; isExpanded: boolean }) {
   const texts = t.value.overview;
   const [first] = alarms;
-  if (first === undefined) return isExpanded ? <p class="good">{texts.noAlarms}</p> : null;
+  if (first === undefined) return null;
   if (isExpanded) {
     return (
       <section class="alarms" aria-labelledby="alarms">

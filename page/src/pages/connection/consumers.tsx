@@ -1,5 +1,6 @@
 /** The consumers of a connection, with the age of their oldest unacked message. */
 import type { Consumer } from "../../api/queues";
+import { ConsumerState } from "../../components/consumer-state";
 import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
 import { count, timestamp } from "../../i18n/format";
@@ -16,15 +17,16 @@ export function Consumers({ consumers }: { consumers: readonly Consumer[] }) {
           <table>
             <thead>
               <tr>
-                <th>{columns.tag}</th><th>{columns.queue}</th><th class="n">{columns.channel}</th>
+                <th>{columns.tag}</th><th>{texts.state}</th><th>{columns.queue}</th><th class="n">{columns.channel}</th>
                 <th class="n">{columns.prefetch}</th><th class="n">{columns.unacked}</th><th class="n">{columns.since}</th>
               </tr>
             </thead>
             <tbody>
-              {consumers.map(({ consumer_tag: tag, queue, ...consumer }) => (
-                <tr key={`${consumer.channel_details.number} ${tag} ${queue.name}`}>
-                  <th scope="row">{tag}</th>
-                  <td><a href={linkTo(["queues", queue.vhost, queue.name])}>{queue.name}</a></td>
+              {consumers.map((consumer) => (
+                <tr key={`${consumer.channel_details.number} ${consumer.consumer_tag} ${consumer.queue.name}`}>
+                  <th scope="row">{consumer.consumer_tag}</th>
+                  <td><ConsumerState consumer={consumer} /></td>
+                  <td><a href={linkTo(["queues", consumer.queue.vhost, consumer.queue.name])}>{consumer.queue.name}</a></td>
                   <td class="n">{count(consumer.channel_details.number)}</td>
                   <td class="n">{consumer.prefetch_count === 0 ? texts.unlimited : count(consumer.prefetch_count)}</td>
                   <td class="n">{count(consumer.messages_unacknowledged ?? 0)}</td>

@@ -7,6 +7,7 @@ import { applyToAll, useSelection } from "../../state/selection";
 import { t } from "../../i18n";
 import { count } from "../../i18n/format";
 import { ConnectionsTable } from "./table";
+import { ClientTabs } from "./tabs";
 
 export function ConnectionsPage() {
   const texts = t.value.connections;
@@ -24,8 +25,11 @@ export function ConnectionsPage() {
     </BulkActions>
   );
   return (
-    <ListPage title={t.value.pages.connections} list={CONNECTIONS} live={live} search={texts.search} above={actions}>
-      {(connections) => <ConnectionsTable connections={connections} selection={selection} />}
-    </ListPage>
+    <>
+      <ClientTabs current="connections" />
+      <ListPage title={t.value.pages.connections} list={CONNECTIONS} live={live} search={texts.search} above={actions}>
+        {(connections) => <ConnectionsTable connections={connections} selection={selection} />}
+      </ListPage>
+    </>
   );
 }

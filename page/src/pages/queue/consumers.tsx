@@ -1,6 +1,7 @@
-/** The consumers of a queue. */
+/** The consumers of a queue. Those that are stuck come first. */
 import type { ComponentChildren } from "preact";
 import { loadConsumers, type Queue } from "../../api/queues";
+import { clientOf, ConsumerState } from "../../components/consumer-state";
 import { linkTo } from "../../state/router";
 import { useLive } from "../../state/live";
 import { t } from "../../i18n";
@@ -17,12 +18,12 @@ export function Consumers({ queue, children }: { queue: Queue; children?: Compon
       {queue.consumers === 0 && <p class="hint">{texts.none}</p>}
       {!isMonitor() && (queue.consumers ?? 0) > consumers.length && <p class="hint">{texts.onlyOwn}</p>}
       <ul class="plain consumers">
-        {consumers.map((consumer) => (
+        {[...consumers].sort((a, b) => Number(b.state === "stuck") - Number(a.state === "stuck")).map((consumer) => (
           <li key={`${consumer.channel_details.connection_name} ${consumer.consumer_tag}`}>
-            <strong>{consumer.consumer_tag}</strong>
+            <strong>{consumer.consumer_tag}</strong> <ConsumerState consumer={consumer} />
             <p class="hint">
               {texts.about(consumer.channel_details.user, count(consumer.prefetch_count))}{" "}
-              <a href={linkTo(["connections", consumer.channel_details.connection_name])}>{consumer.channel_details.connection_name}</a>
+              <a href={linkTo(["connections", consumer.channel_details.connection_name])}>{clientOf(consumer)}</a>
             </p>
             {consumer.stream && <p>{consumer.active ? texts.lag(count(consumer.stream.lag)) : texts.standby}</p>}
             {consumer.held_since_ms !== undefined && (

@@ -2,11 +2,11 @@
 import type { Queue } from "../../api/queues";
 import { Stat } from "../../components/stat";
 import { t } from "../../i18n";
-import { size, timestamp } from "../../i18n/format";
+import { duration, size, timestamp } from "../../i18n/format";
 
 export function Figures({ queue }: { queue: Queue }) {
   const { overview, streams, replay } = t.value;
-  const { stream, retained } = queue;
+  const { stream, retained, head_message_timestamp: oldestS } = queue;
   const when = (atMs: number | null) => (atMs === null ? "" : timestamp(atMs));
   return stream ? (
     <dl class="numbers card long">
@@ -20,6 +20,7 @@ export function Figures({ queue }: { queue: Queue }) {
     <dl class="numbers card">
       <Stat name={overview.ready} value={queue.messages_ready} />
       <Stat name={overview.unacked} value={queue.messages_unacknowledged} />
+      <Stat name={t.value.queues.columns.oldest} value={oldestS ? duration(Date.now() - 1000 * oldestS) : "–"} />
       {retained && <Stat name={replay.retained} value={retained.messages} />}
       <Stat name={overview.consumers} value={queue.consumers} />
     </dl>

@@ -1,5 +1,6 @@
 /** One queue: its counts, and tabs for the overview, the messages and the bindings. */
 import { useLayoutEffect } from "preact/hooks";
+import { ApiError } from "../../api/client";
 import { loadQueue, type Queue } from "../../api/queues";
 import { seed, tiersInRange } from "../../api/samples";
 import { rate } from "../../api/stats";
@@ -12,6 +13,8 @@ import { duration } from "../../i18n/format";
 import { historyFor } from "../../state/history";
 import { useLive } from "../../state/live";
 import { linkTo, route } from "../../state/router";
+import { isAdministrator } from "../../state/session";
+import { RecentChanges } from "../audit/recent";
 import { QueueBadges } from "../queues/badges";
 import { Figures } from "./figures";
 import { Messages } from "./messages";
@@ -28,6 +31,7 @@ export function QueuePage({ vhost, name }: { vhost: string; name: string }) {
     return details;
   }, String(tiersInRange().length));
   const queue = live.value;
+  const isGone = live.error instanceof ApiError && live.error.status === 404;
   const { path, query } = route.value;
   const tab = tabOf(route.value);
   const pathOf = (id: Tab) => ["queues", vhost, name, ...(id === "overview" ? [] : [id])];
@@ -39,6 +43,7 @@ export function QueuePage({ vhost, name }: { vhost: string; name: string }) {
     <>
       <h1>{name}{vhost !== "/" && <small class="hint"> {vhost}</small>} <Copy text={name} /></h1>
       <LoadStatus of={live} />
+      {isGone && isAdministrator() && <RecentChanges filters={{ kind: "queue", vhost, name }} />}
       {queue !== null && (
         <>
           <p class="about"><QueueBadges queue={queue} /></p>

@@ -6,7 +6,8 @@ import { MessageMarks } from "../../components/message-marks";
 import { Values } from "../../components/values";
 import { t } from "../../i18n";
 import { size, timestamp } from "../../i18n/format";
-import { formatPayload, propertiesOf } from "./payload";
+import { linkTo } from "../../state/router";
+import { formatPayload, idOf, propertiesOf } from "./payload";
 
 interface Props {
   queue: QueueName;
@@ -25,6 +26,7 @@ export function MessageRow({ queue, isStream, message, isSelected, onSelect }: P
   const { headers = {}, ...properties } = propertiesOf(message);
   const preview = kind === "hex" ? `${texts.binary}: ${formatted.preview}` : formatted.preview;
   const extension = EXTENSIONS[message.amqp10?.body === undefined ? kind : "hex"];  // a download stays encoded
+  const id = idOf(properties);
   const isTruncated = message.payload_bytes > SHOWN_BYTES_MAX;
   return (
     <li>
@@ -49,6 +51,7 @@ export function MessageRow({ queue, isStream, message, isSelected, onSelect }: P
         <div class="row">
           <strong>{kind}</strong> <Copy text={kind === "text" ? message.amqp10?.body ?? message.payload : text} />
           <Download name={`${queue[1]}-${message.id}.${extension}`} load={() => payloadOf(queue, message.id)} />
+          {id !== "" && <a href={linkTo(["trace"], { id })}>{t.value.trace.link}</a>}
           {isTruncated && texts.cut}
         </div>
         <pre tabIndex={0}>{text}</pre>

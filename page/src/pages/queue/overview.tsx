@@ -1,7 +1,11 @@
-/** The first tab of a queue: charts, consumers, settings, and last the destructive actions. */
+/** The first tab of a queue: charts, books, latency, consumers, settings, and last the destructive actions. */
 import type { Queue } from "../../api/queues";
+import { Card } from "../../components/card";
 import { MessageCharts } from "../../components/chart/message-charts";
+import { LatencyTable } from "../../components/latency-table";
+import { t } from "../../i18n";
 import type { History } from "../../state/history";
+import { QueueBooks } from "./books";
 import { Consumers } from "./consumers";
 import { DangerZone } from "./danger-zone";
 import { Keys } from "./keys";
@@ -15,6 +19,10 @@ export function QueueOverview({ queue, history, onChange }: { queue: Queue; hist
     <>
       {queue.stream && <Readers queue={queue} />}
       <MessageCharts history={history} isStream={queue.type === "stream"} />
+      <div class="beside">
+        {queue.books && <QueueBooks queue={queue} books={queue.books} />}
+        {queue.type !== "stream" && <Card title={t.value.latency.title}><LatencyTable of={queue} /></Card>}
+      </div>
       {queue.order && <Keys queue={queue} order={queue.order} />}
       {queue.retained && <RetainedMessages queue={queue} retained={queue.retained} onChange={onChange} />}
       <div class="beside">

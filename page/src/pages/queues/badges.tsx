@@ -6,7 +6,7 @@ import { count } from "../../i18n/format";
 
 export function QueueBadges({ queue }: { queue: Queue }) {
   const texts = t.value.queues;
-  const { state, leader, members, online, messages_growth: growth } = queue;
+  const { state, leader, members, online, messages_growth: growth, messages_lost_recently: lost = 0 } = queue;
   const isUp = state !== "down";
   const features = [...(queue.exclusive ? ["exclusive"] : queue.auto_delete ? ["auto_delete"] : []), ...queue.features];
   const badges = [
@@ -15,6 +15,7 @@ export function QueueBadges({ queue }: { queue: Queue }) {
     isUp && leader == null && ["bad", t.value.shards.none],
     state === "paused" && ["warn", t.value.pause.state],
     isUp && online.length < members.length && ["warn", texts.replicas(count(online.length), count(members.length))],
+    lost > 0 && ["bad", texts.losing, t.value.attention.lost(count(lost))],
     growth > 0 && ["warn", texts.growing, texts.growth(count(growth))],
     ...features.map((name) => ["", ...(texts.features[name] ?? [name])]),
   ].filter((badge) => badge !== false);

@@ -2,7 +2,7 @@
 import { t } from "../../i18n";
 import { route, setQuery } from "../../state/router";
 
-const FILTERS = ["growing", "no_consumer", "stream", "mqtt", "not_mqtt"] as const;
+const FILTERS = ["growing", "losing", "no_consumer", "stream", "mqtt", "not_mqtt"] as const;
 type Filter = (typeof FILTERS)[number];
 const OPPOSITES: Partial<Record<Filter, Filter>> = { mqtt: "not_mqtt", not_mqtt: "mqtt" };
 

@@ -1,4 +1,4 @@
-/** One vhost: totals, permissions, description, limits and deletion. */
+/** One vhost: totals, permissions, description, limits, the firehose and deletion. */
 import { loadPermissions } from "../../../api/users";
 import { deleteVhost, loadVhost, messagesOf, putVhost } from "../../../api/vhosts";
 import { ConfirmButton } from "../../../components/confirm-button";
@@ -14,6 +14,7 @@ import { count } from "../../../i18n/format";
 import { LimitsCard } from "../limits";
 import { PermissionsTable } from "../permissions-table";
 import { FormCard } from "../form-card";
+import { Firehose } from "./firehose";
 
 export function VhostPage({ name }: { name: string }) {
   const { vhosts: texts, permissions, save } = t.value.admin;
@@ -50,6 +51,7 @@ export function VhostPage({ name }: { name: string }) {
             </FormCard>
             <LimitsCard of="vhost" name={name} />
           </div>
+          <Firehose vhost={vhost} onChange={live.reload} />
           <section class="card danger-zone row">
             <ConfirmButton
               action={texts.delete}

@@ -1,0 +1,47 @@
+/** The audit log: who has changed what. It needs the administrator tag. */
+import { request } from "./client";
+import type { Filters } from "./lists";
+
+export const KINDS = [
+  "queue", "exchange", "binding", "vhost", "user", "permission", "topic_permission", "limit", "policy", "operator_policy", "parameter",
+  "link", "definitions", "cluster", "backup", "connection", "mqtt_session", "retained_message",
+] as const;
+export const ACTIONS = ["created", "changed", "deleted", "purged", "paused", "resumed"] as const;
+
+export interface AuditRecord {
+  id: string;
+  at_ms: number;
+  kind: string;
+  action: string;
+  vhost: string | null;
+  name: string;
+  /** null: the broker itself, because of `cause`. */
+  user: string | null;
+  cause: string | null;
+  address: string | null;
+  protocol: string | null;
+  connection: string | null;
+  node: string | null;
+  /** Of a record that stands for many. */
+  names: string[];
+  before: Record<string, unknown> | null;
+  after: Record<string, unknown> | null;
+  /** As a sentence, without user and time. */
+  text: string;
+}
+
+export interface AuditPage {
+  /** Newest first. A page can be short, or even empty, and still have a next one. */
+  items: AuditRecord[];
+  next: string | null;
+  /** false: a node still runs an older release. */
+  is_recording: boolean;
+  /** false: older records are out of reach. */
+  is_complete: boolean;
+}
+
+/** `page` is the `next` of the page before. */
+export function loadAudit(filters: Filters, count: number, signal: AbortSignal): Promise<AuditPage> {
+  const { text, user, kind, action, vhost, name, temporary, until_ms, page: cursor } = filters;
+  return request(["audit"], { query: { text, user, kind, action, vhost, name, temporary, until_ms, cursor, count }, signal });
+}

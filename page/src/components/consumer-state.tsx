@@ -1,0 +1,21 @@
+/** Whether a consumer makes progress. Only one that does not has a colour, and says why. */
+import type { Consumer } from "../api/queues";
+import { t } from "../i18n";
+import { duration } from "../i18n/format";
+
+const TONES = { stuck: "bad", slow: "warn", healthy: "", idle: "" };
+
+export function ConsumerState({ consumer }: { consumer: Consumer }) {
+  const { state } = consumer;
+  if (state === undefined) return null;
+  return <><span class={`badge ${TONES[state]}`}>{t.value.consumers.states[state]}</span> <small class="hint">{reasonOf(consumer)}</small></>;
+}
+
+export function reasonOf({ state_reason: reason, without_progress_ms: ms }: Consumer): string {
+  return reason ? t.value.consumers.reasons[reason]?.(duration(ms ?? 0)) ?? reason : "";
+}
+
+/** What its client calls itself, or else its address. */
+export function clientOf({ client_name: name, channel_details: channel }: Consumer): string {
+  return name ?? channel.connection_name;
+}

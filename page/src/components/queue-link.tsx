@@ -1,0 +1,6 @@
+/** The name of a queue as a link, with its virtual host unless that is the default. */
+import { linkTo } from "../state/router";
+
+export function QueueLink({ vhost, name }: { vhost: string; name: string }) {
+  return <><a href={linkTo(["queues", vhost, name])}>{name}</a>{vhost !== "/" && <small class="hint"> {vhost}</small>}</>;
+}

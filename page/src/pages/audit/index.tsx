@@ -1,0 +1,55 @@
+/** Who has changed what, newest first. */
+import { ACTIONS, KINDS, loadAudit } from "../../api/audit";
+import { FilterSelect } from "../../components/filter-select";
+import { LoadStatus } from "../../components/load-status";
+import { Search } from "../../components/search";
+import { TimeField } from "../../components/time-field";
+import { t } from "../../i18n";
+import { useLive } from "../../state/live";
+import { route, setQuery } from "../../state/router";
+import { AuditRow } from "./row";
+
+const PAGE_COUNT = 50;
+
+export function AuditPage() {
+  const texts = t.value.audit;
+  const { query } = route.value;
+  // A search can read much of the log, so only the plain first page is kept up to date.
+  const isPlain = Object.keys(query).every((name) => name === "last");
+  const live = useLive((signal) => loadAudit(query, PAGE_COUNT, signal), JSON.stringify(query), isPlain ? undefined : null);
+  const page = live.value;
+  return (
+    <>
+      <h1>{texts.title}</h1>
+      <LoadStatus of={live} />
+      <div class="row audit-filters">
+        <Search name="text" label={texts.search} isFirst />
+        <Search name="user" label={texts.user} />
+        <FilterSelect name="kind" label={texts.kind} values={[["", texts.allKinds], ...KINDS.map((kind) => [kind, texts.kinds[kind]] as const)]} />
+        <FilterSelect name="action" label={texts.action} values={[["", texts.allActions], ...ACTIONS.map((each) => [each, texts.actions[each]] as const)]} />
+        <TimeField label={texts.until} value={Number(query["until_ms"]) || undefined} onChange={(atMs) => setQuery({ until_ms: String(atMs ?? ""), page: "" })} />
+        <label class="check">
+          <input
+            type="checkbox"
+            checked={query["temporary"] === "false"}
+            onChange={(event) => setQuery({ temporary: event.currentTarget.checked ? "false" : "", page: "" })}
+          />
+          {texts.lasting}
+        </label>
+        {query["name"] && <button type="button" onClick={() => setQuery({ name: "", vhost: "", kind: "", page: "" })}>{texts.notOnly(query["name"])}</button>}
+      </div>
+      {page?.is_recording === false && <p class="standing-warning">{texts.notRecording}</p>}
+      {page?.is_complete === false && <p class="stale">{texts.incomplete}</p>}
+      {page !== null && (
+        <section class="card" aria-label={texts.title}>
+          {page.items.length === 0 && <p class="hint">{page.next === null ? texts.none : texts.noneYet}</p>}
+          <ol class="plain audit">{page.items.map((record) => <AuditRow key={record.id} record={record} />)}</ol>
+        </section>
+      )}
+      <div class="row">
+        {query["page"] && <button type="button" onClick={() => setQuery({ page: "" })}>{texts.newest}</button>}
+        {page?.next != null && <button type="button" onClick={() => setQuery({ page: page.next ?? "" })}>{texts.older}</button>}
+      </div>
+    </>
+  );
+}

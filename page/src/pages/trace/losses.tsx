@@ -1,0 +1,21 @@
+/** The newest losses that the nodes remember, of all queues or of one. */
+import { loadLosses } from "../../api/trace";
+import { Card } from "../../components/card";
+import { LoadStatus } from "../../components/load-status";
+import { t } from "../../i18n";
+import { useLive } from "../../state/live";
+import { linkTo } from "../../state/router";
+import { Loss } from "./loss";
+
+export function LossList({ vhost, queue }: { vhost: string | undefined; queue: string | undefined }) {
+  const texts = t.value.trace;
+  const live = useLive((signal) => loadLosses({ vhost, queue }, signal), "");
+  const { events, silent_nodes: silent = [] } = live.value ?? {};
+  return (
+    <Card title={queue ? texts.lossesOf(queue) : texts.losses} more={Boolean(queue) && [texts.allLosses, linkTo(["trace"])]}>
+      <p class="hint">{events?.length === 0 ? texts.noLosses : texts.sample} {silent.length > 0 && t.value.attention.silent(silent.join(", "))}</p>
+      <LoadStatus of={live} />
+      <ul class="plain short one-line">{events?.map((loss, index) => <Loss key={index} loss={loss} />)}</ul>
+    </Card>
+  );
+}
