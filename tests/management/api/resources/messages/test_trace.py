@@ -119,6 +119,16 @@ def test_each_loss_is_told_with_its_queue_and_reason(scene: Scene) -> None:
     assert [each["event"] for each in latest] == ["unroutable", "dead_letter_unroutable"]
 
 
+def test_noisy_queue_hides_no_other_among_the_latest_losses(scene: Scene) -> None:
+    for name in ("quiet", "noisy"):
+        scene.declare(name, {"x-max-length": 0})
+    scene.publish("quiet", "older", "rare")
+    scene.publish("nowhere", "unrouted")
+    scene.publish("noisy", *map(str, range(10)))
+    latest = scene.api("GET", "trace/losses?count=4").json["events"]
+    assert [each["message_id"] for each in latest] == ["9", "8", "unrouted", "rare"]
+
+
 def test_error_refuses_its_message_and_the_rest_of_the_burst(scene: Scene) -> None:
     scene.declare("q")
     for name, user in (("before", "guest"), ("wrong", "other"), ("behind", None)):

@@ -1,5 +1,6 @@
 """Joins the answers of all nodes, and leaves out what the caller may not read."""
 
+import heapq
 from collections import defaultdict
 from functools import partial
 from operator import attrgetter
@@ -91,11 +92,23 @@ class TraceLosses(Resource, path="trace/losses"):
 
     @takes(query=LossParams)
     async def get(self, request: ApiRequest) -> dict[str, Any]:
-        """List up to 100, the newest first."""
+        """List up to 100, the newest first. A noisy queue or exchange does not push out the last loss of another."""
         params, sight = request.params(LossParams), _Sight(request)
         count = min(params.count, LOSSES_MAX)
         rows, silent = await _ask(request, RecentLosses(sight.vhosts(params), params.queue, count))
-        return {"events": (await sight.events(rows["note"]))[::-1][:count], "silent_nodes": silent}
+        events = await sight.events(rows["note"][::-1])  # those of one millisecond keep their order
+        return {"events": _fair_share(events, count)[::-1], "silent_nodes": silent}
+
+
+def _fair_share(events: list[Row], count: int) -> list[Row]:
+    """The last `count`, except that a noisy queue or exchange pushes out the last event of no other."""
+    last_by_source = {
+        (each["vhost"], each["queue"], None if each["queue"] else each["exchange"]): index
+        for index, each in enumerate(events)
+    }
+    lasts = set(last_by_source.values())
+    kept = heapq.nlargest(count, range(len(events)), lambda index: (index in lasts, index))
+    return [events[index] for index in sorted(kept)]
 
 
 async def _ask(request: ApiRequest, query: Query) -> tuple[dict[str, list[Any]], list[str]]:
