@@ -69,7 +69,7 @@ class Tracing(Part):
         core = next(iter(self.run.cluster.cores.values()))
         if self.run.seed % 2 and core.has_version(0, Behaviour.RELEASE_1_0):
             rule = Rule("/", "all", None, "#", 1 << 60, "guest")
-            core.submit(0, changes.set_parameter(0, "", COMPONENT, "all", list(rule)))
+            core.submit(0, changes.set_parameter(0, "", COMPONENT, "all", rule._asdict()))
             self.run.world.wake(self.run.world.nodes[core.node_id])
 
     def check(self) -> None:

@@ -1,6 +1,7 @@
 """Rules that choose messages to follow, each until its end. They are the broker's own runtime parameters."""
 
 from functools import lru_cache
+from operator import itemgetter
 from typing import Final, NamedTuple
 
 from node.broker.exchanges.topic_trie import TopicTrie
@@ -42,7 +43,7 @@ matcher_of: Final = lru_cache(MATCHERS_MAX)(Matcher)
 def stored_rules(metadata: MetadataMachine) -> dict[str, Rule]:
     """By the names of their parameters. Those that have ended stay until the next one is added."""
     return {
-        each.name: Rule(*each.value[: len(Rule._fields)])
+        each.name: Rule(*itemgetter(*Rule._fields)(each.value))
         for each in metadata.parameters.of_components((COMPONENT,))
         if not each.vhost
     }

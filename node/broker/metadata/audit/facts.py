@@ -183,10 +183,14 @@ def _policy(policy: Policy) -> Subject:
 
 
 def _parameter(parameter: Parameter) -> Subject:
-    """One with a component and no vhost is the broker's own record of something."""
+    """One with a component and no vhost is the broker's own record of something, which its value may name."""
     _, vhost, component, name, _ = parameter
-    view = {"component": component, "value": redacted(parameter.value, "" if component else name)}
-    return component if component and not vhost else "parameter", vhost, name, view
+    value = parameter.value
+    view = {"component": component, "value": redacted(value, "" if component else name)}
+    if vhost or not component:
+        return "parameter", vhost, name, view
+    own = value if isinstance(value, dict) else {}
+    return component, str(own.get("vhost", "")), str(own.get("name", name)), view
 
 
 def _link(record: LinkRecord) -> Subject:

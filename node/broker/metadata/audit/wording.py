@@ -50,7 +50,8 @@ def _subject(kind: str, record: Record) -> str:
         return f"firehose of vhost {name!r}"
     if kind.endswith("permission"):
         return f"{kind} of user {name!r}"
-    return f"{view.get('component') or kind} {name!r}"
+    component = view.get("component")
+    return f"{component if component and component != record['kind'] else kind} {name!r}"
 
 
 def _outcome(record: Record) -> str:

@@ -265,6 +265,9 @@ def test_rule_follows_its_keys_until_it_ends(scene: Scene) -> None:
     scene.declare("c")
     assert scene.api("PUT", "trace/rules/%2F/r", {"routing_key": "a.*", "seconds": 1}).status == 201
     assert [each["name"] for each in scene.api("GET", "trace/rules").json] == ["r"]
+    (record,) = scene.api("GET", "audit?vhost=%2F&name=r").json["items"]
+    assert record["text"] == "trace rule 'r' in vhost '/': created"
+    assert record["after"]["value"]["routing_key"] == "a.*"
     scene.publish("a.b", "chosen")
     scene.publish("c", "other")
     scene.run(1_000)

@@ -60,7 +60,7 @@ class TraceRule(Resource, path="trace/rules/{vhost}/{name}", write_tag=Tag.POLIC
                     await _clear(request, ended, old)
         await request.change(
             f"trace rule {name!r} in vhost {vhost!r}: set for {body.seconds} s",
-            partial(changes.set_parameter, vhost="", component=COMPONENT, name=key, value=list(rule)),
+            partial(changes.set_parameter, vhost="", component=COMPONENT, name=key, value=rule._asdict()),
         )
         return None if key in running else Created()
 
