@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { checkPage, control, openAndLogIn, page, problems, settle } from "./harness";
+import { checkPage, control, openAndLogIn, page, problems, settle, STUCK_TIMEOUT_MS } from "./harness";
 
 const { GALLERY, PAGE = "" } = process.env;
 
@@ -23,7 +23,7 @@ const PAGES = {
   "mqtt-live": ["mqtt/live?filter=store/%23", /Messages: \d\d/],
   "mqtt-sessions": ["mqtt/sessions", "van-7"],
   trace: ["trace?id=orders-4700", "Timeline"],
-  audit: ["audit", "coupons"],
+  audit: ["audit?user=anna", "coupons"],
   nodes: ["nodes", "All replicas are up."],
   log: ["log?area=changes", "'guest'"],
   users: ["admin/users", "billing"],
@@ -34,7 +34,7 @@ const PAGES = {
   policy: ["admin/policies/%2F/dead-letters", "delivery-limit"],
   "operator-policies": ["admin/operator-policies", "No policies found."],
   definitions: ["admin/definitions", "Import"],
-  // From here on, the warehouse has been stuck for long enough.
+  // Late, because the warehouse counts as stuck only after a minute.
   consumers: ["consumers", "no ack for"],
   queue: ["queues/%2F/orders?last=1m", "warehouse"],
   // Late, because no queue counts as growing in its first minute.
@@ -62,7 +62,8 @@ test("somebody logs in", async () => {
 for (const [name, [address, marker]] of Object.entries(PAGES)) {
   test(`${name} passes the checks in all variants`, async () => {
     await page.goto(`${PAGE}#/${address}`);
-    await page.getByText(marker).first().waitFor();
+    await page.getByText(marker).first().waitFor(name === "consumers" ? { timeout: STUCK_TIMEOUT_MS } : {});
+    if (name === "audit") await page.locator(".audit summary", { hasText: "deleted" }).click();
     await checkPage(name);
     await screenshot(name, "light", 1200, 800);
   });

@@ -9,11 +9,13 @@ import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { after, before, beforeEach } from "node:test";
-import { chromium, type Browser, type Page } from "playwright-core";
+import { chromium, type Browser, type Locator, type Page } from "playwright-core";
 
 const { PAGE = "", CHROMIUM = "", PICTURES } = process.env;
 const AXE = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
 const TIMEOUT_MS = 20_000;
+/** A consumer is stuck after a minute. */
+export const STUCK_TIMEOUT_MS = 90_000;
 const VARIANTS = [
   { name: "light", colorScheme: "light", width: 1200 },
   { name: "dark", colorScheme: "dark", width: 1200 },
@@ -99,6 +101,11 @@ export async function setPreference(label: string, value: string): Promise<void>
 
 export function openTab(name: "Overview" | "Messages" | "Bindings"): Promise<void> {
   return page.getByRole("navigation", { name: "Sections of the queue" }).getByRole("link", { name }).click();
+}
+
+/** The number of ready messages on the page of a queue. */
+export function ready(): Locator {
+  return page.locator("dl.numbers div").filter({ hasText: "Ready" }).locator("dd");
 }
 
 export async function logOut(): Promise<void> {

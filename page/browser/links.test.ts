@@ -14,7 +14,7 @@ async function act(name: string, action: string): Promise<void> {
 
 test("each link has its state, its lag and its reason", async () => {
   await openAndLogIn("#/overview");
-  await page.getByRole("link", { name: "Links" }).click();
+  await page.getByRole("link", { name: "Links", exact: true }).click();
   await shows("unrouted", "blocked");
   await shows("unrouted", "7");
   await shows(ODD, /link_targets/);

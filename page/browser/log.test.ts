@@ -15,7 +15,7 @@ async function addVhost(name: string): Promise<void> {
 
 test("the log of all nodes is read in one place, and new lines appear by themselves", async () => {
   await openAndLogIn("#/overview");
-  await page.getByRole("link", { name: "Cluster" }).click();
+  await page.getByRole("link", { name: "Cluster", exact: true }).click();
   await page.getByRole("link", { name: "Log", exact: true }).click();
   for (const node of ["n1", "n2", "n3"]) await lines().filter({ hasText: `node ${node} of cluster` }).waitFor();
   await addVhost(SCRIPT);

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
-import { checkPage, openAndLogIn, openTab, page, problems } from "./harness";
+import { checkPage, openAndLogIn, openTab, page, problems, ready } from "./harness";
 
 /** A browser leaves out such a part of an address, unless somebody thinks of it. */
 const QUEUE = "..";
@@ -96,7 +96,7 @@ test("a dead letter is redriven with one click", async () => {
   await button("Redrive to source queue").click();
   await waitForStatus("Messages redriven: 1.");
   await page.goto(`${process.env["PAGE"]}#/queues/%2F/work/messages`);
-  await page.locator(".numbers dd", { hasText: "1" }).first().waitFor();
+  await ready().getByText("1").waitFor();
   await button("Refresh").click();
   await line("lost cup").waitFor();
 });

@@ -40,7 +40,7 @@ test("each rate says what it counts", async () => {
   await rates().getByRole("button", { name: /^Publish [1-9]/ }).waitFor();
   await rates().getByRole("button", { name: "Deliver 0" }).waitFor();
   await page.getByRole("link", { name: "Queues", exact: true }).click();
-  await page.getByRole("link", { name: "flow" }).waitFor();
+  await page.getByRole("rowheader").getByRole("link", { name: "flow" }).waitFor();
   const cells = await page.getByRole("row").filter({ hasText: "flow" }).locator("th, td").allInnerTexts();
   const heads = await page.locator("thead").locator("th, td").allInnerTexts();
   const rateOf = (name: string) => Number(cells[heads.indexOf(name)]);
@@ -55,7 +55,7 @@ test("the time of charts goes along to other pages, and survives a reload", asyn
   await page.keyboard.press("Tab");
   await page.waitForURL(/last=3d/);
   await page.getByRole("link", { name: "Queues", exact: true }).click();
-  await page.getByRole("link", { name: "flow" }).click();
+  await page.getByRole("rowheader").getByRole("link", { name: "flow" }).click();
   await page.reload();
   await page.getByRole("heading", { name: "flow" }).waitFor();
   await rates().getByRole("button", { name: /^Publish \d/ }).waitFor();
@@ -70,7 +70,7 @@ test("the time of charts goes along to other pages, and survives a reload", asyn
 
 test("a node dies, others lead its shards, and the page says what to do until it is back", async () => {
   await page.getByText("No alarms.").waitFor();
-  await page.getByRole("link", { name: "Cluster" }).click();
+  await page.getByRole("link", { name: "Cluster", exact: true }).click();
   await page.getByText("All replicas are up.").waitFor();
   await page.getByRole("row").filter({ hasText: VICTIM }).getByRole("cell", { name: /^\d+%$/ }).waitFor();
   await control("kill");

@@ -1,11 +1,9 @@
 /** Three questions of an operator, each answered from the overview. integration/page/shop.py causes the incidents. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { checkPage, expectFailedRequest, logOut, openAndLogIn, page, problems, setPreference } from "./harness";
+import { checkPage, expectFailedRequest, logOut, openAndLogIn, page, problems, setPreference, STUCK_TIMEOUT_MS } from "./harness";
 
 const { PAGE = "" } = process.env;
-/** A consumer is stuck after a minute. */
-const STUCK_TIMEOUT_MS = 90_000;
 const card = (name: string) => page.getByRole("region", { name });
 
 /** Open the overview, look for an answer, and return the clicks that the browser has seen meanwhile. */
@@ -38,6 +36,7 @@ test("a dead letter is found where it waits, with its timeline, and shows why it
     await find("orders-4700");
     await card("Timeline").getByText(/published/).waitFor();
     await card("Timeline").getByText(/rejected/).first().waitFor();
+    await card("Where it is now").getByText("The message is ready at position 1.").waitFor();
     await checkPage("trace");
     await card("Where it is now").getByRole("link", { name: "Open" }).click();
     await page.locator(".messages summary", { hasText: /orders-4700.*rejected in orders/ }).waitFor();
@@ -79,6 +78,7 @@ test("a tracing rule is added and ended, and a firehose is turned on", async () 
   await rules.getByLabel("Routing key").fill("order.paid");
   await page.keyboard.press("Enter");
   await rules.getByText(/Exchange: shop\. Key: order\.paid\. Added by guest, ends in/).waitFor();
+  await card("Recent losses").getByRole("link", { name: "review-17" }).waitFor();
   await checkPage("tracing");
   await rules.getByRole("button", { name: "End rule paid" }).click();
   await rules.getByRole("listitem").waitFor({ state: "detached" });
@@ -92,10 +92,12 @@ test("which consumer is stuck, and how long do messages wait?", async () => {
     const stuck = card("Stuck consumers").getByRole("listitem");
     await stuck.filter({ hasText: /warehouse.*orders, no ack for/ }).waitFor({ timeout: STUCK_TIMEOUT_MS });
     assert.equal(await stuck.count(), 1);
+    await card("Latency").getByRole("listitem").filter({ hasText: /^dead-letters.*oldest has waited/ }).waitFor();
     await checkPage("attention");
     await stuck.getByRole("link", { name: "orders" }).click();
     await page.locator(".numbers div", { hasText: /Oldest message\d+ (s|min)/ }).waitFor();
     await card("Latency").getByRole("row", { name: /In the queue .*\d m?s/ }).waitFor();
+    await card("Latency").getByText(/The oldest ready message has waited \d+ (s|min)/).waitFor();
     await card("Consumers").getByText("stuck", { exact: true }).waitFor();
   }), 1);
   await card("In and out").getByRole("row", { name: "rejected 2 dead-lettered 2" }).waitFor();

@@ -1,9 +1,7 @@
 /** On a node without a replica of the queue `far`: its numbers and messages, and what is shown once its replica is gone. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { checkPage, control, openAndLogIn, openTab, page, problems } from "./harness";
-
-const ready = () => page.locator("dl.numbers div").filter({ hasText: "Ready" }).locator("dd");
+import { checkPage, control, openAndLogIn, openTab, page, problems, ready } from "./harness";
 
 test("the queue is shown with its place", async () => {
   await openAndLogIn("#/queues/%2F/far");

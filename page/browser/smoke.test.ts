@@ -1,7 +1,7 @@
 /** What people do with the page, in a real browser against a real cluster. integration/page/test_page.py starts both. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { checkPage, openAndLogIn, openTab, page, problems, setPreference } from "./harness";
+import { checkPage, openAndLogIn, openTab, page, problems, ready, setPreference } from "./harness";
 
 /** Runs as a script wherever a name is not escaped. */
 const QUEUE = "<img src=x onerror=alert(1)>";
@@ -27,7 +27,7 @@ test("a queue is made, and a message published to it can be read", async () => {
 
 test("a purge asks with the name and the number, and only then takes the messages", async () => {
   const [purge, question] = [page.getByRole("button", { name: "Purge messages" }), page.getByRole("dialog")];
-  await page.locator(".numbers dd", { hasText: "1" }).waitFor();
+  await ready().getByText("1").waitFor();
   await openTab("Overview");
   await checkPage("queue-overview");
   await purge.click();
@@ -39,7 +39,7 @@ test("a purge asks with the name and the number, and only then takes the message
   await openTab("Overview");
   await purge.click();
   await question.getByRole("button", { name: "Purge messages" }).click();
-  await page.locator(".numbers dd", { hasText: "1" }).waitFor({ state: "detached" });
+  await ready().getByText("0").waitFor();
   await openTab("Messages");
   await page.getByText("No messages found.").waitFor();
 });
@@ -58,6 +58,8 @@ test("the keyboard searches queues, and the search survives a reload", async () 
 
 test("the overview leads to each node and each leader", async () => {
   await page.getByRole("link", { name: "Overview" }).first().click();
+  await page.getByText("No growing queues.").waitFor();
+  await checkPage("overview");
   await page.getByRole("link", { name: "3 / 3" }).click();
   await page.getByRole("rowheader", { name: "n3" }).waitFor();
   await page.getByText("Metadata").waitFor();

@@ -9,6 +9,7 @@ test("each place and reason keeps its newest loss, and an exchange is not the qu
   const loss = (at_ms: number, queue: string | null, event: string) => ({ at_ms, vhost: "/", queue, exchange: "a", event }) as TraceEvent;
   const losses = [loss(5, "a", "refused"), loss(4, "a", "refused"), loss(3, "b", "refused"), loss(2, "a", "expired"), loss(1, null, "refused")];
   assert.deepEqual(newestOfEachKind(losses).map(({ at_ms }) => at_ms), [5, 3, 2, 1]);
+  assert.deepEqual(newestOfEachKind(losses, 2), losses);
 });
 
 test("a latency has two digits in the unit that fits", () => {

@@ -3,8 +3,9 @@ import { request } from "./client";
 import type { Filters } from "./lists";
 
 export const KINDS = [
-  "queue", "exchange", "binding", "vhost", "user", "permission", "topic_permission", "limit", "policy", "operator_policy", "parameter",
-  "link", "definitions", "cluster", "backup", "connection", "mqtt_session", "retained_message",
+  "queue", "exchange", "binding", "vhost", "vhost_metadata", "vhost_limits", "user", "user_limits", "permission", "topic_permission",
+  "policy", "operator_policy", "parameter", "link", "definitions", "cluster", "node", "shard", "backup", "connection", "mqtt_session",
+  "retained_message", "trace_rule", "firehose",
 ] as const;
 export const ACTIONS = ["created", "changed", "deleted", "purged", "paused", "resumed"] as const;
 

@@ -111,6 +111,22 @@ export function loadGrowing(count: number, signal: AbortSignal): Promise<ListPag
   return request(["queues"], { query: { only: "growing", sort: "messages", sort_reverse: "true", page: 1, page_size: count, columns }, signal });
 }
 
+/** The queues whose first ready message is the oldest. Empty ones come last. */
+export function loadOldest(count: number, signal: AbortSignal): Promise<ListPage<Queue>> {
+  const [sort, columns] = ["head_message_timestamp", "name,vhost,head_message_timestamp"];
+  return request(["queues"], { query: { sort, page: 1, page_size: count, columns }, signal });
+}
+
+/** How long its oldest ready message has waited; null if it has none. */
+export function oldestAgeMs({ head_message_timestamp: oldestS }: Queue, atMs = Date.now()): number | null {
+  return oldestS ? Math.max(0, atMs - 1000 * oldestS) : null;
+}
+
+/** How often to ask for a list for which the node reads all of its `queues`. */
+export function scanIntervalMs(queues: number): number {
+  return queues > 1000 ? 60_000 : 5000;
+}
+
 /** The queues that have lost the most messages recently, and how many have lost any. */
 export function loadLosing(count: number, signal: AbortSignal): Promise<ListPage<Queue>> {
   const [sort, columns] = ["messages_lost_recently", "name,vhost,messages_lost_recently,books"];

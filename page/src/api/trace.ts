@@ -74,14 +74,15 @@ export function traceableId({ message_id, correlation_id, trace_id }: Ids): stri
   return message_id || correlation_id || trace_id || null;
 }
 
-/** Of losses that are newest first: the newest for each place and reason. */
-export function newestOfEachKind(losses: readonly TraceEvent[]): TraceEvent[] {
-  const byKind = new Map<string, TraceEvent>();
-  for (const loss of losses) {
+/** Of losses that are newest first: the newest `count` for each place and reason. */
+export function newestOfEachKind(losses: readonly TraceEvent[], count = 1): TraceEvent[] {
+  const countByKind = new Map<string, number>();
+  return losses.filter((loss) => {
     const kind = JSON.stringify([loss.vhost, loss.queue ?? [loss.exchange], loss.event]);
-    if (!byKind.has(kind)) byKind.set(kind, loss);
-  }
-  return [...byKind.values()];
+    const before = countByKind.get(kind) ?? 0;
+    countByKind.set(kind, before + 1);
+    return before < count;
+  });
 }
 
 export function loadRules(signal: AbortSignal): Promise<Rule[]> {

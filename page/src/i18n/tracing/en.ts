@@ -26,6 +26,9 @@ export const latency = {
   p90_ms: "p90",
   p99_ms: "p99",
   mean: (time: string) => `mean wait ${time}`,
+  onlyDelivered: "Only delivered messages are timed.",
+  oldest: (time: string) => `oldest has waited ${time}`,
+  oldestHere: (time: string) => `The oldest ready message has waited ${time}.`,
 };
 
 /** Why a message has left a queue, or never reached one, by the node's name for it. */
@@ -40,6 +43,10 @@ export const reasons: Record<string, string> = {
   refused: "refused",
   duplicate: "duplicate",
   dead_letter_unroutable: "dead letter without a route",
+  dead_letter_cycle: "dead letter in a cycle",
+  dead_letter_refused: "dead letter refused by its target",
+  dead_letter_abandoned: "dead letter without an exchange",
+  dead_letter_unreadable: "unreadable dead letter",
   acked: "acknowledged",
   auto_acked: "delivered without ack",
   moved: "moved",
@@ -80,6 +87,7 @@ export const trace = {
   link: "Trace",
   verdicts: { waiting: "In a queue", left: "Lost", seen: "Seen", not_recorded: "Not recorded" },
   waiting: "Where it is now",
+  state: (text: string) => `The message ${text}.`,
   show: "Open",
   timeline: "Timeline",
   caveats: "What is not recorded",
@@ -89,6 +97,7 @@ export const trace = {
   allLosses: "Of all queues",
   noLosses: "The nodes remember no loss that you may see.",
   sample: "When many messages are lost at once, only some are remembered. The page of a queue counts them all.",
+  newest: "The newest few for each place and reason. The page of a queue counts all of its losses, and lists more.",
   deadLettered: "dead-lettered",
   rules: {
     title: "Tracing rules",
@@ -121,9 +130,10 @@ export const audit = {
   allKinds: "All objects",
   kinds: {
     queue: "Queues", exchange: "Exchanges", binding: "Bindings", vhost: "Virtual hosts", user: "Users", permission: "Permissions",
-    topic_permission: "Topic permissions", limit: "Limits", policy: "Policies", operator_policy: "Operator policies", parameter: "Parameters",
+    topic_permission: "Topic permissions", policy: "Policies", operator_policy: "Operator policies", parameter: "Parameters",
     link: "Links", definitions: "Imports", cluster: "Cluster", backup: "Backups", connection: "Connections", mqtt_session: "MQTT sessions",
-    retained_message: "Retained messages",
+    retained_message: "Retained messages", vhost_metadata: "Virtual host details", vhost_limits: "Virtual host limits",
+    user_limits: "User limits", node: "Nodes", shard: "Shards", trace_rule: "Tracing rules", firehose: "Firehose",
   },
   action: "Action",
   allActions: "All actions",

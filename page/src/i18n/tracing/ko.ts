@@ -28,6 +28,9 @@ export const latency: typeof en.latency = {
   p90_ms: "p90",
   p99_ms: "p99",
   mean: (time) => `평균 대기 ${time}`,
+  onlyDelivered: "전달된 메시지만 측정됩니다.",
+  oldest: (time) => `최장 ${time}째 대기 중`,
+  oldestHere: (time) => `가장 오래된 메시지는 ${time}째 대기 중입니다.`,
 };
 
 export const reasons: typeof en.reasons = {
@@ -41,6 +44,10 @@ export const reasons: typeof en.reasons = {
   refused: "수신 거절",
   duplicate: "중복",
   dead_letter_unroutable: "경로 없는 데드 레터",
+  dead_letter_cycle: "순환하는 데드 레터",
+  dead_letter_refused: "대상이 거절한 데드 레터",
+  dead_letter_abandoned: "익스체인지가 없는 데드 레터",
+  dead_letter_unreadable: "읽을 수 없는 데드 레터",
   acked: "확인됨",
   auto_acked: "Ack 없이 전달됨",
   moved: "이동됨",
@@ -81,6 +88,7 @@ export const trace: typeof en.trace = {
   link: "추적",
   verdicts: { waiting: "큐에 있음", left: "손실됨", seen: "확인됨", not_recorded: "기록 없음" },
   waiting: "현재 위치",
+  state: (text) => `메시지 상태: ${text}`,
   show: "열기",
   timeline: "타임라인",
   caveats: "기록되지 않은 것",
@@ -90,6 +98,7 @@ export const trace: typeof en.trace = {
   allLosses: "모든 큐 보기",
   noLosses: "볼 수 있는 손실 기록이 없습니다.",
   sample: "많은 메시지가 한꺼번에 손실되면 일부만 기록됩니다. 전체 개수는 큐 페이지에서 볼 수 있습니다.",
+  newest: "위치와 사유별로 최신 기록 몇 개만 표시합니다. 전체 개수와 더 많은 기록은 큐 페이지에서 볼 수 있습니다.",
   deadLettered: "데드 레터로 전달됨",
   rules: {
     title: "추적 규칙",
@@ -122,9 +131,10 @@ export const audit: typeof en.audit = {
   allKinds: "모든 대상",
   kinds: {
     queue: "큐", exchange: "익스체인지", binding: "바인딩", vhost: "가상 호스트", user: "사용자", permission: "권한",
-    topic_permission: "토픽 권한", limit: "제한", policy: "정책", operator_policy: "운영자 정책", parameter: "파라미터",
+    topic_permission: "토픽 권한", policy: "정책", operator_policy: "운영자 정책", parameter: "파라미터",
     link: "링크", definitions: "가져오기", cluster: "클러스터", backup: "백업", connection: "연결", mqtt_session: "MQTT 세션",
-    retained_message: "보관 메시지",
+    retained_message: "보관 메시지", vhost_metadata: "가상 호스트 정보", vhost_limits: "가상 호스트 제한",
+    user_limits: "사용자 제한", node: "노드", shard: "샤드", trace_rule: "추적 규칙", firehose: "파이어호스",
   },
   action: "동작",
   allActions: "모든 동작",

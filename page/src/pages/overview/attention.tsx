@@ -1,6 +1,6 @@
 /** What needs attention, each as a short list. What does not takes a few words in one line. */
 import type { ClusterOverview } from "../../api/overview";
-import { loadGrowing } from "../../api/queues";
+import { loadGrowing, scanIntervalMs } from "../../api/queues";
 import { Card } from "../../components/card";
 import { clientOf, reasonOf } from "../../components/consumer-state";
 import { LoadStatus } from "../../components/load-status";
@@ -14,15 +14,10 @@ import { hasLosses, loadRecentLosses, Losses } from "./losses";
 
 const ITEMS_MAX = 4;
 
-/** The node reads all queues to find those that grow, so with many it is asked less often. */
-function growingIntervalMs(queues: number): number {
-  return queues > 1000 ? 60_000 : 5000;
-}
-
 export function Attention({ overview, hasNoAlarms }: { overview: ClusterOverview; hasNoAlarms: boolean }) {
   const texts = t.value.attention;
   const stuck = overview.stuck_consumers;
-  const liveGrowing = useLive((signal) => loadGrowing(ITEMS_MAX, signal), "", growingIntervalMs(overview.object_totals.queues));
+  const liveGrowing = useLive((signal) => loadGrowing(ITEMS_MAX, signal), "", scanIntervalMs(overview.object_totals.queues));
   const losingMax = overview.queue_totals.messages_lost_recently ? ITEMS_MAX : 0;
   const liveLosses = useLive((signal) => loadRecentLosses(losingMax, signal), String(losingMax));
   const growing = liveGrowing.value;

@@ -1,6 +1,6 @@
 /** Where messages are being lost. The books of the queues say how many, and the nodes' notes which ones. */
 import type { Overview } from "../../api/overview";
-import { loadLosing, type Queue } from "../../api/queues";
+import { loadLosing, type Books, type Queue } from "../../api/queues";
 import { rate } from "../../api/stats";
 import { loadLosses, newestOfEachKind, traceableId, type TraceEvent } from "../../api/trace";
 import { Card } from "../../components/card";
@@ -33,6 +33,11 @@ export function hasLosses({ queues, unrouted }: RecentLosses, overview: Overview
   return queues.length + unrouted.length + rate(overview.message_stats, "drop_unroutable") > 0;
 }
 
+/** A purge, for example, has notes too, but is no loss in the books. */
+function isCounted({ event }: TraceEvent, books: Books | undefined): boolean {
+  return event.startsWith("dead_letter_") || event in (books?.lost ?? {});
+}
+
 export function Losses({ losses: { queues, notes, unrouted }, overview }: { losses: RecentLosses; overview: Overview }) {
   const { attention: texts, reasons } = t.value;
   const dropped = rate(overview.message_stats, "drop_unroutable");
@@ -40,7 +45,7 @@ export function Losses({ losses: { queues, notes, unrouted }, overview }: { loss
     <Card title={t.value.trace.losses} tone="bad" more={[texts.more, linkTo(["trace"])]}>
       <ul class="plain short">
         {queues.map(({ vhost, name, books, messages_lost_recently: lost }) => {
-          const note = notes.find((each) => each.vhost === vhost && each.queue === name);
+          const note = notes.find((each) => each.vhost === vhost && each.queue === name && isCounted(each, books));
           const id = note && traceableId(note);
           const why = note ? [note.event] : Object.keys(books?.lost ?? {});
           return (

@@ -1,12 +1,13 @@
 /** The numbers above the tabs of a queue or a stream. */
-import type { Queue } from "../../api/queues";
+import { oldestAgeMs, type Queue } from "../../api/queues";
 import { Stat } from "../../components/stat";
 import { t } from "../../i18n";
 import { duration, size, timestamp } from "../../i18n/format";
 
 export function Figures({ queue }: { queue: Queue }) {
   const { overview, streams, replay } = t.value;
-  const { stream, retained, head_message_timestamp: oldestS } = queue;
+  const { stream, retained } = queue;
+  const ageMs = oldestAgeMs(queue);
   const when = (atMs: number | null) => (atMs === null ? "" : timestamp(atMs));
   return stream ? (
     <dl class="numbers card long">
@@ -20,7 +21,7 @@ export function Figures({ queue }: { queue: Queue }) {
     <dl class="numbers card">
       <Stat name={overview.ready} value={queue.messages_ready} />
       <Stat name={overview.unacked} value={queue.messages_unacknowledged} />
-      <Stat name={t.value.queues.columns.oldest} value={oldestS ? duration(Date.now() - 1000 * oldestS) : "–"} />
+      <Stat name={t.value.queues.columns.oldest} value={ageMs !== null ? duration(ageMs) : queue.state === "down" ? undefined : "–"} />
       {retained && <Stat name={replay.retained} value={retained.messages} />}
       <Stat name={overview.consumers} value={queue.consumers} />
     </dl>

@@ -1,14 +1,12 @@
 /** The first tab of a queue: charts, books, latency, consumers, settings, and last the destructive actions. */
 import type { Queue } from "../../api/queues";
-import { Card } from "../../components/card";
 import { MessageCharts } from "../../components/chart/message-charts";
-import { LatencyTable } from "../../components/latency-table";
-import { t } from "../../i18n";
 import type { History } from "../../state/history";
 import { QueueBooks } from "./books";
 import { Consumers } from "./consumers";
 import { DangerZone } from "./danger-zone";
 import { Keys } from "./keys";
+import { QueueLatency } from "./latency";
 import { Pause } from "./pause";
 import { RetainedMessages } from "./retained";
 import { Settings } from "./settings-table";
@@ -21,7 +19,7 @@ export function QueueOverview({ queue, history, onChange }: { queue: Queue; hist
       <MessageCharts history={history} isStream={queue.type === "stream"} />
       <div class="beside">
         {queue.books && <QueueBooks queue={queue} books={queue.books} />}
-        {queue.type !== "stream" && <Card title={t.value.latency.title}><LatencyTable of={queue} /></Card>}
+        {queue.type !== "stream" && <QueueLatency queue={queue} />}
       </div>
       {queue.order && <Keys queue={queue} order={queue.order} />}
       {queue.retained && <RetainedMessages queue={queue} retained={queue.retained} onChange={onChange} />}

@@ -32,13 +32,14 @@ export function Answer({ id }: { id: string }) {
           <ul class="plain short">
             {waiting.map((each, index) => (
               <li key={index}>
-                <span><Place of={each} /> <span>{each.text}</span> <code>{otherId(each)}</code></span>
+                <span><Place of={each} /> <code>{otherId(each)}</code></span>
                 <span class="hint">
                   {each.since_ms !== null && t.value.messages.came(timestamp(each.since_ms))}{" "}
                   {each.browse_id && each.state !== "outbox" && (
                     <a href={linkTo(["queues", each.vhost, each.queue, "messages"], { ids: each.browse_id, state: each.state === "retained" ? each.state : "" })}>{texts.show}</a>
                   )}
                 </span>
+                <p class="hint">{texts.state(each.text)}</p>
               </li>
             ))}
           </ul>
