@@ -13,11 +13,12 @@ from typing import Any
 from unittest.mock import patch
 
 from node.broker.metadata import changes
+from node.broker.metadata.policies.parameter import TRACE_RULE
 from node.broker.version import Behaviour
 from node.message.properties import BasicProperties, decode_header
 from node.session.tracing.notes import Note
 from node.session.tracing.ring import NoteRing, Source
-from node.session.tracing.rules import COMPONENT, Rule
+from node.session.tracing.rules import Rule
 from node.session.tracing.tracer import Tracer
 from tests.amqp_client import PERSISTENT, AmqpClient
 from tests.sim.checks.history import Message, Violation
@@ -69,7 +70,7 @@ class Tracing(Part):
         core = next(iter(self.run.cluster.cores.values()))
         if self.run.seed % 2 and core.has_version(0, Behaviour.RELEASE_1_0):
             rule = Rule("/", "all", None, "#", 1 << 60, "guest")
-            core.submit(0, changes.set_parameter(0, "", COMPONENT, "all", rule._asdict()))
+            core.submit(0, changes.set_parameter(0, "", TRACE_RULE, "all", rule._asdict()))
             self.run.world.wake(self.run.world.nodes[core.node_id])
 
     def check(self) -> None:

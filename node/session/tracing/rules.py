@@ -6,9 +6,8 @@ from typing import Final, NamedTuple
 
 from node.broker.exchanges.topic_trie import TopicTrie
 from node.broker.metadata.machine import MetadataMachine
+from node.broker.metadata.policies.parameter import TRACE_RULE
 
-COMPONENT: Final = "trace_rule"
-"""Its parameters have no vhost, so no client lists or writes them, and definitions leave them out."""
 MATCHERS_MAX: Final = 64
 """So many stay built."""
 
@@ -44,6 +43,6 @@ def stored_rules(metadata: MetadataMachine) -> dict[str, Rule]:
     """By the names of their parameters. Those that have ended stay until the next one is added."""
     return {
         each.name: Rule(*itemgetter(*Rule._fields)(each.value))
-        for each in metadata.parameters.of_components((COMPONENT,))
+        for each in metadata.parameters.of_components((TRACE_RULE,))
         if not each.vhost
     }

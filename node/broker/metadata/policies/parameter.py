@@ -11,6 +11,9 @@ VALUE_SIZE_MAX = 64 * 1024
 """Characters of a value in JSON."""
 CLUSTER_NAME = "cluster_name"
 """The global parameter that holds the name, as in RabbitMQ, so definitions include it."""
+TRACE_RULE = "trace_rule"
+"""The component of the rules that choose messages to follow. Their vhost is in their value, not in their names, so no
+client lists or writes them, and definitions leave them out."""
 
 Names = tuple[str, str, str]
 """The vhost, the component and the name of a parameter."""

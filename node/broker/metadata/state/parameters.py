@@ -7,7 +7,7 @@ from typing import Any
 
 from cluster.replication.state_machine import Meta
 from node.broker.metadata.changes import ChangeKind
-from node.broker.metadata.policies.parameter import CLUSTER_NAME, Names, Parameter
+from node.broker.metadata.policies.parameter import CLUSTER_NAME, TRACE_RULE, Names, Parameter
 from node.broker.metadata.rows import RowKind
 from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart, check_name_size
 from node.errors import NotFound, PreconditionFailed
@@ -72,7 +72,8 @@ class Parameters(MetadataPart):
         self._drop(parameter)
 
     def drop_all_in(self, vhost: str) -> None:
-        for parameter in self.in_vhost(vhost):
+        rules = [each for each in self.of_components((TRACE_RULE,)) if not each.vhost]
+        for parameter in self.in_vhost(vhost) + [each for each in rules if each.value["vhost"] == vhost]:
             self._drop(parameter)
 
     def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:

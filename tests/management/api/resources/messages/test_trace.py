@@ -281,6 +281,15 @@ def test_rule_follows_its_keys_until_it_ends(scene: Scene) -> None:
     assert scene.events("after") == []
 
 
+def test_rule_ends_with_its_vhost(scene: Scene) -> None:
+    """A new vhost of that name may be another tenant's."""
+    for path in ("vhosts/v", "trace/rules/v/r", "trace/rules/%2F/r"):
+        assert scene.api("PUT", path, {}).status == 201
+    assert [scene.api(method, "vhosts/v").status for method in ("DELETE", "PUT")] == [204, 201]
+    assert [each["vhost"] for each in scene.api("GET", "trace/rules").json] == ["/"]
+    assert list(scene.core.frontend.context.publish_notes.rules) == ["/"]
+
+
 def test_key_is_matched_once_however_many_rules_there_are(scene: Scene) -> None:
     for number in range(4):
         rule = {"routing_key": f"{number}.*", "exchange": "amq.fanout" if number else "amq.direct"}
@@ -370,3 +379,13 @@ def test_followed_message_is_found_in_a_packed_backlog(scene: Scene) -> None:
     scene.run(300)
     assert scene.events("1000")[1:] == [("q", "arrived"), ("q", "purged")]
     assert scene.trace("1")["coverage"]["gaps"][0]["skipped"] == 2_000 - witness.LOSSES_PER_WINDOW_MAX
+
+
+def test_no_client_writes_a_rule_as_a_parameter(scene: Scene) -> None:
+    """The nodes trust the form of its value."""
+    forged = {"vhost": "", "component": "trace_rule", "name": "x", "value": 1}
+    scene.api("PUT", "parameters/trace_rule//x", forged)
+    scene.api("PUT", "global-parameters/x", forged)
+    scene.api("POST", "definitions", {"parameters": [forged], "global_parameters": [forged]})
+    scene.api("POST", "definitions/%2F", {"parameters": [forged]})
+    assert scene.core.metadata.parameters.get("", "trace_rule", "x") is None

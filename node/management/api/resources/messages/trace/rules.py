@@ -9,6 +9,7 @@ from pydantic import Field
 
 from node.broker.exchanges.topic_trie import split_words
 from node.broker.metadata import changes
+from node.broker.metadata.policies.parameter import TRACE_RULE
 from node.broker.version import Behaviour
 from node.errors import NotFound
 from node.limits import NAME_BYTES_MAX
@@ -18,7 +19,7 @@ from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.resources.messages.tap import WORDS_MAX
 from node.management.api.responses.pagination import Listing
-from node.session.tracing.rules import COMPONENT, Rule, stored_rules
+from node.session.tracing.rules import Rule, stored_rules
 
 RULES_MAX: Final = 16
 """In a vhost. Its publishers pay for matching them."""
@@ -60,7 +61,7 @@ class TraceRule(Resource, path="trace/rules/{vhost}/{name}", write_tag=Tag.POLIC
                     await _clear(request, ended, old)
         await request.change(
             f"trace rule {name!r} in vhost {vhost!r}: set for {body.seconds} s",
-            partial(changes.set_parameter, vhost="", component=COMPONENT, name=key, value=rule._asdict()),
+            partial(changes.set_parameter, vhost="", component=TRACE_RULE, name=key, value=rule._asdict()),
         )
         return None if key in running else Created()
 
@@ -73,7 +74,7 @@ class TraceRule(Resource, path="trace/rules/{vhost}/{name}", write_tag=Tag.POLIC
 async def _clear(request: ApiRequest, key: str, rule: Rule) -> None:
     await request.change(
         f"trace rule {rule.name!r} in vhost {rule.vhost!r}: ended",
-        partial(changes.clear_parameter, vhost="", component=COMPONENT, name=key),
+        partial(changes.clear_parameter, vhost="", component=TRACE_RULE, name=key),
     )
 
 
