@@ -8,7 +8,7 @@ from tests.contract.driver import Dialect
 
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 SPANS = [("delivery", "acked"), ("publish", "confirmed"), ("wait", "delivered")]
-FEWER = {"MQTT-3.1.1-clean": [], "MQTT-3.1.1-kept": [], "MQTT-5-clean": [("publish", "confirmed")]}
+FEWER = {"toy": [], "MQTT-3.1.1-clean": [], "MQTT-3.1.1-kept": [], "MQTT-5-clean": [("publish", "confirmed")]}
 """Dialects without headers, or without a queue."""
 
 

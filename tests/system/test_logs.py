@@ -59,6 +59,8 @@ LOGGERS = {
         "node.runtime.bootstrap",
         "node.runtime.guest_warning",
         "node.runtime.local_roster",
+        "node.runtime.otlp.exporter",
+        "node.runtime.otlp.settings",
         "node.runtime.out_of_memory",
         "node.runtime.rabbitmq_compat.image",
         "node.runtime.startup",
