@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+import logging
 import sys
 import tracemalloc
 from collections import Counter
@@ -154,6 +155,7 @@ class Result(NamedTuple):
 
 
 def measure(row: Row, classes: tuple[type, ...]) -> Result:
+    _clear_caches()
     gc.freeze()  # or each collection would look at the whole test suite
     try:
         scene = Scene()
@@ -181,17 +183,27 @@ def measure(row: Row, classes: tuple[type, ...]) -> Result:
     )
 
 
+def _clear_caches() -> None:
+    """The process has them once. Whether one grows its table in a measurement would depend on the earlier tests."""
+    for name, module in list(sys.modules.items()):
+        for each in vars(module).values() if name.startswith("node.") else ():
+            if isinstance(each, type(cache(int))) and each.cache_parameters()["maxsize"]:
+                each.cache_clear()
+
+
 def _count(classes: tuple[type, ...]) -> Counter[type]:
     return Counter([type(each) for each in gc.get_objects() if type(each) in classes])
 
 
 @contextmanager
 def _tracing() -> Iterator[None]:
+    logging.disable()  # pytest keeps every record, and a node only its newest
     tracemalloc.start()
     try:
         yield
     finally:
         tracemalloc.stop()
+        logging.disable(logging.NOTSET)
 
 
 @contextmanager
