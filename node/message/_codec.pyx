@@ -222,6 +222,22 @@ def body_sizes(bytes data not None, int64_t offset, int64_t count):
     return sizes
 
 
+def body_bytes(bytes data not None, int64_t offset, int64_t count):
+    """The bytes of all bodies together; see reference.body_bytes."""
+    cdef const uint8_t* raw = <const uint8_t*> PyBytes_AS_STRING(data)
+    cdef int64_t size = PyBytes_GET_SIZE(data)
+    cdef int64_t number, end, total = 0
+    if offset < 0 or offset > size or count < 0:
+        raise ValueError(f"offset {offset}, count {count} in {size} bytes")
+    for number in range(count):
+        end = record_end(raw, size, offset)
+        if end < 0:
+            raise ValueError(f"record at {offset} ends beyond the data of {size} bytes")
+        total += get32(raw + offset + 4)
+        offset = end
+    return total
+
+
 # Single headers, without decoding the others.
 
 cdef struct Headers:  # offsets in the data

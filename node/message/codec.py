@@ -3,6 +3,7 @@
 try:
     from node.message._codec import (
         are_records,
+        body_bytes,
         body_sizes,
         check_header,
         is_special,
@@ -20,6 +21,7 @@ try:
 except ImportError:  # installed without a compiler
     from node.message.reference import (
         are_records,
+        body_bytes,
         body_sizes,
         check_header,
         is_special,
@@ -38,6 +40,7 @@ except ImportError:  # installed without a compiler
 __all__ = [
     "COMPILED",
     "are_records",
+    "body_bytes",
     "body_sizes",
     "check_header",
     "is_special",

@@ -26,6 +26,7 @@ from node.message.published_run import PublishedRun
 
 __all__ = [
     "are_records",
+    "body_bytes",
     "body_sizes",
     "check_header",
     "is_special",
@@ -125,6 +126,11 @@ def body_sizes(data: bytes, offset: int, count: int) -> list[int]:
         _, body, offset = record_at(data, offset)
         sizes.append(offset - body)
     return sizes
+
+
+def body_bytes(data: bytes, offset: int, count: int) -> int:
+    """The sum of `body_sizes`."""
+    return sum(body_sizes(data, offset, count))
 
 
 def with_header(

@@ -61,7 +61,12 @@ def test_only_a_whole_string_matches(module: Any) -> None:
 
 @pytest.mark.parametrize(
     ("function", "arguments"),
-    [("body_sizes", ()), ("with_header", (b"n", 7)), ("match_header", (b"n", frozenset([b"a"])))],
+    [
+        ("body_bytes", ()),
+        ("body_sizes", ()),
+        ("with_header", (b"n", 7)),
+        ("match_header", (b"n", frozenset([b"a"]))),
+    ],
 )
 def test_codecs_agree_on_damaged_records(function: str, arguments: tuple[Any, ...]) -> None:
     def outcome(module: Any, data: bytes) -> Any:

@@ -5,12 +5,13 @@ from node.broker.effects import Overflowed, Rejection
 from node.broker.queues.commands import IF_CONSUMED, MalformedCommand, Range, merge_ranges
 from node.broker.queues.commands.framing import HEAD
 from node.broker.queues.commands.publishing import (
-    ENQUEUE,
+    ENQUEUE_BODY,
     KIND_ENQUEUE,
-    OPTIONS_LENGTH,
     UID_BYTES,
+    body_sizes,
     decode_enqueue,
     decode_enqueue_with,
+    enqueue_layout,
 )
 from node.broker.queues.commands.special_ids import UNWARNED
 from node.broker.queues.commands.tracing import decode_trace
@@ -27,24 +28,32 @@ def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
     options = None
     if data[command_offset] == KIND_ENQUEUE:
         request_id, count, uids = decode_enqueue(data, body, end)
+        records = body + ENQUEUE_BODY.size + UID_BYTES * len(uids)
     else:
         request_id, count, uids, options = decode_enqueue_with(data, body, end)
         if (options.bcc and engine.version < Behaviour.RELEASE_0_4) or (
             options.columns is not None and engine.version < Behaviour.RELEASE_0_5
         ):
             raise MalformedCommand
+        records = enqueue_layout(data, command_offset)[0]
     is_warned = request_id < UNWARNED or engine.version < Behaviour.RELEASE_1_0
     if request_id == UNWARNED and not is_warned:
         request_id = 0
     if uids[1:]:
         uids = tuple(dict.fromkeys(uids))
-    queues, missing, sizes = _find_queues(engine, uids, data, command_offset)
+    queues, missing, counts_bytes = _find_queues(engine, uids)
     if missing and options is not None and engine.version >= Behaviour.RELEASE_0_5:
         uids = _without_unconsumed(engine, uids)
-        queues, missing, sizes = _find_queues(engine, uids, data, command_offset)
-    size_bytes = 0
-    if sizes and engine.version >= Behaviour.RELEASE_1_0:
-        size_bytes = sizes[0] if count == 1 else sum(sizes)
+        queues, missing, counts_bytes = _find_queues(engine, uids)
+    sizes = body_sizes(data, records, count) if counts_bytes else []
+    try:
+        size_bytes = (
+            codec.body_bytes(data, records, count)
+            if queues and engine.version >= Behaviour.RELEASE_1_0
+            else 0
+        )
+    except ValueError as error:
+        raise MalformedCommand from error
     rejected: list[Range] = []
     for queue in queues:
         engine.enqueued += count
@@ -88,12 +97,10 @@ def trace(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None
         engine.witness.marked = (end, decode_trace(data, body, end))
 
 
-def _find_queues(
-    engine: Engine, uids: tuple[int, ...], data: bytes, command_offset: int
-) -> tuple[list[Queue], int, list[int]]:
-    """The queues of a command, how many are missing, and the bytes of each body if a queue needs them."""
+def _find_queues(engine: Engine, uids: tuple[int, ...]) -> tuple[list[Queue], int, bool]:
+    """The queues of a command, how many are missing, and whether one needs the size of each body."""
     queues: list[Queue] = []
-    missing, counts_bytes = 0, engine.version >= Behaviour.RELEASE_1_0
+    missing, counts_bytes = 0, False
     for uid in uids:
         if uid in engine.queues:
             queue = engine.queues[uid]
@@ -101,17 +108,7 @@ def _find_queues(
             counts_bytes = counts_bytes or queue.counts_bytes
         else:
             missing += 1
-    if not (queues and counts_bytes):
-        return queues, missing, []
-    # As `body_sizes` with `enqueue_layout`, in a third of their calls: the command is decoded already.
-    kind, _, _, count, targets = ENQUEUE.unpack_from(data, command_offset)
-    records = command_offset + ENQUEUE.size + UID_BYTES * targets
-    if kind != KIND_ENQUEUE:
-        records += OPTIONS_LENGTH.size + OPTIONS_LENGTH.unpack_from(data, records)[0]
-    try:
-        return queues, missing, codec.body_sizes(data, records, count)
-    except ValueError as error:
-        raise MalformedCommand from error
+    return queues, missing, counts_bytes
 
 
 def _without_unconsumed(engine: Engine, uids: tuple[int, ...]) -> tuple[int, ...]:
