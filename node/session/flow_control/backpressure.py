@@ -56,11 +56,11 @@ class BackPressure:
         "_connected",
         "_connection_bytes_max",
         "_full",
-        "_full_vhosts",
         "_node_bytes_max",
         "_notified",
         "_outputs",
         "awaiting_budget",
+        "full_vhosts",
         "is_low_on_memory",
         "paused",
         "pending_bytes",
@@ -84,7 +84,7 @@ class BackPressure:
         self._notified: dict[int, ClientConnection] = {}  # clients that were notified that they are blocked
         self.shortage: str | None = None
         self.is_low_on_memory = False  # on any node: each stores all queues and bindings
-        self._full_vhosts: Mapping[str, int] = {}  # storage quotas of the vhosts that have reached them
+        self.full_vhosts: Mapping[str, int] = {}  # storage quotas of the vhosts that have reached them
         self._blocks: dict[str | None, _Block] = {}  # by vhost; None: the alarm
         self.pending_bytes = 0
         self.transaction_bytes = 0
@@ -160,15 +160,15 @@ class BackPressure:
 
     def set_full(self, vhosts: Mapping[str, int]) -> None:
         """Set the vhosts that are at their storage quota, with their quotas in bytes."""
-        if vhosts != self._full_vhosts:
-            self._full_vhosts = vhosts
+        if vhosts != self.full_vhosts:
+            self.full_vhosts = vhosts
             self._update_blocks()
 
     def _update_blocks(self) -> None:
         """Begin and end blocks, and unblock the clients that no longer have a reason to be blocked."""
         reasons: dict[str | None, str] = {
             vhost: f"the virtual host stores the {limit} bytes that it may"
-            for vhost, limit in self._full_vhosts.items()
+            for vhost, limit in self.full_vhosts.items()
         }
         if self.shortage is not None:
             reasons[None] = self.shortage

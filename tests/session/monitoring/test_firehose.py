@@ -196,3 +196,16 @@ def test_switch_is_restored_and_ends_with_its_vhost() -> None:
     restored.restore([(key, value) for key, value in traced.broker.metadata.checkpoint(full=True) if value])
     assert [name for name in restored.vhosts.names() if name in view] == ["/", "a"]
     assert restored.topology.is_trace_key_bound("/", "publish.")
+
+
+def test_no_copies_are_stored_in_a_virtual_host_that_is_at_its_quota() -> None:
+    traced = Traced("deliver.#")
+    traced.user.publish("q", b"first")
+    traced.user.publish("q", b"second")
+    frontend = traced.broker.frontend
+    frontend.set_full({"/": 1})
+    traced.user.send(1, m.BasicGet(queue="q"))
+    assert (traced.copies(), frontend.context.firehose.sender.dropped) == ([], 1)
+    frontend.set_full({})
+    traced.user.send(1, m.BasicGet(queue="q"))
+    assert [each.body for each in traced.copies()] == [b"second"]
