@@ -152,8 +152,10 @@ def metrics(scrapes: Mapping[str, str]) -> Iterator[str]:
                 labels = {"alarm"}
             elif name.startswith("warren_link_"):  # and one without links has none of these
                 labels = {*LINK_LABELS, *["state"] * name.endswith("_state")}
-            elif name.startswith("warren_stream_") or (
-                name.startswith("warren_queue_") and not family.samples
+            elif (
+                name.startswith("warren_stream_")
+                or name.endswith("_max_offset_lag")
+                or (path != "/metrics" and "_queue_" in name and not family.samples)
             ):
                 labels = {"vhost", "queue", *["reader"] * name.startswith("warren_stream_reader_")}
             rows[name] = _row(f"`{name}`", family.type, _names(sorted(labels)), family.documentation)

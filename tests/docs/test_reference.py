@@ -20,7 +20,7 @@ SCRAPES = {
     "/metrics/queues": "",
     "/metrics/per-object": "",
     "/metrics/detailed": "?family=queue_coarse_metrics&family=queue_metrics&family=queue_delivery_metrics"
-    "&family=queue_exchange_metrics&family=stream_consumer_metrics",
+    "&family=queue_exchange_metrics&family=stream_consumer_metrics&family=queue_latency_metrics",
 }
 """Path -> query."""
 WAIT_S_MAX = 60

@@ -1,6 +1,6 @@
 """The metrics of waiting times and of stuck consumers. The node of a consumer exports them, not the queue's leader."""
 
-from collections.abc import AsyncIterator, Collection, Sequence
+from collections.abc import Collection, Sequence
 from itertools import accumulate
 from typing import Final, NamedTuple
 
@@ -8,7 +8,7 @@ from cluster.replication.histogram import Histogram
 from node.core import NodeCore
 from node.management.interfaces import HistogramMetric, Metric
 from node.management.metrics import queues
-from node.management.metrics.exposition import Column, Parts, label, series
+from node.management.metrics.exposition import Column, Parts, series
 from node.management.stats.capacity import read_capacity
 from node.management.stats.deliveries import add_latencies, scan
 from node.management.stats.time_series import Samples
@@ -22,6 +22,14 @@ _HISTOGRAMS: Final = (
 )
 _BUCKETS: Final = [(at, str(BOUNDS_MS[at] / 1000)) for at in range(0, BOUNDS_MS.index(3 * 3_600_000) + 1, 2)]
 """A single queue has only every second bound, up to three hours: each is a series for each queue."""
+FAMILY: Final = "queue_latency_metrics"
+"""The family of `/metrics/detailed` that has the buckets."""
+
+
+class _Row(NamedTuple):
+    labels: str
+    uid: int
+    latencies: Latencies
 
 
 class _Held(NamedTuple):
@@ -64,24 +72,21 @@ async def totals(core: NodeCore) -> list[Metric | HistogramMetric]:
 
 
 async def of_queues(core: NodeCore, vhosts: Collection[str] | None) -> Parts:
-    """The series of each queue in `vhosts` (None: all) that has had a delivery at this node."""
-    held = await _held_by_queue(core)
-    rows: list[tuple[str, Latencies]] = []
-    gauges: list[tuple[str, _Held]] = []
+    """The series of each queue in `vhosts` (None: all) that has had a delivery at this node, without buckets."""
+    held, rows = await _held_by_queue(core), await _rows(core, vhosts)
+    gauges = await map_cooperatively(lambda row: (row.labels, held.get(row.uid) or _Held()), rows)
+    async for part in series("warren_queue_", _GAUGES, gauges):
+        yield part
+    for name, text, at in _HISTOGRAMS:
+        async for part in _times(f"warren_queue_{name}", text, at, rows, has_buckets=False):
+            yield part
 
-    def note(queue: tuple[int, Latencies]) -> None:
-        record = core.metadata.topology.queue_by_uid(queue[0])
-        if record is not None and (vhosts is None or record.vhost in vhosts):
-            labels = f"{label('vhost', record.vhost)},{label('queue', record.name)}"
-            rows.append((labels, queue[1]))
-            gauges.append((labels, held.get(record.uid) or _Held()))
 
-    await map_cooperatively(note, core.frontend.context.counters.queue_latencies.copy().items())
-    for section in (
-        series("warren_queue_", _GAUGES, gauges),
-        *[_histogram(f"warren_queue_{name}", text, at, rows) for name, text, at in _HISTOGRAMS],
-    ):
-        async for part in section:
+async def histograms(core: NodeCore, vhosts: Collection[str] | None) -> Parts:
+    """The times of the same queues with their buckets, which take most of a scrape and so are asked for by name."""
+    rows = await _rows(core, vhosts)
+    for name, text, at in _HISTOGRAMS:
+        async for part in _times(f"warren_detailed_queue_{name}", text, at, rows, has_buckets=True):
             yield part
 
 
@@ -92,19 +97,28 @@ def capacities(core: NodeCore, samples: Samples, prefix: str, vhosts: Collection
     )
 
 
-async def _histogram(
-    name: str, text: str, at: int, rows: list[tuple[str, Latencies]]
-) -> AsyncIterator[bytes]:
-    def lines_of(row: tuple[str, Latencies]) -> str:
-        labels, numbers = row[0], row[1].numbers
-        below = list(accumulate(numbers[at : at + SUM]))
-        lines = [f'{name}_bucket{{{labels},le="{bound}"}} {below[bucket]}\n' for bucket, bound in _BUCKETS]
-        return (
-            f'{"".join(lines)}{name}_bucket{{{labels},le="+Inf"}} {below[-1]}\n'
-            f"{name}_count{{{labels}}} {below[-1]}\n{name}_sum{{{labels}}} {numbers[at + SUM] / 1000}\n"
-        )
+async def _rows(core: NodeCore, vhosts: Collection[str] | None) -> list[_Row]:
+    rows: list[_Row] = []
 
-    yield f"# HELP {name} {text}\n# TYPE {name} histogram\n".encode()
+    def note(queue: tuple[int, Latencies]) -> None:
+        if labels := queues.labels_of(core, queue[0], vhosts):
+            rows.append(_Row(labels, *queue))
+
+    await map_cooperatively(note, core.frontend.context.counters.queue_latencies.copy().items())
+    return rows
+
+
+async def _times(name: str, text: str, at: int, rows: list[_Row], *, has_buckets: bool) -> Parts:
+    buckets = [*_BUCKETS, (-1, "+Inf")] if has_buckets else []
+
+    def lines_of(row: _Row) -> str:
+        labels, numbers = row.labels, row.latencies.numbers
+        below = list(accumulate(numbers[at : at + SUM]))
+        lines = [f'{name}_bucket{{{labels},le="{bound}"}} {below[bucket]}\n' for bucket, bound in buckets]
+        lines.append(f"{name}_count{{{labels}}} {below[-1]}\n")
+        return f"{''.join(lines)}{name}_sum{{{labels}}} {numbers[at + SUM] / 1000}\n"
+
+    yield f"# HELP {name} {text}\n# TYPE {name} {'histogram' if has_buckets else 'summary'}\n".encode()
     for start in range(0, len(rows), 50):
         yield "".join(await map_cooperatively(lines_of, rows[start : start + 50])).encode(errors="replace")
 

@@ -126,7 +126,6 @@ class Scrapes:
             yield queues.reader_lags(core, PREFIX, vhosts)
             yield queues.traffic(core, PREFIX, (queues.PUBLISHED, *queues.DELIVERED), vhosts)
             yield deliveries.capacities(core, managed.stats.local.samples, PREFIX, vhosts)
-            yield deliveries.of_queues(core, vhosts)
 
     async def _of_families(self, families: Iterable[str], vhosts: Vhosts) -> AsyncIterator[Parts]:
         if self._managed is not None:
@@ -143,9 +142,9 @@ class Scrapes:
                 yield queues.reader_lags(core, prefix, vhosts)
             if "queue_metrics" in families:
                 yield queues.contents(core, prefix, vhosts)
-            if "queue_metrics" in families:
-                samples = self._managed.stats.local.samples
-                yield deliveries.capacities(self._managed.core, samples, f"{PREFIX}detailed_", vhosts)
+                yield deliveries.capacities(core, self._managed.stats.local.samples, prefix, vhosts)
+            if deliveries.FAMILY in families:
+                yield deliveries.histograms(core, vhosts)
 
     async def _of_queues_and_links(self, vhosts: Vhosts) -> AsyncIterator[Parts]:
         if self._managed is None:

@@ -168,7 +168,7 @@ async def traffic(
     counters.collect()
 
     def note(uid: int) -> None:
-        if uid in counters.queues and (labels := _labels(core, uid, vhosts)):
+        if uid in counters.queues and (labels := labels_of(core, uid, vhosts)):
             found.append((labels, counters.queues[uid]))
 
     await map_cooperatively(note, list(counters.queues))
@@ -183,14 +183,14 @@ async def rows(
     found: list[tuple[str, T]] = []
 
     def note(queue: tuple[QueueMachine, int]) -> None:
-        if (row := read(*queue)) and (labels := _labels(core, queue[1], vhosts)):
+        if (row := read(*queue)) and (labels := labels_of(core, queue[1], vhosts)):
             found.append((labels, row))
 
     await map_cooperatively(note, led_queues(core))
     return found
 
 
-def _labels(core: NodeCore, uid: int, vhosts: Collection[str] | None) -> str:
+def labels_of(core: NodeCore, uid: int, vhosts: Collection[str] | None) -> str:
     """Empty: the queue is deleted, or in another vhost."""
     record = core.metadata.topology.queue_by_uid(uid)
     if record is None or (vhosts is not None and record.vhost not in vhosts):

@@ -110,15 +110,19 @@ def test_metrics_have_sums_and_each_queue_that_has_delivered(api: ApiDriver) -> 
     assert sums["warren_queues_consumers_stuck",] == 1
     assert sums["warren_queues_oldest_unacked_age_seconds",] == 63
     assert (sums["warren_queues_wait_seconds_count",], sums["warren_queues_wait_seconds_sum",]) == (4, 3)
-    for path in ("/metrics/queues", "/metrics/per-object"):
-        found = _samples(api, path)
-        stuck = {key[2]: value for key, value in found.items() if key[0] == "warren_queue_consumers_stuck"}
-        assert stuck == {"z-stuck": 1, "m-slow": 0, "b-healthy": 0}
-        buckets = [
-            found["warren_queue_wait_seconds_bucket", "/", "m-slow", le]
-            for le in ("0.001", "2.0", "10.0", "+Inf")
-        ]
-        assert (buckets, found["warren_queue_processing_seconds_sum", "/", "m-slow"]) == ([1, 1, 2, 2], 3)
+    found = _samples(api, "/metrics/queues")
+    stuck = {key[2]: value for key, value in found.items() if key[0] == "warren_queue_consumers_stuck"}
+    assert stuck == {"z-stuck": 1, "m-slow": 0, "b-healthy": 0}
+    assert found["warren_queue_wait_seconds_count", "/", "m-slow"] == 2
+    assert found["warren_queue_processing_seconds_sum", "/", "m-slow"] == 3
+
+
+def test_only_who_asks_for_them_gets_the_buckets_of_each_queue(api: ApiDriver) -> None:
+    for path in ("/metrics/queues", "/metrics/per-object", "/metrics/detailed?family=queue_metrics"):
+        assert not [key for key in _samples(api, path) if key[0].endswith("_bucket") and "m-slow" in key]
+    found = _samples(api, "/metrics/detailed?family=queue_latency_metrics")
+    name = "warren_detailed_queue_wait_seconds_bucket"
+    assert [found[name, "/", "m-slow", le] for le in ("0.001", "2.0", "10.0", "+Inf")] == [1, 1, 2, 2]
 
 
 def test_command_puts_the_stuck_one_first_and_says_why(
