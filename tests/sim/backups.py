@@ -18,6 +18,7 @@ from cluster.replication import checkpoint
 from cluster.types import METADATA_GROUP, Entry, HardState
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.restored_links import with_links_paused
+from node.broker.queues.commands.special_ids import AUDIT_STREAMS
 from node.broker.queues.machine import QueueMachine
 from node.message.field_types import Table
 from tests.amqp_client import Received
@@ -273,11 +274,11 @@ class Backups(Part):
             state, live = state_of(machine), taken.live.get(group, [])
             known = self.run.queue_checks._states.get((group, position.index), state)
             require(state == known, "backup is not the cut", f"state of g{group} at {position.index}")
-            counts = (sorted(machine.live()), len(live), sum(machine.live().values()) - _being_read(machine))
+            counts = (sorted(machine.live()), len(live), sum(machine.live().values()) - _no_messages(machine))
             require(
                 counts == (live, position.live, position.messages),
                 "backup is not the cut",
-                f"live of g{group}",
+                f"live of g{group}: its state has {counts}, its header {(live, position.live, position.messages)}",
             )
             for key in [(group, index) for index in live]:
                 is_right = key in taken.lost or serves(
@@ -319,9 +320,13 @@ class Backups(Part):
         self.run.changes["restores"] += 1
 
 
-def _being_read(machine: QueueMachine | MetadataMachine) -> int:
-    queues = machine._queues.values() if isinstance(machine, QueueMachine) else ()
+def _no_messages(machine: QueueMachine | MetadataMachine) -> int:
+    """The references that a backup does not count: what readers of streams hold, and the pages of the audit trail."""
+    if not isinstance(machine, QueueMachine):
+        return 0
+    queues = machine._queues.values()
     readers = [
         each for queue in queues if queue.settings.is_stream for each in queue.consumers.by_key.values()
     ]
-    return sum(run[3] for each in readers for chunk in each.chunks.values() for _, run in chunk if run[0])
+    held = sum(run[3] for each in readers for chunk in each.chunks.values() for _, run in chunk if run[0])
+    return held + sum(machine.counts(uid)[0] for uid in AUDIT_STREAMS)
