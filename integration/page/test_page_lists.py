@@ -22,10 +22,3 @@ def test_long_lists_are_paginated_and_exported(cluster: Cluster) -> None:
     )
     node.api("POST", "bindings/%2F/e/amq.fanout/q/=1+1", {})
     run_scenario("lists", node)
-
-
-@pytest.mark.timeout(300)
-@needs_browser
-def test_log(cluster: Cluster) -> None:
-    """That of all nodes, with the names that clients have chosen."""
-    run_scenario("log", cluster.nodes[0])

@@ -1,4 +1,4 @@
-/** The logs of the nodes can be read in the page. integration/page/test_page_lists.py starts it. */
+/** The logs of the nodes can be read in the page. integration/page/test_page_log.py starts it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { checkPage, openAndLogIn, page, problems } from "./harness";
