@@ -122,6 +122,7 @@ class World:
         self._heap: list[tuple[int, int, Callable[[], None]]] = []
         self._sequence = 0
         self._arrivals: dict[tuple[int, int], int] = {}  # (source, target): when the last envelope arrives
+        self._breaking: set[tuple[int, int]] = set()  # links whose loss their node has yet to notice
 
     # -- time ------------------------------------------------------------------------------------------
 
@@ -230,7 +231,10 @@ class World:
         boot = sim.boot
         lost = self.machines[peer].boot
 
+        self._breaking.add((sim.id, peer))
+
         def lose() -> None:
+            self._breaking.discard((sim.id, peer))
             if sim.process is not None and sim.boot == boot and peer in sim.links_up:
                 sim.links_up.discard(peer)
                 gone = refused and self.machines[peer].process is None and self.machines[peer].boot == lost
@@ -247,6 +251,9 @@ class World:
 
     def _connect(self, node: int, peer: int) -> None:
         sim, other = self.machines[node], self.machines[peer]
+        if (node, peer) in self._breaking:
+            self.plan_connect(node, peer)
+            return
         if sim.process is None or peer in sim.links_up or other.process is None or not self.dials(sim, other):
             return
         if incompatibility(sim.version, other.reached()) or incompatibility(other.version, sim.reached()):
