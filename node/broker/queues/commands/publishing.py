@@ -128,10 +128,10 @@ def enqueue(request_id: int, uids: bytes, count: int, packed: Iterable[bytes]) -
         count: messages in the run, at least 1.
         packed: the messages as records (`node.message.records`), in pieces.
     """
-    body_bytes = ENQUEUE_BODY.size + len(uids)
+    size_bytes = ENQUEUE_BODY.size + len(uids)
     for piece in packed:
-        body_bytes += len(piece)
-    head = ENQUEUE.pack(KIND_ENQUEUE, body_bytes, request_id, count, len(uids) // UID_BYTES)
+        size_bytes += len(piece)
+    head = ENQUEUE.pack(KIND_ENQUEUE, size_bytes, request_id, count, len(uids) // UID_BYTES)
     return head + uids, *packed
 
 
@@ -160,10 +160,10 @@ def enqueue_with(
     if options.columns is not None:
         kind, columns = KIND_ENQUEUE_COLUMNS, b"".join([pack_numbers("q", one) for one in options.columns])
     extra = OPTIONS.pack(*options[:7], len(options.dedup_ids)) + dedup + columns + options.bcc
-    body_bytes = ENQUEUE_BODY.size + len(uids) + OPTIONS_LENGTH.size + len(extra)
+    size_bytes = ENQUEUE_BODY.size + len(uids) + OPTIONS_LENGTH.size + len(extra)
     for piece in packed:
-        body_bytes += len(piece)
-    head = ENQUEUE.pack(kind, body_bytes, request_id, count, len(uids) // UID_BYTES)
+        size_bytes += len(piece)
+    head = ENQUEUE.pack(kind, size_bytes, request_id, count, len(uids) // UID_BYTES)
     return head + uids + OPTIONS_LENGTH.pack(len(extra)) + extra, *packed
 
 
@@ -301,6 +301,14 @@ def body_sizes(data: bytes, offset: int, count: int) -> list[int]:
     """
     try:
         return codec.body_sizes(data, offset, count)
+    except ValueError as error:
+        raise MalformedCommand from error
+
+
+def body_bytes(data: bytes, offset: int, count: int) -> int:
+    """Return the sum of `body_sizes`, and raise as that does."""
+    try:
+        return codec.body_bytes(data, offset, count)
     except ValueError as error:
         raise MalformedCommand from error
 

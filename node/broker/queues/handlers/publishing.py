@@ -8,6 +8,7 @@ from node.broker.queues.commands.publishing import (
     ENQUEUE_BODY,
     KIND_ENQUEUE,
     UID_BYTES,
+    body_bytes,
     body_sizes,
     decode_enqueue,
     decode_enqueue_with,
@@ -20,7 +21,6 @@ from node.broker.queues.handlers.numbered import admit_numbered
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import PLAIN
 from node.broker.version import Behaviour
-from node.message import codec
 
 
 def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:  # noqa: C901 - the hot path
@@ -46,14 +46,7 @@ def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
         uids = _without_unconsumed(engine, uids)
         queues, missing, counts_bytes = _find_queues(engine, uids)
     sizes = body_sizes(data, records, count) if counts_bytes else []
-    try:
-        size_bytes = (
-            codec.body_bytes(data, records, count)
-            if queues and engine.version >= Behaviour.RELEASE_1_0
-            else 0
-        )
-    except ValueError as error:
-        raise MalformedCommand from error
+    size_bytes = body_bytes(data, records, count) if queues and engine.version >= Behaviour.RELEASE_1_0 else 0
     rejected: list[Range] = []
     for queue in queues:
         engine.enqueued += count
