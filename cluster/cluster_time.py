@@ -31,6 +31,7 @@ class Clock:
         ahead_since_ms: `now_ms` when the two times began to differ.
         run_ms: how long the process has run, without the times when it stood still.
         ticks: how many this node has had.
+        is_verified: `ts` was compared with the clock of another node, or there is none to compare with.
     """
 
     __slots__ = (
@@ -43,6 +44,7 @@ class Clock:
         "_unread_samples",
         "ahead_ms",
         "ahead_since_ms",
+        "is_verified",
         "now_ms",
         "run_ms",
         "ticks",
@@ -57,7 +59,7 @@ class Clock:
         self._own_name = ""
         # The last sample of each node's clock; the next `advance` compares it.
         self._unread_samples: dict[int, int] = {}
-        self._has_heard = False
+        self._has_heard, self.is_verified = False, self._majority == 1
         self._is_skewed = False  # whether clocks differ; if not, there is nothing to compare
         # By node: how far its clock is ahead of this one, and when that was found.
         self._samples: dict[int, tuple[int, int]] = {}
@@ -65,12 +67,8 @@ class Clock:
     def set_nodes(self, count: int, node_names: Mapping[int, str], own: int) -> None:
         """`node_names`: by member. The processes of a node read one clock, which counts once."""
         self._majority = count // 2 + 1
+        self.is_verified = self._has_heard or self._majority == 1
         self._node_names, self._own_name = node_names, node_names.get(own, "")
-
-    @property
-    def is_verified(self) -> bool:
-        """Whether `ts` was compared with the clock of another node, or there is none to compare with."""
-        return self._has_heard or self._majority == 1
 
     def observe(self, node: int, clock_ms: int) -> None:
         """The clock of another node showed `clock_ms` a moment ago."""
@@ -93,7 +91,8 @@ class Clock:
             for node, clock_ms in self._unread_samples.items():
                 ahead_ms = clock_ms - now_ms
                 self._samples[node] = (ahead_ms, now_ms)
-                self._has_heard = self._has_heard or self._node_names.get(node) != self._own_name
+                if not self._has_heard and self._node_names.get(node) != self._own_name:
+                    self._has_heard = self.is_verified = True
                 if not -CLOSE_MS <= ahead_ms <= CLOSE_MS:
                     self._is_skewed = True
             self._unread_samples.clear()
@@ -157,7 +156,7 @@ class LogTime:
         if self.last_ts - ts > CLOSE_MS:
             self._slew_start_ts, self._slew_start_run_ms = self.last_ts, clock.run_ms
             self.lead_ms = self.last_ts - clock.ts
-        return max(ts, self.last_ts)
+        return ts if ts > self.last_ts else self.last_ts
 
     def stamp(self) -> int:
         self.last_ts = ts = self.now()

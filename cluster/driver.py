@@ -86,7 +86,9 @@ class ProcessClock:
         step_ns, self._read_ns = read_ns - self._read_ns, read_ns
         error_ns = self._wall_ns() - self._now_ns - step_ns
         most_ns = step_ns // 10
-        self._now_ns += step_ns + max(-most_ns, min(error_ns, most_ns))
+        self._now_ns += step_ns + (
+            most_ns if error_ns > most_ns else -most_ns if error_ns < -most_ns else error_ns
+        )
         return self._now_ns // 1_000_000
 
     def peek_ms(self) -> int:
@@ -145,6 +147,9 @@ class Driver:
         self._tick_timer: asyncio.TimerHandle | None = None
         self._stall_timer: asyncio.TimerHandle | None = None
         self._stopped = False
+        self.receive: Callable[[Envelope], None] = partial(self._input, core.receive)
+        """An envelope of a peer arrived. Raises PeerProtocolError if the peer's link should end."""
+        self.persisted: Callable[[int], None] = partial(self._input, core.persisted)
         self.ticked_s = 0.0
         """`time.perf_counter` just before the core was last told the time by a tick."""
 
@@ -162,7 +167,8 @@ class Driver:
         """Input has arrived. If it brings work, schedule a turn for the end of this pass of the event loop."""
         # Half of what comes in only confirms what is known, or has to wait for what is in flight.
         if not self._is_scheduled and not self._stopped and self._core.has_pending_work():
-            self.wake()
+            self._is_scheduled = True
+            self._loop.call_soon(self._turn)
 
     def wake(self) -> None:
         """Schedule a turn for the end of this pass of the event loop."""
@@ -170,45 +176,34 @@ class Driver:
             self._is_scheduled = True
             self._loop.call_soon(self._turn)
 
-    def receive(self, envelope: Envelope) -> None:
-        """An envelope of a peer arrived. Raises PeerProtocolError if the peer's link should end."""
-        try:
-            self._guarded(self._core.receive, envelope)
-        finally:
-            self.notice()
-
-    def persisted(self, number: int) -> None:
-        self._guarded(self._core.persisted, number)
-        self.notice()
-
     def prefetched(self) -> None:
-        self._guarded(self._core.prefetched)
+        self._input(self._core.prefetched)
         self.wake()
 
     def peer_up(self, node: int, boot: int, version: int) -> None:
-        self._guarded(self._core.peer_up, node, boot, version)
+        self._input(self._core.peer_up, node, boot, version)
         self.wake()
 
     def peer_down(self, node: int, refused: bool) -> None:
-        self._guarded(partial(self._core.peer_down, refused=refused), node)
+        self._input(partial(self._core.peer_down, refused=refused), node)
         self.wake()
 
     def adopt_roster(self, roster: Roster) -> None:
-        self._guarded(self._core.adopt_roster, roster)
-        self.notice()
+        self._input(self._core.adopt_roster, roster)
 
     def _tick(self) -> None:
         # Always a full period from now, also if this tick was late: a long pause is one tick, not many.
         self._tick_timer = self._loop.call_later(TICK_S, self._tick)
         self.ticked_s = time.perf_counter()
-        self._guarded(self._core.tick, self._clock.now_ms())
-        self._guarded(self._on_tick)
-        self.notice()
+        self._input(self._tick_core)
+
+    def _tick_core(self) -> None:
+        self._core.tick(self._clock.now_ms())
+        self._on_tick()
 
     def _check_pending(self) -> None:
         self._stall_timer = None
-        self._guarded(self._broadcast_if_stalled)
-        self.notice()
+        self._input(self._broadcast_if_stalled)
 
     def _broadcast_if_stalled(self) -> None:
         if self._core.broadcast_if_stalled(self._clock.now_ms()):
@@ -222,20 +217,24 @@ class Driver:
             # Clients go first: a consumer works on its next message while its ack goes to the groups.
             if outputs := self._core.take_output():
                 self._execute(self._core.revoke_stale(outputs, self._clock.now_ms()))
-            if self._core.has_pending_work():
+            if not outputs or self._core.has_pending_work():
                 self._take_turn()
         except Exception as error:  # noqa: BLE001 - the root of a task
             self._fail(error)
 
-    def _guarded(self, call: Callable[..., None], *args: object) -> None:
+    def _input(self, call: Callable[..., None], *args: object) -> None:
+        """Give the core an input, and `notice` it."""
         if self._stopped:
             return
         try:
             call(*args)
         except PeerProtocolError:  # the peer's fault: the core is intact
+            self.notice()
             raise
         except Exception as error:  # noqa: BLE001 - the root of a task
             self._fail(error)
+        if not self._is_scheduled:
+            self.notice()
 
     def _fail(self, error: Exception) -> None:
         if self._on_failure is None:
@@ -265,7 +264,8 @@ class Driver:
             self._stall_timer = None
         if outputs:
             self._execute(self._core.revoke_stale(outputs, self._clock.now_ms()))
-        self._report(turn)
+        if turn.expired_sessions or turn.divergences or turn.resync or turn.later_boot or turn.resets:
+            self._report(turn)
         if turn.more:
             self.wake()
 

@@ -43,6 +43,10 @@ class EntryKind(IntEnum):
     HOLLOW = 7  # the live messages of a compacted BATCH (see cluster.replication.hollow)
 
 
+BATCH = EntryKind.BATCH
+"""Every round asks for it, and a member of an enum is slow to look up."""
+
+
 class Entry(NamedTuple):
     """One entry of a group's log.
 

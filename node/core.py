@@ -13,7 +13,6 @@ from cluster.cluster_time import TICK_MS
 from cluster.interfaces import LogStore
 from cluster.multiraft.host import Host, HostOptions
 from cluster.recovery.participant import Survivor
-from cluster.replication.envelope import Envelope
 from cluster.replication.group import Group, Handle
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.turn import Turn
@@ -100,6 +99,7 @@ class NodeCore:
         machines: dict[int, StateMachine] = {METADATA_GROUP: self.metadata, **shards, **self.queues}
         frames = FrameCodec()
         self.host = Host(options, store, machines, draw, now_ms, frames=frames, on_handle=self._follow_handle)
+        self.receive, self.persisted = self.host.receive, self.host.persisted
         self.relayed = self.host.replicas.gateways
         self.names: Mapping[int, str] = self.host.membership.names
         self.lease, self.clock = self.host.lease, self.host.clock
@@ -194,7 +194,7 @@ class NodeCore:
             return
         if group == METADATA_GROUP:
             parts = self.auditor.attribute(parts)
-        self.host.submit(group, parts, is_deferred=is_deferred)
+        self.host.directory[group].submit(parts, is_deferred=is_deferred)
         if group in self.host.transients.proxies and (request_ids := commands.request_ids(parts)):
             # Another node's transient group replies only locally. Here, "applied" stands in for the reply.
             forwarded = self._forwarded.setdefault(group, deque())
@@ -311,12 +311,6 @@ class NodeCore:
 
     # -- for the driver -------------------------------------------------------------------------------
 
-    def receive(self, envelope: Envelope) -> None:
-        self.host.receive(envelope)
-
-    def persisted(self, number: int) -> None:
-        self.host.persisted(number)
-
     def prefetched(self) -> None:
         """Resume all that may have got `ReadPending`. Snapshots go on in the next turn, backups after a tick."""
         self.frontend.on_records()
@@ -374,12 +368,12 @@ class NodeCore:
         return self.host.broadcast_if_stalled(now_ms)
 
     def has_pending_work(self) -> bool:
-        has_flows = self._flows.is_urgent and bool(self._flows.arrived)
-        has_work = has_flows or self._answers.is_due
-        has_work = has_work or self.frontend.has_pending_work() or self.host.has_pending_work()
+        if self.host.has_pending_work() or self.frontend.has_pending_work() or self._answers.is_due:
+            return True
         for service in self._services:
-            has_work = has_work or (service.is_active and service.has_pending_work())
-        return has_work
+            if service.is_active and service.has_pending_work():
+                return True
+        return self._flows.is_urgent and bool(self._flows.arrived)
 
     def take_output(self) -> list[Output]:
         for service in self._services:
@@ -402,32 +396,34 @@ class NodeCore:
 
     def flush(self, now_ms: int) -> Turn:
         """Process all input since the last turn. Returns what to write to the disk, to peers and to clients."""
-        resets: list[int] = []
+        host, frontend = self.host, self.frontend
+        turn, resets = host.open.turn, []
         # Two passes, so that commands caused by the first pass's effects share this turn's write and envelopes.
-        for _ in range(2):
-            turn = self.host.collect(now_ms)
+        for _ in (1, 2):
+            host.collect(now_ms)
             resets += turn.resets
             self._dispatch(turn)
-            if not self.host.has_work():
+            if not host.has_work():
                 break
         self.leader_tasks.run()
-        if self.metadata.moves.active or self.frontend.moves.has_work or self.frontend.moves.ended.waits:
+        if self.metadata.moves.active or frontend.moves.has_work or frontend.moves.ended.waits:
             self.move_policy.watch()
-            self.frontend.moves.step()
+            frontend.moves.step()
             self.mover.step()
         if self._flows.is_urgent:
             self._flows.report()
-        if self.host.messenger.waiting:
-            self.host.messenger.release(self.host.open.turn.envelopes)
+        if host.messenger.waiting:
+            host.messenger.release(turn.envelopes)
         outputs = self.take_output()
-        if self.host.health.has_stalled:
+        if host.health.has_stalled:
             outputs = self.revoke_stale(outputs, now_ms)
         if self._sightings.losses or self._sightings.steps:
             self.sightings.read()
-        self.host.transients.own.evict_dead()
-        turn = self.host.close_turn()
+        if host.transients.own.fresh:
+            host.transients.own.evict_dead()
+        host.close_turn()
         turn.resets, turn.outputs = resets, outputs
-        turn.more = turn.more or self._answers.is_due or self.frontend.has_work
+        turn.more = turn.more or self._answers.is_due or frontend.has_work
         for service in self._services:
             turn.more = turn.more or (service.is_active and service.has_pending_work())
         return turn

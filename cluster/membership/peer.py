@@ -26,7 +26,9 @@ class Peer:
 
     def hear(self, envelope: Envelope, now_ms: int) -> bool:
         """Returns whether the envelope has the newest reading of its clock. One from the bulk lane may be old."""
-        self.heard_ms, self.mark = now_ms, max(self.mark, envelope.mark)
+        self.heard_ms = now_ms
+        if envelope.mark > self.mark:
+            self.mark = envelope.mark
         if self.report is None:
             self.contact_ms = now_ms  # an older release echoes nothing, so receiving from it must be enough
         if not envelope.clock_ms or envelope.clock_ms < self.clock_ms:

@@ -51,7 +51,7 @@ from cluster.replication.origin import BOOT_MAX, EPOCH_SHIFT, GONE, HEADER
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.transient_group import TransientGroup, TransientProxy
 from cluster.roster import NODE_ID_MAX, SHARDS_MAX, Roster
-from cluster.types import METADATA_GROUP, Entry, EntryKind, SnapshotMeta, owner_of
+from cluster.types import BATCH, METADATA_GROUP, Entry, EntryKind, SnapshotMeta, owner_of
 
 LEAP_MAX = 1 << 40
 """No correct peer names a term or an index further ahead than this. If a group took one over, it could exceed a u64."""
@@ -136,7 +136,7 @@ class PeerValidator:
     def _entry(self, group: Group, entry: Entry) -> None:
         """Check that every member can apply an entry. A bad one would end the process of each member, at each start."""
         kind, data = entry.kind, entry.data
-        if kind == EntryKind.BATCH:
+        if kind == BATCH:
             is_valid = len(data) >= HEADER.size and HEADER.unpack_from(data)[0] > 0
             is_valid = is_valid and group.machine.understands(data, HEADER.size)
         elif kind == EntryKind.MEMBERSHIP:
@@ -320,14 +320,14 @@ def _check_leader(group: Group, message: AppendEntries | Heartbeat) -> None:
 def _check_heartbeat(group: Group, message: Heartbeat) -> None:
     _check_leader(group, message)
     raft = group.raft
-    if message.term >= raft.term and message.leader_commit > raft.last_index and not raft.recovering:
+    if message.term >= raft.term and message.leader_commit > raft.log.last_index and not raft.recovering:
         raise PeerProtocolError(f"group {group.id} never acknowledged entry {message.leader_commit} here")
 
 
 def _check_append_reply(group: Group, message: AppendReply) -> None:
     raft = group.raft
     is_counted = raft.is_leader and message.term == raft.term and not message.rejected
-    if is_counted and message.index > raft.last_index:
+    if is_counted and message.index > raft.log.last_index:
         raise PeerProtocolError(f"group {group.id} has no entry {message.index} in term {message.term}")
 
 

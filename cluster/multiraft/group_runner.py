@@ -8,7 +8,7 @@ from collections.abc import Container
 from cluster.cluster_time import TICK_MS, Clock
 from cluster.membership.stall_detector import PAUSE_MS_MAX
 from cluster.multiraft.health_monitor import HealthMonitor
-from cluster.multiraft.open_turn import OpenTurn, Waiting
+from cluster.multiraft.open_turn import OpenTurn
 from cluster.multiraft.replica_set import ReplicaSet
 from cluster.raft.rpc import HeartbeatReply, RaftMessage
 from cluster.repair.consistency_check import ConsistencyCheck
@@ -133,41 +133,41 @@ class GroupRunner:
         The new commit index then travels with this batch, and not in an envelope of its own.
         """
         touched, number, now_ms = self._replicas.touched, self._open.turn.number, self._clock.now_ms
-        for _ in range(2):
+        for _ in (1, 2):
             if not touched:
                 break
-            groups = list(touched.values())
+            groups = [*touched.values()]
             self._open.active.update(touched)
             touched.clear()
             for group in groups:
-                output = GroupOutput()
+                output, raft = GroupOutput(), group.raft
                 group.collect(number, now_ms, output)
                 self.dispatch(group, output)
-                if group.raft.awaits_commit:
+                if raft.is_leader and raft.log.commit < raft.log.last_index:
                     self.uncommitted[group.id] = None
-                else:
-                    self.uncommitted.pop(group.id, None)
+                elif group.id in self.uncommitted:
+                    del self.uncommitted[group.id]
 
     def finish_durable(self) -> None:
         """Finish what waited for a turn that is durable now. What waits for no write is finished at once."""
-        waiting = self._open.waiting
-        while waiting and waiting[0].turn <= self._open.durable:
-            self._finish(waiting.popleft())
-
-    def _finish(self, waiting: Waiting) -> None:
-        group = waiting.group
-        if waiting.install:
-            output = GroupOutput()
-            group.installed(output)
-            self.dispatch(group, output)
-        if waiting.ready_number:
-            group.raft.on_persisted(waiting.ready_number)
-        if waiting.checkpoint:
-            group.compactor.on_persisted()
-        if messages := waiting.messages + group.raft.take_messages():
-            self.send(group, messages)
-        if group.raft.has_ready():
-            group.touch()
+        waiting, durable = self._open.waiting, self._open.durable
+        while waiting and waiting[0].turn <= durable:
+            _, group, ready_number, messages, write = waiting.popleft()
+            raft = group.raft
+            if write is not None and write.install is not None:
+                output = GroupOutput()
+                group.installed(output)
+                self.dispatch(group, output)
+            if ready_number:
+                raft.on_persisted(ready_number)
+            if write is not None and write.checkpoint is not None:
+                group.compactor.on_persisted()
+            if raft.messages:
+                messages = messages + raft.take_messages()
+            if messages:
+                self.send(group, messages)
+            if raft.has_ready():
+                group.touch()
 
     # -- output ----------------------------------------------------------------------------------------
 
@@ -186,7 +186,7 @@ class GroupRunner:
                 self._open.envelope(node).expects.append(expect)
         if output.batches or output.effects or output.passed or output.reset:
             self.dispatch_batches(group.id, output)
-        if (group.outboxes.fresh or group.has_new_status) and group.leads:
+        if group.raft.is_leader and (group.outboxes.fresh or group.has_new_status) and group.leads:
             self._relay.publish(group)
         for report in output.checksums:
             self._consistency_check.applied(group, report)

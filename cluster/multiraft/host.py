@@ -330,7 +330,7 @@ class Host:
         """Take the present time. A tick or a turn does so, too."""
         pause_ms = now_ms - self.clock.now_ms
         # Even if no time has passed: the clocks that others have reported must count before this node can lead.
-        self.clock.advance(max(self.clock.now_ms, now_ms))
+        self.clock.advance(now_ms if pause_ms > 0 else self.clock.now_ms)
         if now_ms >= self.lease.ends_ms:
             self.lease.update()
         if pause_ms > self.health.pause_ms_max:
@@ -391,8 +391,10 @@ class Host:
         return bool(self._runner.uncommitted)
 
     def persisted(self, number: int) -> None:
-        self.open.persisted(number)
-        self.replicas.persisted(number)
+        if number > self.open.durable:
+            self.open.durable = number
+        if self.replicas.deleting:
+            self.replicas.persisted(number)
         self._runner.finish_durable()
 
     # -- peers -----------------------------------------------------------------------------------------
@@ -545,7 +547,7 @@ class Host:
             self.rest.active_at = self.clock.ticks
         if self.windows.waiting:
             self.windows.after_turn()
-        if self.senders.is_busy:
+        if self.senders.transfers:
             self.senders.send()
             self.rest.note_activity()
         if self.receivers.is_busy:
@@ -565,11 +567,12 @@ class Host:
                 envelope.mark, envelope.clock_ms = mark, now_ms
         if turn.writes:
             self._store.note(turn.writes)
-            self.repair.noted()
+            if self.repair.received:
+                self.repair.noted()
             for write in turn.writes:
                 if write.compact_to is not None and write.group in self.groups:
                     self.groups[write.group].raft.log_compacted()
-        if self.consistency_check.has_pending_work:
+        if self.consistency_check.unreported or self.consistency_check.resync_lock.reason:
             self.consistency_check.report(turn)
         self.open.close()
         if runner.touched_next:
@@ -589,9 +592,10 @@ class Host:
 
     def has_pending_work(self) -> bool:
         """Whether a `flush` would do or send anything now. Often what came in changes nothing."""
-        turn = self.open.turn
-        return self.has_work() or bool(
-            turn.envelopes or turn.effects or turn.writes or turn.passed or turn.lost or turn.expired_sessions
-            or turn.unreachable or turn.roster or turn.later_boot or self.senders.is_busy or self.receivers.is_busy
-            or turn.has_lease_news
+        turn, replicas, transients = self.open.turn, self.replicas, self.transients
+        return bool(
+            replicas.touched or turn.envelopes or transients.own.dirty or transients.dirty_proxies
+            or replicas.touched_gateways or turn.effects or turn.writes or turn.passed or turn.lost
+            or turn.expired_sessions or turn.unreachable or turn.roster or turn.later_boot or turn.has_lease_news
+            or self.senders.transfers or self.receivers.is_busy
         )  # fmt: skip

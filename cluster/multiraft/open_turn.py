@@ -6,7 +6,7 @@ leave only when a write is durable. They wait here under the number of the turn 
 
 from collections import deque
 from collections.abc import Mapping
-from dataclasses import dataclass
+from typing import Final, NamedTuple
 
 from cluster.interfaces import GroupWrite
 from cluster.membership.peer import Peer
@@ -15,17 +15,17 @@ from cluster.replication.envelope import Envelope
 from cluster.replication.group import Group
 from cluster.replication.turn import GroupOutput, Turn
 
+_new: Final = tuple.__new__  # makes a named tuple without a call
 
-@dataclass(slots=True)
-class Waiting:
-    """What a group does when a turn is durable."""
+
+class Waiting(NamedTuple):
+    """What a group finishes when a turn is durable."""
 
     turn: int
     group: Group
     ready_number: int
     messages: list[RaftMessage]
-    checkpoint: bool
-    install: bool
+    write: GroupWrite | None
 
 
 class OpenTurn:
@@ -52,8 +52,9 @@ class OpenTurn:
         if envelope is None:
             if node not in self._peers:
                 return Envelope(self._node, self._boot, 0)
-            envelope = self.turn.envelopes[node] = Envelope(self._node, self._boot, self._peers[node].boot)
-            envelope.messages = self._deferred_replies.pop(node, [])
+            messages = self._deferred_replies.pop(node, [])
+            envelope = Envelope(self._node, self._boot, self._peers[node].boot, messages, [], [], [])
+            self.turn.envelopes[node] = envelope
         return envelope
 
     def reply(self, group: int, reply: HeartbeatReply) -> None:
@@ -77,15 +78,9 @@ class OpenTurn:
         turn, write = self.turn, output.write
         if write is not None:
             turn.writes.append(write)
+        number = turn.number if turn.writes else self.written
         self.waiting.append(
-            Waiting(
-                turn=turn.number if turn.writes else self.written,
-                group=group,
-                ready_number=output.ready_number,
-                messages=output.messages_after_persist,
-                checkpoint=write is not None and write.checkpoint is not None,
-                install=write is not None and write.install is not None,
-            )
+            _new(Waiting, (number, group, output.ready_number, output.messages_after_persist, write))
         )
 
     def delete(self, group: Group, write: GroupWrite) -> None:
@@ -93,9 +88,6 @@ class OpenTurn:
         self.turn.writes.append(write)
         self.waiting = deque([waiting for waiting in self.waiting if waiting.group is not group])
         self.active.pop(group.id, None)
-
-    def persisted(self, number: int) -> None:
-        self.durable = max(self.durable, number)
 
     def note_lease_news(self) -> None:
         self.turn.has_lease_news = True

@@ -60,7 +60,7 @@ class ReplicaSet:
         self._machines = dict(machines)  # those that no replica has taken yet
         self._template = machines[max(machines)].blank
         self._new_group = new_group
-        self._deleting: dict[int, int] = {}  # group -> the turn that deletes it
+        self.deleting: dict[int, int] = {}  # group -> the turn that deletes it
         self._deleted_installs = 0
         # The store has every group in which this node ever took part, so it may found a new one.
         self._is_intact = not store.view(METADATA_GROUP).initial_state()[0].recovering
@@ -148,7 +148,7 @@ class ReplicaSet:
 
     def create(self, gid: int) -> Group | None:
         """The replica of a group; an empty one if there was none. None: there can be none yet."""
-        if gid not in self.groups and gid in self.gateways and gid not in self._deleting:
+        if gid not in self.groups and gid in self.gateways and gid not in self.deleting:
             if self._store.is_full and gid not in self._store.groups():
                 return None  # the leader's next heartbeat tries again
             self._store.add(gid, first_configuration_of(self._roster, gid), recovering=True)
@@ -172,7 +172,7 @@ class ReplicaSet:
         del self.groups[gid]
         self.touched.pop(gid, None)
         self._deleted_installs += group.installs
-        self._deleting[gid] = turn
+        self.deleting[gid] = turn
         was_serving, barriers = group.state is SERVING, group.delete()
         if was_serving:
             self._use_gateway(group.pipeline, group.configuration, cursor=group.applied)
@@ -187,8 +187,7 @@ class ReplicaSet:
         )
 
     def persisted(self, turn: int) -> None:
-        if self._deleting:
-            self._deleting = {gid: deleted for gid, deleted in self._deleting.items() if deleted > turn}
+        self.deleting = {gid: deleted for gid, deleted in self.deleting.items() if deleted > turn}
 
 
 def _is_behind(raft: Raft, applied: SnapshotMeta) -> bool:

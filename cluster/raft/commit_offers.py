@@ -7,7 +7,7 @@ The rule is that of Raft 5.4.2: an entry of the current term is committed once i
 So a follower's commit index may be ahead of the leader's. A read must wait for all that was offered.
 """
 
-from cluster.raft.progress import Progress, ProgressState
+from cluster.raft.progress import REPLICATE, Progress
 from cluster.raft.state import RaftState
 
 
@@ -24,13 +24,13 @@ def offer_for(raft: RaftState, progress: Progress) -> int:
     voters, index = raft.configuration.voters, min(log.persisted, progress.next_index - 1)
     is_majority = len(voters) <= 3 and progress.id in voters and not raft.configuration.outgoing
     # Without a change in flight, any later configuration comes into force only after this entry is committed.
-    is_settled = lead.pending_change <= log.applied and progress.flow is ProgressState.REPLICATE
+    is_settled = lead.pending_change <= log.applied and progress.flow is REPLICATE
     return index if is_majority and is_settled and index > log.commit else 0
 
 
 def commit_offered(raft: RaftState) -> None:
     """As a follower: commit what was offered and is durable here."""
     log = raft.log
-    index = min(raft.commit_offer, log.persisted)
-    if index > log.commit and not raft.recovering and log.term(index) == raft.term:
+    index = raft.commit_offer if raft.commit_offer < log.persisted else log.persisted
+    if index > log.commit and not raft.recovering and log.matches(index, raft.term):
         log.commit_to(index)

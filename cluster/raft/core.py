@@ -10,10 +10,10 @@ applying, call `apply_membership` at each MEMBERSHIP entry.
 """
 
 from collections.abc import Callable
+from typing import Final
 
 from cluster.raft import candidate, follower, leader, membership
 from cluster.raft.commit_offers import commit_offered
-from cluster.raft.log import size_bytes
 from cluster.raft.membership import MembershipChange, MembershipRefused
 from cluster.raft.ready import Ready, Role, SoftState
 from cluster.raft.rpc import (
@@ -32,6 +32,10 @@ from cluster.types import Configuration, Entry, EntryKind, HardState
 
 __all__ = ["STEPS", "Raft", "RaftOptions"]
 
+_CANDIDATE: Final = Role.CANDIDATE
+_MEMBERSHIP: Final = EntryKind.MEMBERSHIP
+_new: Final = tuple.__new__  # makes a named tuple without a call
+
 
 class Raft(RaftState):
     """One member of one group, as its host drives it."""
@@ -43,7 +47,7 @@ class Raft(RaftState):
     def tick(self) -> None:
         """One tick has passed. After a pause, the caller first steps what has arrived, and then ticks once."""
         self.ticks += 1
-        if self.role is Role.LEADER:
+        if self.is_leader:
             leader.tick(self)
         else:
             candidate.tick(self)
@@ -61,7 +65,7 @@ class Raft(RaftState):
 
         Returns the first index. None: not the leader, in a leadership transfer, or too much is uncommitted.
         """
-        assert payloads and kind != EntryKind.MEMBERSHIP
+        assert payloads and kind != _MEMBERSHIP
         return leader.propose(self, kind, payloads)
 
     def propose_membership(self, change: MembershipChange) -> int | None:
@@ -88,7 +92,7 @@ class Raft(RaftState):
         Returns:
             False if no leader is known, or if too many reads wait. An answer can get lost: ask again, with a new token.
         """
-        if self.role is Role.LEADER:
+        if self.is_leader:
             return leader.read(self, self.id, token)
         if self.leader == 0:
             return False
@@ -139,21 +143,24 @@ class Raft(RaftState):
     # Output ----------------------------------------------------------------------------------------
 
     def has_ready(self) -> bool:
-        log, stored, soft = self.log, self.stored, self.soft_state
-        return bool(
-            self.messages
-            or self.messages_after_persist
-            or log.has_unwritten()
-            or (log.has_committed() and self.applying_bytes < self.options.applying_bytes_max)
-            or (self.leadership is not None and self.leadership.wants_broadcast)
-            or self.read_states
-            or self.snapshots_wanted
-            or self.term != stored.term
+        log, lead, stored, soft = self.log, self.leadership, self.stored, self.soft_state
+        if self.messages or self.messages_after_persist or log.has_unwritten:
+            return True
+        if log.commit > log.handed < log.persisted and self._may_hand_out():
+            return True
+        if (lead is not None and lead.wants_broadcast) or self.read_states or self.snapshots_wanted:
+            return True
+        return (
+            self.term != stored.term
             or self.voted_for != stored.vote
             or self.recovering is not stored.recovering
             or self.leader != soft.leader
             or self.role is not soft.role
         )
+
+    def _may_hand_out(self) -> bool:
+        is_readable = self.log.handed + 1 not in self.log.damaged
+        return is_readable and self.applying_bytes < self.options.applying_bytes_max
 
     def take_messages(self) -> list[RaftMessage]:
         """Take the messages that need no disk, so that they leave now and not with the next Ready."""
@@ -169,81 +176,73 @@ class Raft(RaftState):
             leader.broadcast(self)
         self.number = number = self.number + 1
         snapshot, truncate_from, entries = (
-            log.take_unwritten(number) if log.has_unwritten() else (None, None, [])
+            log.take_unwritten(number) if log.has_unwritten else (None, None, [])
         )
+        if self.leader != self.soft_state.leader or self.role is not self.soft_state.role:
+            self.soft_state = SoftState(self.leader, self.term, self.role)
+        # A new commit index alone waits for the next entries. It must not be older than the entries stored with it: a
+        # node that finds a membership change in its log after a restart must know that the one before is committed.
+        stored, hard_state = self.stored, None
+        if (
+            (log.commit != stored.commit and (entries or snapshot is not None))
+            or self.term != stored.term
+            or self.voted_for != stored.vote
+            or self.recovering is not stored.recovering
+        ):
+            hard_state = self.stored = _new(
+                HardState, (self.term, self.voted_for, log.commit, self.recovering)
+            )
         ready = Ready(
             number,
-            self._take_soft_state(),
-            self._take_hard_state(with_commit=bool(entries) or snapshot is not None),
+            bool(entries or hard_state or snapshot or truncate_from is not None),
+            hard_state,
             snapshot,
             truncate_from,
             entries,
             self.messages,
             self.messages_after_persist,
-            self._take_committed(),
+            self._take_committed() if log.commit > log.handed < log.persisted else [],
             self.read_states,
             self.snapshots_wanted,
         )
         self.messages, self.messages_after_persist, self.read_states, self.snapshots_wanted = [], [], [], []
-        if self.role is Role.CANDIDATE and self.self_vote_number == 0:
+        if self.role is _CANDIDATE and self.self_vote_number == 0:
             self.self_vote_number = number
         return ready
 
-    def _take_soft_state(self) -> SoftState | None:
-        if (self.leader, self.term, self.role) == self.soft_state:
-            return None
-        self.soft_state = SoftState(self.leader, self.term, self.role)
-        return self.soft_state
-
-    def _take_hard_state(self, *, with_commit: bool) -> HardState | None:
-        """The hard state, if it must be stored now. A new commit index alone waits for the next entries.
-
-        The commit index must not be older than the entries stored with it. A node that finds a membership change in its
-        log after a restart must know that the change before it is committed.
-        """
-        stored = self.stored
-        is_known = (
-            self.term == stored.term
-            and self.voted_for == stored.vote
-            and self.recovering is stored.recovering
-            and (not with_commit or self.log.commit == stored.commit)
-        )
-        if is_known:
-            return None
-        self.stored = stored = self.hard_state
-        return stored
-
     def _take_committed(self) -> list[Entry]:
         budget = self.options.applying_bytes_max - self.applying_bytes
-        if budget <= 0 or not self.log.has_committed():
+        if budget <= 0 or self.log.handed + 1 in self.log.damaged:
             return []
-        entries = self.log.take_committed(budget)
+        entries, size = self.log.take_committed(budget), 0
         if not entries:
             return []
-        size = size_bytes(entries)
+        for entry in entries:
+            size += len(entry.data)
         self.applying.append((entries[-1].index, size))
         self.applying_bytes += size
-        if self.leadership is not None:
+        if (lead := self.leadership) is not None:
             # Entries of earlier terms were never added to this sum, so it must not fall below 0.
-            self.leadership.uncommitted_bytes = max(0, self.leadership.uncommitted_bytes - size)
+            lead.uncommitted_bytes = lead.uncommitted_bytes - size if lead.uncommitted_bytes > size else 0
         return entries
 
     def on_persisted(self, number: int) -> None:
         """The writes of all Readys up to `number` are durable."""
         has_grown = self.log.on_persisted(number)
-        if self.role is Role.LEADER:
+        if self.is_leader:
             if has_grown:
                 leader.on_persisted(self)
         elif self.commit_offer > self.log.commit:
             commit_offered(self)
-        elif self.role is Role.CANDIDATE and 0 < self.self_vote_number <= number:
+        elif self.role is _CANDIDATE and 0 < self.self_vote_number <= number:
             candidate.record_vote(self, self.id, granted=True)
 
     def on_applied(self, index: int) -> None:
         applying = self.applying
         while applying and applying[0][0] <= index:
             self.applying_bytes -= applying.popleft()[1]
-        self.log.applied = max(self.log.applied, index)
+        if index > self.log.applied:
+            self.log.applied = index
         if self.configuration.auto_leave:
             leader.leave_joint(self)
 

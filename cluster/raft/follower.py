@@ -34,7 +34,8 @@ def step_append(raft: RaftState, message: AppendEntries) -> None:
         log.accept(previous, entries)
     # This log may go on after the entries of this message. That part may differ from the leader's log (Raft figure 2).
     matched = previous + len(entries)
-    log.commit_to(min(message.leader_commit, matched))
+    if message.leader_commit > log.commit:
+        log.commit_to(message.leader_commit if message.leader_commit < matched else matched)
     if message.commit_offer:
         raft.commit_offer = max(raft.commit_offer, min(message.commit_offer, matched))
         commit_offered(raft)

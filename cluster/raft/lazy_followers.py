@@ -11,7 +11,7 @@ others little.
 
 from operator import attrgetter
 
-from cluster.raft.progress import NEVER, Progress, ProgressState
+from cluster.raft.progress import NEVER, REPLICATE, Progress
 from cluster.raft.quorum import Election, vote_outcome
 from cluster.raft.state import RaftState
 
@@ -23,32 +23,32 @@ BEHIND_BYTES_MAX = 2 << 20
 COMMIT_MS_MAX = 10
 """If a commit takes longer, all members get the entries: the quick ones may be slow now, or have died in silence."""
 
+_match_index = attrgetter("match_index")
+
 
 def lazy_followers(raft: RaftState) -> list[Progress]:
     """Peers to which the leader need not send its newest entries yet."""
-    lead, log, configuration = raft.leadership, raft.log, raft.configuration
+    lead, log, voters = raft.leadership, raft.log, raft.configuration.voters
     assert lead is not None
-    if is_stuck(raft):
+    if raft.configuration.outgoing or is_stuck(raft):
         return []
-    idle = [
-        progress
-        for progress in lead.peers
-        if progress.flow is ProgressState.REPLICATE and _is_idle(raft, progress)
-    ]
-    if not idle:
-        return idle
-    needed = {
-        peer.id: True for peer in lead.peers if peer.flow is ProgressState.REPLICATE and not peer.recovering
-    }
-    needed[raft.id] = True
+    idle: list[Progress] = []
+    spare = -(len(voters) >> 1)  # the voters that get entries, beyond those that a majority needs
+    for progress in lead.peers:
+        if progress.flow is REPLICATE and not progress.recovering:
+            spare += progress.id in voters
+            # It is needed for no lost append, leadership transfer, membership change or client.
+            is_needed = progress.wants_echo or progress.id == lead.transferee or not progress.is_lazy
+            if not (is_needed or lead.pending_change > progress.commit_sent or progress.is_awaited):
+                idle.append(progress)
     lazy: list[Progress] = []
     # Peers with the oldest logs become lazy first. So peers that answer quickly stay in the majority that gets
     # entries.
-    for progress in sorted(idle, key=attrgetter("match_index")):
-        del needed[progress.id]
-        if vote_outcome(configuration.voters, configuration.outgoing, needed) is not Election.WON:
-            needed[progress.id] = True
-        elif (
+    for progress in sorted(idle, key=_match_index) if idle[1:] else idle:
+        if spare < (votes := progress.id in voters):
+            continue
+        spare -= votes
+        if (
             lead.appended_bytes - progress.fed_bytes <= LAZY_BYTES_MAX
             and progress.next_index <= log.last_index
             and not progress.is_held_back  # with one window for each heartbeat, it might never catch up
@@ -79,11 +79,3 @@ def is_stuck(raft: RaftState) -> bool:
     lead, log = raft.leadership, raft.log
     assert lead is not None
     return log.commit < log.last_index and raft.clock.now_ms - lead.moved_ms > COMMIT_MS_MAX
-
-
-def _is_idle(raft: RaftState, progress: Progress) -> bool:
-    """Whether the peer is needed for no client, recovery, leadership transfer, membership change or lost append."""
-    lead = raft.leadership
-    assert lead is not None
-    is_needed = progress.wants_echo or progress.recovering or progress.id == lead.transferee
-    return not (is_needed or progress.is_awaited) and lead.pending_change <= progress.commit_sent

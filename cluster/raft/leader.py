@@ -16,6 +16,7 @@ new commit index at once. Two kinds of peers learn of it later:
 """
 
 from collections.abc import Callable
+from typing import Final
 
 from cluster.interfaces import Compacted, RepairPending
 from cluster.raft import membership, recovering
@@ -24,7 +25,7 @@ from cluster.raft.damaged_entries import blocks_followers, step_down
 from cluster.raft.lazy_followers import is_stuck, lazy_followers, window_bytes
 from cluster.raft.log import size_bytes
 from cluster.raft.membership import LEAVE_JOINT, MembershipChange, MembershipRefused
-from cluster.raft.progress import Progress, ProgressState
+from cluster.raft.progress import REPLICATE, Progress, ProgressState
 from cluster.raft.quorum import Election, joint_value, vote_outcome
 from cluster.raft.ready import ReadState, Role
 from cluster.raft.rpc import (
@@ -41,6 +42,8 @@ from cluster.types import OWN_BYTES, Entry, EntryKind
 
 Slices = dict[int, tuple[tuple[Entry, ...], int]]
 """first index -> entries for one message, and their bytes. Most peers need the same, so a broadcast reads them once."""
+
+_new: Final = tuple.__new__  # makes a named tuple without a call
 
 
 def become_leader(raft: RaftState) -> None:
@@ -80,7 +83,8 @@ def _append(raft: RaftState, kind: int, payloads: list[bytes]) -> int:
     first, term = log.last_index + 1, raft.term
     if log.commit == log.last_index:
         lead.moved_ms = raft.clock.now_ms
-    log.append([Entry(first + i, term, kind, ts, data) for i, data in enumerate(payloads)])
+    for index, data in enumerate(payloads, first):
+        log.append((_new(Entry, (index, term, kind, ts, data)),))
     lead.wants_broadcast = True
     return first
 
@@ -151,7 +155,8 @@ def tick(raft: RaftState) -> None:
         lead.transfer_elapsed += 1
         if lead.transfer_elapsed >= raft.options.election_ticks:
             lead.transferee = 0
-    leave_joint(raft)
+    if raft.configuration.auto_leave:
+        leave_joint(raft)
     # All groups of a node count the same ticks, so their heartbeats leave together.
     if raft.ticks % raft.options.heartbeat_ticks == 0:
         _send_heartbeats(raft, lead)
@@ -182,7 +187,7 @@ def on_persisted(raft: RaftState) -> None:
     maybe_commit(raft)
     if not lead.wants_broadcast and not raft.has_next_batch:  # else the commit index rides on its append
         for progress in lead.peers:
-            if offer_for(raft, progress) and _needs_commit(raft, progress):
+            if (offer := offer_for(raft, progress)) and _needs_commit(lead, progress, offer):
                 _send_commit(raft, progress)
 
 
@@ -190,13 +195,19 @@ def maybe_commit(raft: RaftState) -> None:
     """Commit what a majority holds durably, if the last of these entries is of this term (Raft 5.4.2, figure 8)."""
     lead, log, configuration = raft.leadership, raft.log, raft.configuration
     assert lead is not None
-    matches = {progress.id: progress.match_index for progress in lead.peers if not progress.recovering}
-    matches[raft.id] = log.persisted
+    matches, is_ahead = {raft.id: log.persisted}, False
+    for progress in lead.peers:
+        if not progress.recovering:
+            matches[progress.id] = progress.match_index
+            is_ahead = is_ahead or progress.match_index > log.commit
+    if not is_ahead and len(configuration.voters) > 1:
+        return
     index = joint_value(configuration.voters, configuration.outgoing, matches)
     if index >= lead.term_start and log.commit_to(index):
         lead.moved_ms = raft.clock.now_ms
         for progress in lead.peers:
-            if _needs_commit(raft, progress):
+            offer = offer_for(raft, progress) if log.persisted > index else 0
+            if _needs_commit(lead, progress, offer or index):
                 lead.wants_broadcast = True
         if lead.reads.count:
             lead.wants_broadcast = True
@@ -212,8 +223,9 @@ def broadcast(raft: RaftState) -> None:
     lazy = lazy_followers(raft)
     for progress in lead.peers:
         try:
-            if progress.flow is ProgressState.REPLICATE and progress not in lazy:
-                _send_entries(raft, progress, slices)
+            if progress.flow is REPLICATE:
+                if progress not in lazy:
+                    _send_entries(raft, progress, slices)
             elif progress.flow is ProgressState.PROBE and not progress.is_paused:
                 _probe(raft, progress, slices)
         except RepairPending:
@@ -256,21 +268,20 @@ def _send_entries(raft: RaftState, progress: Progress, slices: Slices) -> None:
         progress.fed_bytes = lead.appended_bytes
     if has_sent:
         progress.wants_echo = False
-    elif progress.wants_echo or _needs_commit(raft, progress):
+    elif progress.wants_echo or _needs_commit(lead, progress, offer_for(raft, progress) or log.commit):
         _send_commit(raft, progress)
 
 
-def _needs_commit(raft: RaftState, progress: Progress) -> bool:
-    """Whether the peer must get a message for a new commit index or offer alone.
+def _needs_commit(lead: Leadership, progress: Progress, index: int) -> bool:
+    """Whether the peer must get a message for this commit index or offer alone.
 
     It need not if nobody waits at the peer, or if a batch of the peer is still uncommitted: then it learns of both
     commits together. But all peers learn of a committed membership change at once.
     """
-    lead = raft.leadership
-    assert lead is not None
-    index = offer_for(raft, progress) or raft.log.commit
-    is_deferred = index < progress.awaited_index or not progress.is_awaited
-    return progress.commit_sent < index and (not is_deferred or lead.pending_change > progress.commit_sent)
+    if progress.commit_sent >= index:
+        return False
+    is_waiting = index >= progress.awaited_index and (not progress.is_lazy or progress.is_awaited)
+    return is_waiting or lead.pending_change > progress.commit_sent
 
 
 def _send_commit(raft: RaftState, progress: Progress) -> None:
@@ -317,9 +328,10 @@ def _send_append(
     lead, log = raft.leadership, raft.log
     assert lead is not None
     offer = offer_for(raft, progress)
-    lead.offered = max(lead.offered, offer)
-    if progress.flow is ProgressState.REPLICATE:
-        progress.commit_sent = max(progress.commit_sent, log.commit, offer)
+    if offer > lead.offered:
+        lead.offered = offer
+    if progress.flow is REPLICATE and (offer or log.commit) > progress.commit_sent:
+        progress.commit_sent = offer or log.commit
     raft.messages.append(
         AppendEntries(
             raft.id, progress.id, raft.term, previous, log.term(previous), log.commit, entries, quiet, offer
@@ -362,12 +374,7 @@ def step_append_reply(raft: RaftState, message: AppendReply) -> None:
         return
     assert message.index <= log.last_index, "a member holds more of this term than its leader"
     has_advanced = progress.accepted(message.index) or was_recovering
-    if progress.flow is ProgressState.PROBE:
-        if message.index == progress.match_index:
-            progress.become_replicate()
-            lead.wants_broadcast = True
-    elif progress.flow is ProgressState.SNAPSHOT and progress.match_index + 1 >= log.first_index:
-        # The peer may have installed any snapshot: what counts is that its log reaches this one again.
+    if progress.flow is not REPLICATE and _has_matched(raft, progress, message.index):
         progress.become_replicate()
         lead.wants_broadcast = True
     if has_advanced:
@@ -377,6 +384,14 @@ def step_append_reply(raft: RaftState, message: AppendReply) -> None:
             lead.wants_broadcast = True
         if lead.transferee == progress.id:
             _send_timeout_now(raft, progress)
+
+
+def _has_matched(raft: RaftState, progress: Progress, index: int) -> bool:
+    """Whether this answer ends a probe or a snapshot."""
+    if progress.flow is ProgressState.PROBE:
+        return index == progress.match_index
+    # The peer may have installed any snapshot: what counts is that its log reaches this one again.
+    return progress.match_index + 1 >= raft.log.first_index
 
 
 def step_heartbeat_reply(raft: RaftState, message: HeartbeatReply) -> None:
@@ -390,7 +405,7 @@ def step_heartbeat_reply(raft: RaftState, message: HeartbeatReply) -> None:
     if progress.flow is ProgressState.PROBE:
         progress.is_paused = False
         lead.wants_broadcast = True
-    elif progress.flow is ProgressState.REPLICATE and progress.match_index < raft.log.last_index:
+    elif progress.flow is REPLICATE and progress.match_index < raft.log.last_index:
         progress.wants_echo = True
         lead.wants_broadcast = True
     if lead.transferee == progress.id:

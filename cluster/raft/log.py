@@ -28,6 +28,7 @@ class RaftLog:
     """The stored log, its unstable tail, and the marks between them.
 
     All that `view` holds at the start is durable. `applied` is the index to which the machine was restored.
+    `has_unwritten`: the log has changed since `take_unwritten`.
     """
 
     __slots__ = (
@@ -42,6 +43,7 @@ class RaftLog:
         "damaged",
         "first_index",
         "handed",
+        "has_unwritten",
         "installing",
         "last_index",
         "last_term",
@@ -60,6 +62,7 @@ class RaftLog:
         self.applied = self.handed = applied
         assert self.first_index - 1 <= applied <= self.commit <= self.last_index, "stored log does not add up"
         self.damaged: dict[int, DamagedRow] = {}  # see damaged_entries.py
+        self.has_unwritten = False
         self.pending_snapshot: SnapshotMeta | None = None
         self.installing: tuple[int, SnapshotMeta] | None = None
         self._tail: list[Entry] = []
@@ -92,7 +95,7 @@ class RaftLog:
         """Whether the entry at `index` has this term. The last compacted entry counts, too."""
         if index > self.last_index or index < self.first_index - 1:
             return False
-        return self.term(index) == term
+        return term == (self.last_term if index >= self._term_start else self.term(index))
 
     def is_up_to_date(self, last_index: int, last_term: int) -> bool:
         """Whether a log that ends there is at least as up to date as this one (Raft 5.4.1)."""
@@ -123,8 +126,9 @@ class RaftLog:
             self._term_start = next(entry.index for entry in entries if entry.term == last.term)
             self.last_term = last.term
         self._tail += entries
-        self._tail_bytes += size_bytes(entries)
-        self.last_index = last.index
+        for entry in entries:
+            self._tail_bytes += len(entry.data)
+        self.last_index, self.has_unwritten = last.index, True
 
     def accept(self, prev_index: int, entries: tuple[Entry, ...]) -> None:
         """Store a leader's entries after `prev_index`, which matches and is not below the commit index.
@@ -144,7 +148,7 @@ class RaftLog:
         if index <= self.written:
             before = self._truncate_from
             self._truncate_from = index if before is None else min(before, index)
-            self.written = index - 1
+            self.written, self.has_unwritten = index - 1, True
         self.persisted = min(self.persisted, index - 1)
         self._writes = deque((number, min(last, index - 1)) for number, last in self._writes)
         if index <= self._offset:
@@ -192,6 +196,8 @@ class RaftLog:
             return stored
         start = lo - self._offset
         entries = self._tail[start : hi - self._offset]
+        if self._tail_bytes <= bytes_max:
+            return entries
         total = 0
         for position, entry in enumerate(entries):
             total += len(entry.data)
@@ -215,7 +221,7 @@ class RaftLog:
     def restore(self, meta: SnapshotMeta) -> None:
         """Replace the whole log by a snapshot above the commit index. The snapshot is durable when its Ready is."""
         assert meta.index > self.commit
-        self.pending_snapshot, self.installing = meta, None
+        self.pending_snapshot, self.installing, self.has_unwritten = meta, None, True
         self._tail, self._tail_bytes, self._offset = [], 0, meta.index + 1
         self._truncate_from = None
         self._writes.clear()
@@ -225,13 +231,6 @@ class RaftLog:
         self.persisted = min(self.persisted, self.commit)
         self.commit = self.applied = self.handed = meta.index
 
-    def has_unwritten(self) -> bool:
-        return (
-            self.written < self.last_index
-            or self.pending_snapshot is not None
-            or self._truncate_from is not None
-        )
-
     def take_unwritten(self, number: int) -> tuple[SnapshotMeta | None, int | None, list[Entry]]:
         """Hand over what Ready `number` is to store: snapshot, truncate_from, entries."""
         entries = self._tail[self.written + 1 - self._offset :]
@@ -239,7 +238,7 @@ class RaftLog:
         if snapshot is not None:
             self.installing = (number, snapshot)
         self.pending_snapshot = self._truncate_from = None
-        self.written = self.last_index
+        self.written, self.has_unwritten = self.last_index, False
         if entries or snapshot is not None:
             self._writes.append((number, self.last_index))
         return snapshot, truncate_from, entries
@@ -250,30 +249,27 @@ class RaftLog:
         writes = self._writes
         while writes and writes[0][0] <= number:
             # A truncation between two writes can make the later index the lower one. Each of them is durable.
-            self.persisted = max(self.persisted, writes.popleft()[1])
+            if (last := writes.popleft()[1]) > self.persisted:
+                self.persisted = last
         if self.installing is not None and self.installing[0] <= number:
             self.installing = None
-        self._drop_tail()
+        if self._tail_bytes > TAIL_BYTES_MAX:
+            self._drop_tail(self.persisted)
         return self.persisted > before
 
-    def has_committed(self) -> bool:
-        """Whether there are entries to hand out for applying: committed, durable, and readable here."""
-        handed = self.handed
-        return handed < self.commit and handed < self.persisted and handed + 1 not in self.damaged
-
     def take_committed(self, bytes_max: int) -> list[Entry]:
-        """Hand out entries for applying: at least one, or none if the row of the first one is damaged."""
+        """Hand out committed, durable entries for applying: at least one, or none if the first one's row is damaged."""
+        last = self.commit if self.commit < self.persisted else self.persisted
         try:
-            entries = self.entries(self.handed + 1, min(self.commit, self.persisted) + 1, bytes_max)
+            entries = self.entries(self.handed + 1, last + 1, bytes_max)
         except RepairPending:
             return []
         self.handed = entries[-1].index
-        self._drop_tail()
+        self._drop_tail(self.persisted if self._tail_bytes > TAIL_BYTES_MAX else self.handed)
         return entries
 
-    def _drop_tail(self) -> None:
-        keep_from = self.persisted if self._tail_bytes > TAIL_BYTES_MAX else min(self.persisted, self.handed)
-        count = keep_from + 1 - self._offset
+    def _drop_tail(self, last: int) -> None:
+        count = last + 1 - self._offset
         if count > 0:
             for entry in self._tail[:count]:
                 self._tail_bytes -= len(entry.data)

@@ -20,6 +20,10 @@ class ProgressState(Enum):
     SNAPSHOT = 2
 
 
+REPLICATE = ProgressState.REPLICATE
+"""Every round asks for it, and a member of an enum is slow to look up."""
+
+
 class Progress:
     """One peer, as the leader of one term sees it. `is_active`: it has answered since the last quorum check."""
 

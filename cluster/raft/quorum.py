@@ -6,6 +6,9 @@ No other module has to leave out learners, removed members or unknown nodes.
 
 from collections.abc import Mapping
 from enum import Enum
+from itertools import repeat
+
+_ZEROS = repeat(0)
 
 
 class Election(Enum):
@@ -16,7 +19,7 @@ class Election(Enum):
 
 def majority_value(voters: tuple[int, ...], values: Mapping[int, int]) -> int:
     """The highest value that a majority of `voters`, which is not empty, has reached. An absent voter counts as 0."""
-    reached = sorted([values.get(voter, 0) for voter in voters])
+    reached = sorted(map(values.get, voters, _ZEROS))
     return reached[(len(reached) - 1) >> 1]
 
 

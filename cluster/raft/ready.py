@@ -53,7 +53,7 @@ class Ready:
 
     Args:
         number: rises by one with each Ready of the group since its start.
-        soft_state: None if unchanged since the last Ready.
+        must_sync: there is something to write. Any other Ready is durable as soon as those before it are.
         hard_state: to store; None if that is not needed now. A commit index that rose alone waits for the next write.
             After a restart it is only a hint, but it must be as new as the entries that were stored with it.
         snapshot: install the state of this position, which has arrived. It replaces the whole log and the state
@@ -69,7 +69,7 @@ class Ready:
     """
 
     number: int
-    soft_state: SoftState | None = None
+    must_sync: bool = False
     hard_state: HardState | None = None
     snapshot: SnapshotMeta | None = None
     truncate_from: int | None = None
@@ -79,13 +79,3 @@ class Ready:
     committed: list[Entry] = field(default_factory=list)
     read_states: list[ReadState] = field(default_factory=list)
     snapshots_wanted: list[int] = field(default_factory=list)
-
-    @property
-    def must_sync(self) -> bool:
-        """Whether there is anything to write. A Ready without it is durable as soon as those before it are."""
-        return bool(
-            self.entries
-            or self.hard_state is not None
-            or self.snapshot is not None
-            or self.truncate_from is not None
-        )

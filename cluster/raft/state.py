@@ -108,6 +108,7 @@ class RaftState:
         "has_next_batch",
         "id",
         "is_lazy",
+        "is_leader",
         "is_transfer",
         "leader",
         "leadership",
@@ -149,7 +150,7 @@ class RaftState:
         self.ticks = options.first_tick
         self.no_campaign_until = 0  # this member does not campaign before this tick; see damaged_entries.py
         self.awaits_winner_until = 0  # the tick until which the candidate that got its vote may need to win
-        self.role = Role.FOLLOWER
+        self.role, self.is_leader = Role.FOLLOWER, False
         self.term, self.voted_for = self.stored.term, self.stored.vote
         self.recovering = self.stored.recovering
         self.leader = 0
@@ -192,10 +193,6 @@ class RaftState:
         return HardState(self.term, self.voted_for, self.log.commit, self.recovering)
 
     @property
-    def is_leader(self) -> bool:
-        return self.role is Role.LEADER
-
-    @property
     def awaits_commit(self) -> bool:
         """Whether this member leads, and has entries that lack a majority."""
         return self.leadership is not None and self.log.commit < self.log.last_index
@@ -232,7 +229,7 @@ class RaftState:
     def enter(self, role: Role, *, leader: int) -> None:
         """Change the role, and drop the state of the old one."""
         assert role in MAY_BECOME[self.role], f"{self.role.name} cannot become {role.name}"
-        self.role, self.leader = role, leader
+        self.role, self.is_leader, self.leader = role, role is Role.LEADER, leader
         self.leadership = None
         self.commit_offer = 0
         self.votes = {}

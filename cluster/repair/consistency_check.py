@@ -65,7 +65,7 @@ class ConsistencyCheck:
         self._clock = clock
         self._messenger = messenger
         self._states: dict[int, _CheckState] = {}
-        self._unreported: list[Divergence] = []
+        self.unreported: list[Divergence] = []
         self.resync_lock = ResyncLock(node, peers, messenger)
         messenger.on(ChecksumReport, self._receive_report)
         messenger.on(ResyncVote, self._receive_resync_vote)
@@ -75,13 +75,9 @@ class ConsistencyCheck:
         """The newest divergence of each group, until a later comparison of the whole group finds none."""
         return (state.divergence for state in self._states.values() if state.divergence is not None)
 
-    @property
-    def has_pending_work(self) -> bool:
-        return bool(self._unreported or (self.resync_lock.reason and self.resync_lock.is_complete))
-
     def report(self, turn: Turn) -> None:
         """Put into the turn what was found since the last one, and whether this node must resync."""
-        turn.divergences, self._unreported = self._unreported, []
+        turn.divergences, self.unreported = self.unreported, []
         if self.resync_lock.is_complete:
             turn.resync = self.resync_lock.reason
 
@@ -182,7 +178,7 @@ class ConsistencyCheck:
             state.divergence = previous._replace(index=divergence.index, entities=entities)
             return
         state.divergence = divergence
-        self._unreported.append(divergence)
+        self.unreported.append(divergence)
         if self._node in divergence.wrong and not self.resync_lock.reason:
             self.resync_lock.reason = (
                 f"this node's replica of group {divergence.group} differs from the majority's"

@@ -85,7 +85,7 @@ class EntryRepair:
         self._messenger = messenger
         self._write = write
         self.pending: dict[tuple[int, int], PendingRepair] = {}
-        self._received: list[tuple[int, int]] = []  # to be stored with this turn
+        self.received: list[tuple[int, int]] = []  # to be stored with this turn
         self._source = 0  # it had the last copy, and is asked first: members that lag do not answer
         self._scanned = 0  # the metadata's log was searched for rosters up to this index
         self._logged: Roster | None = None  # the last one found
@@ -149,7 +149,7 @@ class EntryRepair:
     def drop_group(self, gid: int) -> None:
         """The local replica is deleted."""
         self.pending = {key: repair for key, repair in self.pending.items() if key[0] != gid}
-        self._received = [key for key in self._received if key[0] != gid]
+        self.received = [key for key in self.received if key[0] != gid]
         self.lost = {key: lost_ms for key, lost_ms in self.lost.items() if key[0] != gid}
 
     def _note_missing(self, gid: int, index: int) -> None:
@@ -246,12 +246,12 @@ class EntryRepair:
         if is_committed:
             self._write(group, GroupOutput(write=GroupWrite(group.id, live_rows=[entry])))
             self._source = node
-            self._received.append((reply.group, reply.index))
+            self.received.append((reply.group, reply.index))
 
     def noted(self) -> None:
         """The writes of the turn can be read now, and with them the entries that came back."""
-        for gid, index in self._received:
+        for gid, index in self.received:
             self.pending.pop((gid, index), None)
             damaged_entries.on_repaired(self._groups[gid].raft, index)
             self._groups[gid].touch()
-        self._received.clear()
+        self.received.clear()

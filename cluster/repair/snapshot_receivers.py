@@ -68,6 +68,7 @@ class SnapshotReceivers:
         self._completed: dict[int, int] = {}  # by group: the index of the last snapshot that came whole
         self._unwritten: deque[_Answer] = deque()
         self._throttled: list[_Answer] = []
+        self.is_busy = False  # answers may wait, and any turn may send one
         self._keepalive_at_ms = 0
         messenger.on(SnapshotOffer, self._receive_offer)
         messenger.on(SnapshotPart, self._receive_part)
@@ -75,11 +76,6 @@ class SnapshotReceivers:
     def follow(self, roster: Roster) -> None:
         """A recovery may have replaced entries that were committed, so no transfer resumes after one."""
         self._can_resume = roster.generation == 0
-
-    @property
-    def is_busy(self) -> bool:
-        """Whether answers wait. Any turn may then send one."""
-        return bool(self._unwritten or self._throttled)
 
     def drop_group(self, gid: int) -> None:
         """The local replica is deleted."""
@@ -96,6 +92,7 @@ class SnapshotReceivers:
         self._receivers[offer.group] = receiver
         # It waits behind earlier parts. Else each new transfer would add to what a stuck disk has not written.
         self._unwritten.append(_Answer(receiver, receiver.accept(offer.group), 0))
+        self.is_busy = True
 
     def _stored_until(self, group: Group, index_max: int) -> int:
         """Up to which index this node has the live entries, in rows that an install keeps.
@@ -123,6 +120,7 @@ class SnapshotReceivers:
             self._limit.take(size_bytes, self._clock.now_ms)
         has_written = self._write_entries(group, receiver)
         self._unwritten.append(_Answer(receiver, reply, None if has_written else 0))
+        self.is_busy = True
         if receiver.complete:
             del self._receivers[part.group]
             self._completed[part.group] = receiver.meta.index
@@ -177,6 +175,7 @@ class SnapshotReceivers:
                 self._throttled.append(answer)
             else:
                 self._messenger.send(answer.receiver.sender, answer.message)
+        self.is_busy = bool(self._unwritten or self._throttled)
         if self._throttled and now_ms >= self._keepalive_at_ms:
             self._keepalive_at_ms = now_ms + KEEPALIVE_MS
             for gid in sorted({answer.message.group for answer in self._throttled}):

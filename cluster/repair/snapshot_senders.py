@@ -56,22 +56,17 @@ class SnapshotSenders:
         self.sent_bytes = 0  # of all snapshots, since this process began
         self._entry = entry
         self._messenger = messenger
-        self._senders: dict[Key, SnapshotSender] = {}
+        self.transfers: dict[Key, SnapshotSender] = {}  # while there is one, any turn may have a further part
         self._pins: dict[Key, _Pin] = {}
         self._completed: dict[Key, int] = {}  # the index of the last snapshot that the member has taken whole
         self._begun = 0
         messenger.on(SnapshotAccept, self._receive_accept)
         messenger.on(SnapshotPartReply, self._receive_reply)
 
-    @property
-    def is_busy(self) -> bool:
-        """Whether this node is sending a snapshot. Any turn may then have a further part."""
-        return bool(self._senders)
-
     def offer(self, group: Group, peer: int) -> None:
         """A member lags behind the log: offer it the newest checkpoint."""
         key = (group.id, peer)
-        if key in self._senders:
+        if key in self.transfers:
             return
         is_busy = self._busy_count(peer) >= SENDERS_MAX
         if is_busy or group.compactor.is_writing:
@@ -82,19 +77,19 @@ class SnapshotSenders:
             return
         meta, term = group.compactor.checkpoint, group.raft.term
         self._begun += 1
-        self._senders[key] = SnapshotSender(group.id, peer, term, meta, self._begun, self._clock.now_ms)
+        self.transfers[key] = SnapshotSender(group.id, peer, term, meta, self._begun, self._clock.now_ms)
         self._pin(key)
         self._messenger.send(peer, SnapshotOffer(group.id, term, meta, self._begun))
 
     def _busy_count(self, peer: int) -> int:
         """The transfers that hold up a new one to a peer. One to a stuck member holds up no other member."""
         since_ms = self._clock.now_ms - POSTPONE_MS_MAX
-        return sum([each.peer == peer or each.moved_at_ms >= since_ms for each in self._senders.values()])
+        return sum([each.peer == peer or each.moved_at_ms >= since_ms for each in self.transfers.values()])
 
     def send(self) -> None:
         now_ms = self._clock.now_ms
         is_exceeded = not self._limit.has_refilled(0, now_ms)
-        for sender in self._senders.values():
+        for sender in self.transfers.values():
             if is_exceeded and not sender.is_follow_up:
                 if sender.has_begun and sender.received == sender.sent:
                     sender.moved_at_ms = now_ms  # it waits for this node alone
@@ -108,7 +103,7 @@ class SnapshotSenders:
                 damaged_entries.on_snapshot_unavailable(self._groups[sender.group].raft)
 
     def _receive_accept(self, node: int, accept: SnapshotAccept) -> None:
-        sender = self._senders.get((accept.group, node))
+        sender = self.transfers.get((accept.group, node))
         if sender is None or (accept.term, accept.index) != (sender.term, sender.meta.index):
             return
         sender.moved_at_ms = self._clock.now_ms
@@ -122,7 +117,7 @@ class SnapshotSenders:
 
     def _receive_reply(self, node: int, reply: SnapshotPartReply) -> None:
         key = (reply.group, node)
-        sender = self._senders.get(key)
+        sender = self.transfers.get(key)
         if sender is None or reply.transfer != sender.transfer or reply.number >= sender.sent:
             return
         if not reply.ok:
@@ -135,7 +130,7 @@ class SnapshotSenders:
             self._end(key, ok=True)
 
     def _end(self, key: Key, *, ok: bool) -> None:
-        self._senders.pop(key).close()
+        self.transfers.pop(key).close()
         if ok and key in self._pins:
             self._pin(key)
         else:
@@ -146,19 +141,19 @@ class SnapshotSenders:
 
     def drop_peer(self, node: int) -> None:
         """A peer has a new process, or is removed: give up the transfers to it."""
-        for key in [key for key in self._senders if key[1] == node]:
+        for key in [key for key in self.transfers if key[1] == node]:
             self._end(key, ok=False)
         self._completed = {key: index for key, index in self._completed.items() if key[1] != node}
 
     def drop_group(self, gid: int) -> None:
         """The local replica is deleted."""
-        for key in [key for key in self._senders if key[0] == gid]:
-            self._senders.pop(key).close()
+        for key in [key for key in self.transfers if key[0] == gid]:
+            self.transfers.pop(key).close()
         self._pins = {key: pin for key, pin in self._pins.items() if key[0] != gid}
 
     def drop_stalled(self, *, is_low_on_disk: bool) -> None:
         """Give up transfers that stand still or began in another term, and pins that are useless or cost too much."""
-        for key, sender in list(self._senders.items()):
+        for key, sender in list(self.transfers.items()):
             raft = self._groups[sender.group].raft
             is_stalled = self._clock.now_ms - sender.moved_at_ms > STALLED_MS_MAX
             if is_stalled or raft.term != sender.term or not raft.is_leader:
@@ -168,7 +163,7 @@ class SnapshotSenders:
                 self._unpin(key)
 
     def _keeps_pin(self, key: Key, *, is_low_on_disk: bool) -> bool:
-        group, sender = self._groups[key[0]], self._senders.get(key)
+        group, sender = self._groups[key[0]], self.transfers.get(key)
         if sender is not None and not sender.has_begun:
             return True  # it has yet to read the rows of the checkpoint that it offered
         if is_low_on_disk or group.compactor.checkpoints_due(group.applied) > SKIPPED_CHECKPOINTS_MAX:

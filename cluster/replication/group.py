@@ -7,7 +7,8 @@ view of the store.
 A leader takes batches through its intake (intake.py). The states of a replica are in take_over.py.
 """
 
-from typing import Any
+from operator import attrgetter
+from typing import Any, Final
 
 from cluster.cluster_time import TICK_MS
 from cluster.interfaces import LogStore
@@ -24,19 +25,24 @@ from cluster.replication.envelope import Batch, Expect
 from cluster.replication.gateway import Gateway
 from cluster.replication.intake import Intake
 from cluster.replication.latencies import AnswerTimes, Latencies
-from cluster.replication.origin import GONE, HEADER, RESTORED_EPOCH, CommandPipeline
+from cluster.replication.origin import GONE, HEADER, RESTORED_EPOCH, UNKNOWN, CommandPipeline
 from cluster.replication.outbox import Outbox, Outboxes
 from cluster.replication.read_barriers import Barrier, ReadBarriers
 from cluster.replication.state_machine import Meta, Relayed, StateMachine
 from cluster.replication.take_over import MUTE, SERVING, TRANSITIONS, due_event
 from cluster.replication.turn import GroupOutput
 from cluster.roster import Roster
-from cluster.types import METADATA_GROUP, OWN_BYTES, Configuration, Entry, EntryKind
+from cluster.types import BATCH, METADATA_GROUP, OWN_BYTES, Configuration, Entry, EntryKind
 
 IDLE_TICKS = 500 // TICK_MS
 """Ticks between two checks whether a group is idle."""
 LAZY_APPLY_BYTES_MAX = 32 << 10
 """A lazy follower gathers committed entries until its next tick, or until they have so many bytes (ADR 17)."""
+
+_FOLLOWER: Final = Role.FOLLOWER
+_MEMBERSHIP: Final = EntryKind.MEMBERSHIP
+_kind: Final = attrgetter("kind")
+_new: Final = tuple.__new__  # makes a named tuple without a call
 
 
 class Group:
@@ -283,8 +289,8 @@ class Group:
             messages = self.throttle.step(message)
         else:
             raft.step(message)
-            messages = raft.take_messages()
-        if raft.has_ready():
+            messages = raft.take_messages() if raft.messages else []
+        if self.id not in self._touched and raft.has_ready():
             self.touch()
         return messages
 
@@ -292,7 +298,7 @@ class Group:
         """One tick has passed, which mostly brings nothing to do. Returns the messages to send."""
         raft = self.raft
         raft.tick()
-        messages = raft.take_messages()
+        messages = raft.take_messages() if raft.messages else []
         pipeline, intake = self.pipeline, self.intake
         if has_gathered := pipeline.has_gathered and self.state is SERVING:
             pipeline.hurry()
@@ -313,41 +319,41 @@ class Group:
 
     # -- a turn ----------------------------------------------------------------------------------------
 
-    def collect(self, turn: int, now_ms: int, output: GroupOutput) -> None:
+    def collect(self, turn: int, now_ms: int, output: GroupOutput) -> None:  # noqa: C901 - a list of steps
         """Do this group's share of a turn, with at most one Ready."""
         self._turn = turn
+        raft, pipeline, intake, barriers = self.raft, self.pipeline, self.intake, self._barriers
         if self._unapplied and self._is_apply_due():
-            self._apply_committed(output)
-        if self.intake.deferred and self.intake.deferred_at < self.raft.ticks:
-            self.intake.take_deferred(output)
-        pipeline = self.pipeline
+            self._apply(output)
+        if intake.deferred and intake.deferred_at < raft.ticks:
+            intake.take_deferred(output)
         if self.state is MUTE:
             self._take_over_if_due(None, output)
-        else:
+        elif pipeline.has_gathered or pipeline.leader != raft.leader:
             self._send_gathered(turn, output)
-        barriers = self._barriers
         if barriers.waiting:
             barriers.request_index(now_ms)
-        if self.raft.has_ready():
-            self._handle_ready(self.raft.ready(), output)
+        if raft.has_ready():
+            self._handle_ready(raft.ready(), output)
             if self.state is MUTE:  # by the next turn, a busy gateway is ahead again
                 self._take_over_if_due(None, output)
         if pipeline.expected[1] < self.applied_term:
             self._assume_expect(now_ms, output)
         if barriers.waiting:
             output.passed += barriers.take_passed(self.applied)
-        if self.intake.queued or self.intake.refused:
-            self.intake.drain(now_ms, output)
-        self.latencies.observe(now_ms)
+        if intake.queued or intake.refused:
+            intake.drain(now_ms, output)
+        if raft.is_leader or pipeline.pending or self.latencies.is_measuring:
+            self.latencies.observe(now_ms)
         if not self.installing:
             self.compactor.step(self.applied, self.applied_term, self.last_ts, output)
-        self.raft.has_next_batch = pipeline.is_awaited
+        raft.has_next_batch = pipeline.is_awaited
         is_lazy = not self.machine.serves() and (
             self.machine.version >= version.RELEASE_0_5 or not (pipeline.pending or barriers.waiting)
         )
-        if is_lazy is not self.raft.is_lazy:
-            self.raft.set_lazy(is_lazy=is_lazy)
-        if self.raft.has_ready():
+        if is_lazy is not raft.is_lazy:
+            raft.set_lazy(is_lazy=is_lazy)
+        if raft.has_ready():
             self.touch()
 
     def _send_gathered(self, turn: int, output: GroupOutput) -> None:
@@ -414,20 +420,22 @@ class Group:
         if not self._unapplied:
             self._apply_at = self.raft.ticks + 1
         self._unapplied += ready.committed
-        if not self._is_apply_due() and all(map(self._is_batch_of_peer, ready.committed)):
+        if self.raft.is_leader:
+            self._apply(output)
+        elif not self._is_apply_due() and all(map(self._is_batch_of_peer, ready.committed)):
             return
-        if ready.entries and self._can_wait(ready.committed):
+        elif ready.entries and self._can_wait(ready.committed):
             # The leader waits for these entries to be durable. What is to be applied is less urgent, and waits for the
             # next turn.
             self._apply_at, output.goes_on = 0, True
         else:
-            self._apply_committed(output)
+            self._apply(output)
 
     def _is_apply_due(self) -> bool:
         """False only for a lazy follower, where nobody waits for the batches of other nodes."""
         raft = self.raft
         return bool(
-            raft.role is not Role.FOLLOWER
+            raft.role is not _FOLLOWER
             or raft.ticks >= self._apply_at
             or raft.applying_bytes >= min(LAZY_APPLY_BYTES_MAX, raft.options.applying_bytes_max)
             or raft.log.pending_snapshot
@@ -437,11 +445,7 @@ class Group:
         )
 
     def _is_batch_of_peer(self, entry: Entry) -> bool:
-        return entry.kind == EntryKind.BATCH and HEADER.unpack_from(entry.data)[0] != self.node
-
-    def _apply_committed(self, output: GroupOutput) -> None:
-        entries, self._unapplied = self._unapplied, []
-        self._apply(entries, output)
+        return entry.kind == BATCH and HEADER.unpack_from(entry.data)[0] != self.node
 
     def _can_wait(self, committed: list[Entry]) -> bool:
         """Whether the next turn may apply these entries. A membership change must be in force before Raft goes on.
@@ -449,14 +453,12 @@ class Group:
         A mute replica must not wait either, or it might never draw level with its gateway. Nor must a large entry: it
         would stay in memory while all other groups read theirs.
         """
-        return not (
-            self.raft.is_leader
-            or self.state is MUTE
-            or self.raft.applying_bytes > OWN_BYTES
-            or any(entry.kind == EntryKind.MEMBERSHIP for entry in committed)
-        )
+        if self.state is MUTE or self.raft.applying_bytes > OWN_BYTES:
+            return False
+        return _MEMBERSHIP not in map(_kind, committed)
 
-    def _apply(self, entries: list[Entry], output: GroupOutput) -> None:
+    def _apply(self, output: GroupOutput) -> None:
+        entries, self._unapplied = self._unapplied, []
         for entry in entries:
             assert entry.index == self.applied + 1
             if self.state is MUTE:
@@ -464,10 +466,11 @@ class Group:
             if entry.term != self.applied_term:
                 self._begin_incarnation(entry)
             self.applied, self.applied_term = entry.index, entry.term
-            self.last_ts = max(self.last_ts, entry.ts)  # time never falls, whatever a leader wrote
+            if entry.ts > self.last_ts:  # time never falls, whatever a leader wrote
+                self.last_ts = entry.ts
             self.compactor.applied_bytes += len(entry.data)
             self.rolling_hash.add(entry)
-            if entry.kind == EntryKind.BATCH:
+            if entry.kind == BATCH:
                 self._apply_batch(entry, output)
             elif entry.kind == EntryKind.MEMBERSHIP:
                 self._apply_membership(entry, output)
@@ -482,11 +485,12 @@ class Group:
                 self.machine.version = version.to_follow(self.id, version.decode(entry.data), self._newest)
                 self._begin_incarnation(entry)
                 self._update_outboxes()
-            if self.intake.term != entry.term and entry.term == self.raft.term and self.raft.is_leader:
+            if self.raft.is_leader and self.intake.term != entry.term == self.raft.term:
                 self._begin_leading(output)
         if 0 < self._status_index <= self.applied:
             self._status_index, self.has_new_status = 0, self.is_relayed
-        self.raft.time.last_ts = max(self.raft.time.last_ts, self.last_ts)
+        if self.last_ts > self.raft.time.last_ts:
+            self.raft.time.last_ts = self.last_ts
         self.raft.on_applied(self.applied)
 
     def _begin_incarnation(self, entry: Entry) -> None:
@@ -497,8 +501,8 @@ class Group:
         node, epoch, seq = HEADER.unpack_from(entry.data)
         if not self.origins.accepts(node, epoch, seq):
             return
-        meta = Meta(entry.index, self.last_ts, node, self.incarnations.present)
-        current_epoch, expected = self.origins.get(node)
+        meta = _new(Meta, (entry.index, self.last_ts, node, self.incarnations.present))
+        current_epoch, expected = self.origins.by_node.get(node, UNKNOWN)
         if current_epoch != epoch:
             self._begin_incarnation(entry)
             meta = meta._replace(incarnation=self.incarnations.present)
@@ -514,11 +518,13 @@ class Group:
             self.pipeline.accept_applied(seq)
             if self.raft.recovering and (epoch, seq) >= self._first_batch:
                 recovering.finish(self.raft)
-            if self.pipeline.linger(self._turn):
+            has_gathered = self.pipeline.has_gathered
+            if has_gathered and self.pipeline.linger(self._turn):
                 output.goes_on = True
-            elif self.pipeline.can_form or self._barriers.waiting:
+            elif (has_gathered and self.pipeline.can_form) or self._barriers.waiting:
                 self.touch()
-        self.publish_effects(effects, output)
+        if effects:
+            self.publish_effects(effects, output)
 
     def _apply_membership(self, entry: Entry, output: GroupOutput) -> None:
         before = membership.members(self.raft.configuration)
@@ -548,8 +554,8 @@ class Group:
         """Keep effects from this epoch's first batch on. Earlier ones are of a replay, and their sessions are gone."""
         if self.outboxes:
             self._keep_relayed(effects)
-        if effects and self.state is SERVING and self.origins.get(self.node)[0] == self.pipeline.epoch:
-            output.effects.extend(effects)
+        if self.state is SERVING and self.origins.by_node.get(self.node, UNKNOWN)[0] == self.pipeline.epoch:
+            output.effects += effects
 
     def _keep_relayed(self, effects: list[Any]) -> None:
         """Move the effects for other nodes into their outboxes."""

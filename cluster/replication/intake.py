@@ -14,9 +14,9 @@ from collections import Counter, deque
 
 from cluster.raft.core import Raft
 from cluster.replication.envelope import Expect
-from cluster.replication.origin import ENDED, EPOCH_SHIFT, REQUEST_AGAIN_MS, Origins
+from cluster.replication.origin import EPOCH_SHIFT, REQUEST_AGAIN_MS, UNKNOWN, Origins
 from cluster.replication.turn import GroupOutput
-from cluster.types import EntryKind
+from cluster.types import BATCH
 
 QUEUED_BYTES_MAX = 16 << 20
 """Beyond this, a batch is queued only if its node has no other one there."""
@@ -56,7 +56,7 @@ class Intake:
 
     def get(self, node: int) -> tuple[int, int]:
         """(epoch, seq) of the batch that the leader wants next from a node."""
-        return self._expected.get(node, (0, ENDED))
+        return self._expected.get(node, UNKNOWN)
 
     def expect_of(self, node: int) -> Expect:
         return Expect(self._raft.options.group, self._raft.term, *self.get(node))
@@ -79,7 +79,7 @@ class Intake:
                 output.expects.append((node, self.expect_of(node)))
 
     def _propose(self, node: int, data: bytes) -> bool:
-        index = self._raft.propose(EntryKind.BATCH, [data])
+        index = self._raft.propose(BATCH, [data])
         if index is not None and node != self._raft.options.id:
             self._raft.peer_waits(node, index)
         return index is not None
@@ -94,7 +94,7 @@ class Intake:
 
     def accepts(self, node: int, epoch: int, seq: int) -> bool:
         """Whether this batch may go into the log now. If so, the next one is expected from here on."""
-        current_epoch, expected = self.get(node)
+        current_epoch, expected = self._expected.get(node, UNKNOWN)
         if not (seq == expected if epoch == current_epoch else epoch > current_epoch and seq == 1):
             return False
         self._expected[node] = (epoch, seq + 1)

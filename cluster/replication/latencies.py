@@ -52,22 +52,27 @@ class Latencies:
 
     Attributes:
         commits: from an entry until a majority has it, while this node leads.
+        is_measuring: if not, a follower without commands in flight has nothing to observe.
     """
 
-    __slots__ = ("_raft", "answers", "commits")
+    __slots__ = ("_pipeline", "_raft", "answers", "commits", "is_measuring")
 
     def __init__(self, raft: Raft, pipeline: CommandPipeline) -> None:
         self._raft = raft
+        self._pipeline = pipeline
         self.answers = AnswerTimes(pipeline)
         self.commits = Stopwatch()
+        self.is_measuring = False
 
     def observe(self, now_ms: int) -> None:
-        self.answers.observe(now_ms)
-        raft, commits = self._raft, self.commits
-        if not raft.is_leader:
+        answers, log, commits = self.answers, self._raft.log, self.commits
+        if answers.until or self._pipeline.pending:
+            answers.observe(now_ms)
+        if not self._raft.is_leader:
             commits.until = 0
         elif commits.until:
-            if raft.commit >= commits.until:
+            if log.commit >= commits.until:
                 commits.end(now_ms)
-        elif raft.last_index > raft.commit:
-            commits.begin(raft.last_index, now_ms)
+        elif log.last_index > log.commit:
+            commits.begin(log.last_index, now_ms)
+        self.is_measuring = bool(answers.until or commits.until)

@@ -43,8 +43,9 @@ class Messenger:
 
     def release(self, nodes: Container[int]) -> None:
         """Send what waits for these peers. What waits for a removed member goes nowhere."""
-        for node in [node for node in self.waiting if node in nodes or node not in self.peers]:
-            self._envelope(node).peer_messages += self.waiting.pop(node).values()
+        for node in (*self.waiting,):
+            if node in nodes or node not in self.peers:
+                self._envelope(node).peer_messages += self.waiting.pop(node).values()
 
     def receive(self, node: int, message: PeerMessage) -> None:
         self._handlers[message.__class__](node, message)

@@ -49,6 +49,8 @@ BOOT_MAX = (1 << 63 - EPOCH_SHIFT) - 1
 """The highest boot epoch. No node starts so often, but a damaged node may claim it."""
 ENDED = 0
 """The next seq of an epoch that has ended. No batch has this number, so none is accepted."""
+UNKNOWN = (0, ENDED)
+"""The epoch and the next seq of a node that never sent a batch."""
 RESTORED_EPOCH = 0
 """In a restored group, the epoch of the origins of the cluster that was backed up. Every real epoch is higher."""
 
@@ -82,6 +84,8 @@ class CommandPipeline:
     expected: tuple[int, int, int, int] = (0, 0, 0, 0)
     pending: deque[PendingBatch] = field(default_factory=deque)
     unapplied_bytes: int = 0  # of `pending`
+    has_gathered: bool = False  # there are commands for the next `form`
+    is_awaited: bool = False  # somebody waits for them
     # Whether a batch may go beyond `OWN_BYTES`; if not, its group is touched later.
     admits: Callable[[], bool] = lambda: True
     _parts: list[bytes] = field(default_factory=list)
@@ -89,27 +93,17 @@ class CommandPipeline:
     _bytes: int = 0
     _turns_in_flight: int = 0  # number of turns from which the pending batches come, but for background ones
     _linger_turn: int = -1  # no batch is formed in this turn
-    _is_urgent: bool = False  # somebody waits for what was gathered
     _is_due: bool = False  # what was gathered leaves now, even if nobody waits for it
-
-    @property
-    def has_gathered(self) -> bool:
-        return bool(self._ends)
 
     @property
     def is_busy(self) -> bool:
         """Whether commands that somebody waits for are in flight, or will be once there is a leader."""
-        return bool(self._turns_in_flight) or self._is_urgent
+        return bool(self._turns_in_flight) or self.is_awaited
 
     @property
     def may_be_deferred(self) -> bool:
         """Whether the leader may be deferring the last batch."""
         return bool(self.pending) and self.pending[-1].is_background
-
-    @property
-    def is_awaited(self) -> bool:
-        """Whether somebody waits for commands that were gathered."""
-        return self._is_urgent
 
     @property
     def patience(self) -> int:
@@ -119,23 +113,24 @@ class CommandPipeline:
     @property
     def can_form(self) -> bool:
         if not self._turns_in_flight:
-            return self._is_urgent or self._is_due
-        is_worth_it = self._is_urgent and self._bytes >= BATCH_BESIDE_BYTES_MIN
+            return self.is_awaited or self._is_due
+        is_worth_it = self.is_awaited and self._bytes >= BATCH_BESIDE_BYTES_MIN
         return is_worth_it and self._turns_in_flight < TURNS_IN_FLIGHT_MAX
 
     def hurry(self) -> None:
         """Take deferred commands in the next `form`, too: they have waited long enough, or somebody needs them now."""
-        self._is_urgent = bool(self._ends)
+        self.is_awaited = self.has_gathered
 
     def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
         """Gather one command for a later `form`. A deferred one waits for another command's batch, or for `hurry`."""
         if not is_deferred:
-            self._is_urgent = True
+            self.is_awaited = True
         self._parts.extend(parts)
         for part in parts:
             self._bytes += len(part)
         self._ends.append((len(self._parts), self._bytes))
         self.submitted += 1
+        self.has_gathered = True
 
     def submit_background(self, parts: tuple[bytes, ...]) -> None:
         """Gather a command for the next `form`. Unless somebody waits for another one, they make a background batch."""
@@ -169,17 +164,17 @@ class CommandPipeline:
                 break
             head = HEADER.pack(self.node, self.epoch, self.next_seq)
             data = b"".join([head, *self._parts[start:end]])
-            batch = PendingBatch(self.next_seq, turn, first_command + last + 1, data, not self._is_urgent)
+            batch = PendingBatch(self.next_seq, turn, first_command + last + 1, data, not self.is_awaited)
             formed.append(batch)
             self.next_seq += 1
             self.unapplied_bytes += len(data)
             start, start_bytes, done = end, end_bytes, last + 1
-        if formed and self._is_urgent and not (self._turns_in_flight and self.pending[-1].turn == turn):
+        if formed and self.is_awaited and not (self._turns_in_flight and self.pending[-1].turn == turn):
             self._turns_in_flight += 1
         self.pending.extend(formed)
         if done == count:
             self._parts, self._ends, self._bytes = [], [], 0
-            self._is_urgent = self._is_due = False
+            self.has_gathered = self.is_awaited = self._is_due = False
         else:
             self._parts = self._parts[start:]
             self._ends = [(parts - start, size - start_bytes) for parts, size in self._ends[done:]]
@@ -221,29 +216,29 @@ class CommandPipeline:
         self.pending.clear()
         self._turns_in_flight = 0
         self._parts, self._ends = [], []
-        self._is_urgent = self._is_due = False
+        self.has_gathered = self.is_awaited = self._is_due = False
 
 
 class Origins:
     """The receiving end in `apply`: how far each node's pipeline is applied. It is part of the replicated state."""
 
-    __slots__ = ("_dirty", "_pipelines")
+    __slots__ = ("_dirty", "by_node")
 
     def __init__(self) -> None:
-        self._pipelines: dict[int, tuple[int, int]] = {}
+        self.by_node: dict[int, tuple[int, int]] = {}
         self._dirty: set[int] = set()
 
     def get(self, node: int) -> tuple[int, int]:
-        """(epoch, next seq) of a node; (0, ENDED) if it never sent a batch."""
-        return self._pipelines.get(node, (0, ENDED))
+        """(epoch, next seq) of a node."""
+        return self.by_node.get(node, UNKNOWN)
 
     def accepts(self, node: int, epoch: int, seq: int) -> bool:
         """Whether this batch is the next one of its node. Does not change anything."""
-        current_epoch, expected = self.get(node)
+        current_epoch, expected = self.by_node.get(node, UNKNOWN)
         return seq == expected if epoch == current_epoch else epoch > current_epoch and seq == 1
 
     def advance(self, node: int, epoch: int, seq: int) -> None:
-        self._pipelines[node] = (epoch, seq + 1)
+        self.by_node[node] = (epoch, seq + 1)
         self._dirty.add(node)
 
     def end(self, node: int, epoch: int) -> bool:
@@ -251,28 +246,28 @@ class Origins:
         current_epoch, expected = self.get(node)
         if epoch != current_epoch or expected == ENDED:
             return False
-        self._pipelines[node] = (epoch, ENDED)
+        self.by_node[node] = (epoch, ENDED)
         self._dirty.add(node)
         return True
 
     def positions(self) -> dict[int, tuple[int, int]]:
         """`get` of every node that has sent a batch."""
-        return dict(self._pipelines)
+        return dict(self.by_node)
 
     def alive(self) -> list[tuple[int, int]]:
         """(node, epoch) of every pipeline that has not ended, by node."""
-        return [(node, epoch) for node, (epoch, seq) in sorted(self._pipelines.items()) if seq != ENDED]
+        return [(node, epoch) for node, (epoch, seq) in sorted(self.by_node.items()) if seq != ENDED]
 
     def changed_rows(self) -> list[tuple[bytes, bytes | None]]:
         nodes = sorted(self._dirty)
         self._dirty.clear()
-        return [(node.to_bytes(2, "big"), _ROW.pack(*self._pipelines[node])) for node in nodes]
+        return [(node.to_bytes(2, "big"), _ROW.pack(*self.by_node[node])) for node in nodes]
 
     def restore(self, rows: list[tuple[bytes, bytes]]) -> None:
-        self._pipelines = {}
+        self.by_node = {}
         for key, value in rows:
             epoch, seq = _ROW.unpack(value)
-            self._pipelines[int.from_bytes(key, "big")] = (epoch, seq)
+            self.by_node[int.from_bytes(key, "big")] = (epoch, seq)
         self._dirty.clear()
 
 

@@ -52,7 +52,7 @@ class TransientGroup:
         self.entries: dict[int, Entry] = {}
         self._origins = Origins()
         self._index = self._cleaned_index = 0
-        self._fresh: list[int] = []  # entries that were applied in this turn
+        self.fresh: list[int] = []  # entries that were applied in this turn
         # Origins to which this node must report how far their pipelines are applied, each with the peer to send it to.
         self._replies_due: dict[int, int] = {}
         # By origin: (seq, reply) that it may still lack.
@@ -143,20 +143,18 @@ class TransientGroup:
         self._index += 1
         # Keep the data even if no message outlives the batch: its effects may still deliver what is gone at its end.
         self.entries[self._index] = _new(Entry, (self._index, 0, _BATCH, ts, data))
-        self._fresh.append(self._index)
+        self.fresh.append(self._index)
         return self.machine.apply(Meta(self._index, ts, node), data, offset)
 
     def evict_dead(self) -> None:
         """Drop the data of entries that nobody needs. Called when the effects of a turn have been carried out."""
-        if not self._fresh:
-            return
         while self.machine.is_counting:  # memory bounds these entries, and waits for their release
             self.machine.count_more()
         live = self.machine.live()
-        for index in (*self._fresh, *self.machine.take_dead()):
+        for index in (*self.fresh, *self.machine.take_dead()):
             if index not in live:
                 self.entries.pop(index, None)
-        self._fresh.clear()
+        self.fresh.clear()
         if self._index - self._cleaned_index >= DIRTY_ENTRIES_MAX or self.machine.is_save_due:
             self._cleaned_index = self._index
             self.machine.checkpoint(full=False)

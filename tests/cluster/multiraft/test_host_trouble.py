@@ -285,10 +285,10 @@ def test_a_busy_leader_begins_no_checkpoint_before_a_member_that_lags_was_served
     group.compactor.is_writing = True
     one.host.senders.offer(group, 2)
     assert group.compactor.checkpoint_pins
-    assert not one.host.senders.is_busy
+    assert not one.host.senders.transfers
     group.compactor.on_persisted()
     one.host.senders.offer(group, 2)
-    assert one.host.senders.is_busy
+    assert one.host.senders.transfers
     one.host.senders.drop_peer(2)
     assert not group.compactor.checkpoint_pins
 

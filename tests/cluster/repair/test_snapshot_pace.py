@@ -230,7 +230,7 @@ def test_a_sender_that_is_low_on_disk_compacts_during_the_copy() -> None:
     assert leader.groups[1].compactor.checkpoint_pins
     leader.health.set_shortage(Health.LOW_ON_DISK)
     copy.run(1000)
-    assert leader.senders.is_busy and not leader.groups[1].compactor.checkpoint_pins
+    assert leader.senders.transfers and not leader.groups[1].compactor.checkpoint_pins
     copy.finish(lambda: copy.write(PASS))
 
 

@@ -82,7 +82,7 @@ class QueueChecks:
             return
         self._applied[key] = (sim.boot, group.applied)
         model = self.model.groups[group.id]
-        streams = tuple(sorted((node, *stream) for node, stream in group.origins._pipelines.items()))
+        streams = tuple(sorted((node, *stream) for node, stream in group.origins.by_node.items()))
         if streams != model.streams[group.applied]:
             raise Violation(
                 "command pipelines",

@@ -112,7 +112,7 @@ def term_is_not_stored(patch: Patch) -> None:
 
     def ready(raft: Any) -> Any:
         stored = raft.stored
-        if raft.log.has_unwritten():
+        if raft.log.has_unwritten:
             return original(raft)
         raft.stored = raft.hard_state
         found = original(raft)
