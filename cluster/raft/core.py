@@ -146,7 +146,8 @@ class Raft(RaftState):
         log, lead, stored, soft = self.log, self.leadership, self.stored, self.soft_state
         if self.messages or self.messages_after_persist or log.has_unwritten:
             return True
-        if log.commit > log.handed < log.persisted and self._may_hand_out():
+        is_committed = log.commit > log.handed < log.persisted and log.handed + 1 not in log.damaged
+        if is_committed and self.applying_bytes < self.options.applying_bytes_max:
             return True
         if (lead is not None and lead.wants_broadcast) or self.read_states or self.snapshots_wanted:
             return True
@@ -157,10 +158,6 @@ class Raft(RaftState):
             or self.leader != soft.leader
             or self.role is not soft.role
         )
-
-    def _may_hand_out(self) -> bool:
-        is_readable = self.log.handed + 1 not in self.log.damaged
-        return is_readable and self.applying_bytes < self.options.applying_bytes_max
 
     def take_messages(self) -> list[RaftMessage]:
         """Take the messages that need no disk, so that they leave now and not with the next Ready."""
