@@ -23,7 +23,7 @@ TOPOLOGY = (
     "dead",
     "own_keys",
 )
-WITH_QUEUES = ("traffic", "get", "work")
+WITH_QUEUES = ("traffic", "get", "work", "request", "count", "poll", "commit")
 """The jobs of the load generator that expect their queues to be declared."""
 FILL_S_MAX = 300
 OVERTIME_S_MAX = 90

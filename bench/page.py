@@ -33,7 +33,17 @@ CHARTED = {
     ),
 }
 RIVALS = {"rabbitmq": "RabbitMQ", "mosquitto": "Mosquitto", "perftest": "PerfTest"}
-BESIDE_RABBITMQ = ("headline", "curve", "perftest", "mqtt", "protocols", "workloads", "links", "streams")
+BESIDE_RABBITMQ = (
+    "headline",
+    "habits",
+    "curve",
+    "perftest",
+    "mqtt",
+    "protocols",
+    "workloads",
+    "links",
+    "streams",
+)
 
 Published = dict[str, Document]
 """By part."""
@@ -54,7 +64,7 @@ def publish(*documents: Document) -> None:
 def write_page(published: Published, docs: Path) -> None:
     """Write the charts, and the text between each `BEGIN` and `END`."""
     results = {name: results_of(document) for name, document in published.items()}
-    workloads = results.get("workloads", {}) | results.get("headline", {})
+    workloads = results.get("workloads", {}) | results.get("headline", {}) | results.get("habits", {})
     sections = {name: _section(name, published.get(name)) for name in PARTS}
     _fill(docs / PAGE, {"machine": [_machines(published)], **sections})
     _fill(docs / README, {"leads": [_leads(workloads)]})

@@ -32,7 +32,7 @@ from bench.rabbitmq import RabbitMq
 from bench.report import Growth
 from bench.tables import Table, number
 from bench.workload import QUORUM, Plan, Workload
-from bench.workloads import HEADLINE, PUBLISHED, WORKLOADS
+from bench.workloads import HABITS, HEADLINE, PUBLISHED, WORKLOADS
 
 
 @dataclass(slots=True)
@@ -196,6 +196,12 @@ PARTS = {
         Plan(5, 1.5, 0.4, only=HEADLINE),
         measure_headline,
         lambda results: report.ratio_table(report.lines(results), workload_counts.TITLES),
+    ),
+    "habits": Part(
+        4.0,
+        Plan(5, 5.0, 0.0, only=tuple(each.name for each in HABITS)),
+        measure_workloads,
+        lambda results: report.ratio_table(report.lines(results)),
     ),
     "curve": Part(7.0, Plan(5, 1.5, 0.2), measure_curve, curve.table),
     "perftest": Part(3.0, Plan(5, 3.0, 2.0), measure_perftest, perftest.table),

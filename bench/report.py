@@ -12,7 +12,7 @@ from bench.growth import Row
 from bench.machine import ROOT
 from bench.tables import Table, number, with_spread
 from bench.workload import Plan, Workload
-from bench.workloads import WORKLOADS
+from bench.workloads import HABITS, WORKLOADS
 
 RESULTS = ROOT / "bench/results"
 NOTES = {
@@ -84,11 +84,12 @@ class Line(NamedTuple):
 
 
 def lines(results: Results) -> list[Line]:
-    """At a fixed rate, latency and CPU count. At full speed the rate does, and latency shows only queueing."""
+    """At a fixed rate, and for single requests, latency counts. At full speed it would show only queueing."""
     found = []
     for workload in measured_workloads(results):
         brokers = results[workload.name]
-        figures = ("p50_ms", "p99_ms", "core_percent") if "rate" in workload.settings else ("rate",)
+        is_paced = "rate" in workload.settings or workload in HABITS
+        figures = ("p50_ms", "p99_ms", "core_percent") if is_paced else ("rate",)
         found.append(Line(workload.title, brokers, figures))
     return found
 

@@ -104,8 +104,19 @@ APPLICATIONS: tuple[Workload, ...] = (
 )
 """Traffic as applications make it."""
 
+HABITS: tuple[Workload, ...] = (
+    Workload(
+        "request", "connect, declare, bind, publish, close", {"exchange": "topic", "size": 512}, job="request"
+    ),
+    Workload("count", "a passive declare", {}, job="count"),
+    Workload("poll", "`basic.get` on an empty queue", {}, job="poll"),
+    Workload("commit", "a transaction of one message", {"size": 512}, job="commit"),
+)
+"""What frameworks do all day, one request at a time."""
+
 WORKLOADS: tuple[Workload, ...] = (
     *APPLICATIONS,
+    *HABITS,
     Workload("one", "1 KiB messages", {}, queue_types=BOTH),
     Workload(
         "small",

@@ -21,7 +21,7 @@ static double measured_s;
 
 static bool is_transient(void) { return strcmp(settings.kind, "transient") == 0; }
 
-static void declare_exchange(Conn *conn) {
+void declare_exchange(Conn *conn) {
     char name[NAME_BYTES_MAX];
     exchange_name(name);
     size_t start = method_open(conn, 1, 40, 10);
@@ -35,7 +35,7 @@ static void declare_exchange(Conn *conn) {
     await(conn, EXCHANGE_DECLARE_OK, "exchange.declare");
 }
 
-static void bind_one(Conn *conn, int number) {
+void bind_one(Conn *conn, int number) {
     char queue[NAME_BYTES_MAX], exchange[NAME_BYTES_MAX], key[NAME_BYTES_MAX];
     queue_name(queue, number % settings.queues);
     exchange_name(exchange);

@@ -157,6 +157,7 @@ int main(int argc, char **argv) {
         {"declare", declare_job}, {"connect", connect_job}, {"get", get_job},   {"rpc", rpc_job},
         {"idle", idle_job},       {"work", work_job},      {"mqtt", mqtt_job}, {"session", session},
         {"devices", devices_job}, {"retain", retain_job},   {"replay", replay_job}, {"browsers", browsers_job},
+        {"request", request_job}, {"count", count_job},     {"poll", poll_job},     {"commit", commit_job},
     };
     if (argc < 2) fail("load JOB KEY=VALUE...");
     for (int i = 2; i < argc; i++) set(argv[i]);

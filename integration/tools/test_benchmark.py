@@ -10,7 +10,7 @@ from bench.clusters import Remote
 from bench.counts import workloads as counts
 from bench.generator import Figures, Settings
 from bench.workload import Plan, Workload
-from bench.workloads import ROUTED
+from bench.workloads import HABITS, ROUTED
 from integration.harness import HOST, Cluster
 
 SECONDS_MAX = 30
@@ -42,6 +42,15 @@ def test_getting_ends_when_the_queue_is_empty(clients: Remote) -> None:
     found = _measure(clients, "get", {"clients": 3})
     assert found["done"] == BACKLOG
     assert found["seconds"] < SECONDS_MAX
+
+
+@pytest.mark.parametrize("habit", HABITS, ids=lambda habit: habit.name)
+def test_each_habit_gets_its_answers(clients: Remote, habit: Workload) -> None:
+    comparison.prepare(habit, clients)
+    figures = comparison.measure(habit, clients, Plan(1, 0.3, 0))
+    comparison.clean(habit, clients)
+    assert figures["done"] >= len(clients.hosts)
+    assert figures["p50_ms"] > 0
 
 
 def test_jobs_take_about_as_long_as_if_no_worker_was_ever_idle(clients: Remote) -> None:
