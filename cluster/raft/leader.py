@@ -242,11 +242,12 @@ def _send_entries(raft: RaftState, progress: Progress, slices: Slices) -> None:
     lead, log, options = raft.leadership, raft.log, raft.options
     assert lead is not None
     has_sent = False
-    bytes_max = window_bytes(raft, progress)
-    while (
-        progress.next_index <= log.last_index
-        and len(progress.inflights) < options.inflight_max
-        and progress.inflight_bytes < bytes_max
+    while progress.next_index <= log.last_index and (
+        not progress.inflights
+        or (
+            len(progress.inflights) < options.inflight_max
+            and progress.inflight_bytes < window_bytes(raft, progress)
+        )
     ):
         own_bytes = OWN_BYTES - progress.inflight_bytes
         is_known_to_exceed = progress.next_bytes > own_bytes

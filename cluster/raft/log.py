@@ -278,6 +278,7 @@ class RaftLog:
 
 
 def size_bytes(entries: list[Entry] | tuple[Entry, ...]) -> int:
-    if len(entries) == 1:
-        return len(entries[0].data)
-    return sum([len(entry.data) for entry in entries])
+    total = 0
+    for entry in entries:
+        total += len(entry.data)
+    return total

@@ -11,7 +11,7 @@ from operator import attrgetter
 from typing import Any, Final
 
 from cluster.cluster_time import TICK_MS
-from cluster.interfaces import LogStore
+from cluster.interfaces import GroupWrite, LogStore
 from cluster.raft import membership, quiescence, recovering
 from cluster.raft.catch_up_throttle import CatchUpThrottle
 from cluster.raft.core import Raft
@@ -403,14 +403,12 @@ class Group:
             output.ready_number, output.messages_after_persist = ready.number, ready.messages_after_persist
         if ready.must_sync:
             output.ready_number = ready.number
-            write = output.open_write(self.id)
+            write = output.write = GroupWrite(self.id, entries=ready.entries, hard_state=ready.hard_state)
             if ready.snapshot is not None:
                 write.install, write.install_rows = ready.snapshot, self.staged
                 write.install_applied = self.applied
                 self.installing = True
             write.truncate_from = ready.truncate_from
-            write.entries = ready.entries
-            write.hard_state = ready.hard_state
         for state in ready.read_states:
             self._barriers.on_read_state(state)
         if ready.committed:
