@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from node.broker.queues.fifo.kind import FifoKind
 from node.broker.version import NEWEST, Behaviour
 from tests.broker.golden_log import FOLDER, GROUPS, read, replay
 
@@ -49,6 +50,14 @@ def test_a_run_that_is_handed_over_leads_to_the_same_state_as_one_that_is_put_an
 ) -> None:
     log, expected = read(FOLDER / f"{NEWEST}-shard.txt")
     offered: list[object] = []
-    monkeypatch.setattr("node.broker.queues.fifo.kind.hand_over", lambda _queue, run, *_: offered.append(run))
+    monkeypatch.setattr(FifoKind, "try_hand_over", lambda _kind, _queue, _engine, run: offered.append(run))
     assert replay(GROUPS["shard"], log) == expected
     assert offered
+
+
+def test_a_follow_up_that_an_ack_skips_would_change_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    log, expected = read(FOLDER / f"{NEWEST}-shard.txt")
+    settle, answers = FifoKind.settle, list[bool]()
+    monkeypatch.setattr(FifoKind, "settle", lambda *values: answers.append(settle(*values)) or True)
+    assert replay(GROUPS["shard"], log) == expected
+    assert False in answers

@@ -95,7 +95,11 @@ class EffectBuffer:
         if consumer.queue_uid in self.witness.followed:
             self.witness.assigned(consumer, run, first_id)
         origin, number = key = consumer.key
-        if origin != self.local_node and origin not in self.relayed:
+        if origin == self.local_node:
+            effects = self.items
+        elif origin in self.relayed:
+            effects = self.others.setdefault(origin, [])
+        else:
             return
         piece = _new(Slice, (*run[:RETURNS], first_id, run[RETURNS] > 0, attempts))
         if key in self.deliveries:
@@ -103,9 +107,9 @@ class EffectBuffer:
             return
         slices = self.deliveries[key] = [piece]
         is_ending = consumer.timeout_ms > 0 and is_near_timeout(consumer, self.now)
-        self.add(origin, _new(Deliver, (number, slices, consumer is self.late and not is_ending, is_ordered)))
+        effects.append(_new(Deliver, (number, slices, consumer is self.late and not is_ending, is_ordered)))
         if is_ending and consumer.read_ahead:
-            self.add(origin, Recall(number, needs_reply=True))
+            effects.append(Recall(number, needs_reply=True))
 
     def rewound(self, key: ConsumerKey) -> None:
         self.deliveries.pop(key, None)

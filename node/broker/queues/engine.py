@@ -180,7 +180,8 @@ class Engine:
                 runs = [run for pair in pairs(ranges) for run in consumer.release(*pair)]
         if runs:
             queue.unacked_count -= before - consumer.unacked
-            queue.kind.on_released(runs)
+            if queue.kind.HAS_BUSY_KEYS:
+                queue.kind.on_released(runs)
             queue.consumers.dirty[consumer.key] = None
             if queue.consumers.reading_ahead:
                 queue.consumers.update_reading_ahead(consumer)

@@ -37,6 +37,8 @@ class Kind(Generic[Q, E]):
 
     HAS_COMPETING_CONSUMERS: ClassVar[bool] = True
     """A message that one consumer holds is kept from the others."""
+    HAS_BUSY_KEYS: ClassVar[bool] = False
+    """Such a message also keeps later ones waiting. Only then does `on_released` have work."""
 
     history: History | None = None
     parked: Sequence[ParkedRuns] = ()
@@ -115,7 +117,8 @@ class Kind(Generic[Q, E]):
 
     # --- acks and returns: the caller follows up ---
 
-    def settle(self, queue: Q, engine: E, consumer: Consumer, ranges: Ranges) -> None:
+    def settle(self, queue: Q, engine: E, consumer: Consumer, ranges: Ranges) -> bool:
+        """Returns whether a follow-up may have work. It has none if the consumers keep up and nothing is timed."""
         raise NotImplementedError
 
     def discard(self, queue: Q, engine: E, consumer: Consumer, ranges: Ranges) -> None:

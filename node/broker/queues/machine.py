@@ -15,7 +15,6 @@ from collections.abc import Set as AbstractSet
 from functools import partial
 from typing import NamedTuple, TypeVar
 
-from cluster.replication.hollow import MARK
 from cluster.replication.state_machine import Meta, Relayed, Row
 from node.broker.effects import QueueEffect, QueueFlow, QueueState, Rejection
 from node.broker.queues.books_summary import BooksSummary, bytes_of, losses_of, summarize_books
@@ -26,8 +25,7 @@ from node.broker.queues.browse import (
     browse,
     first_waiting,
 )
-from node.broker.queues.commands import CommandKind, MalformedCommand, Marks, framing, hollow
-from node.broker.queues.commands.publishing import are_valid
+from node.broker.queues.commands import CommandKind, MalformedCommand, Marks, framing
 from node.broker.queues.commands.special_ids import AUDIT_STREAMS
 from node.broker.queues.consumer_summary import ConsumerSummary, summarize
 from node.broker.queues.effect_buffer import EffectBuffer
@@ -51,13 +49,12 @@ from node.broker.queues.streams.kind import stream_of
 from node.broker.queues.streams.overtaking import reference_count
 from node.broker.queues.streams.stream import Stream
 from node.broker.queues.streams.summary import AttachedReader, attached_readers
+from node.broker.queues.validation import are_valid
 from node.broker.queues.witness import Sightings
 from node.broker.version import NEWEST
 
 UNSAVED_RUNS_MAX = 65_536
 """Runs that move without a command each keep their old blocks in memory until a checkpoint. So many make one due."""
-
-_RECORD_FINDERS = {kind: finder for part in PARTS for kind, finder in part.RECORD_FINDERS.items()}
 
 S = TypeVar("S")
 
@@ -129,9 +126,7 @@ class QueueMachine:
 
     # --- entries ---
 
-    def understands(self, data: bytes, offset: int) -> bool:
-        """Whether `data[offset:]` may be appended to a log; see `are_valid`. Or whether a hollow entry is readable."""
-        return hollow.is_valid(data) if data[:3] == MARK else are_valid(data, offset, _RECORD_FINDERS)
+    understands = staticmethod(are_valid)
 
     def apply(self, meta: Meta, data: bytes, offset: int) -> list[QueueEffect]:
         """Run the commands in `data[offset:]`. Returns the effects for the local node, in order.

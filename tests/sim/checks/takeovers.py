@@ -26,10 +26,10 @@ class Takeovers:
         uid = 0  # of the queue that is being served
 
         def serving(original: Callable[..., Any]) -> Callable[..., Any]:
-            def serve(queue: Queue, *rest: Any, **flags: bool) -> Any:
+            def serve(*values: Any, **flags: bool) -> Any:
                 nonlocal uid
-                uid = queue.uid
-                return original(queue, *rest, **flags)
+                uid = next(each for each in values if isinstance(each, Queue)).uid
+                return original(*values, **flags)
 
             return serve
 
@@ -48,7 +48,8 @@ class Takeovers:
             return original_hold_all(consumer, runs)
 
         with (
-            patch.multiple(fifo, assign=serving(fifo.assign), hand_over=serving(fifo.hand_over)),
+            patch.object(fifo, "assign", serving(fifo.assign)),
+            patch.object(fifo.FifoKind, "try_hand_over", serving(fifo.FifoKind.try_hand_over)),
             patch.object(feeding, "assign", serving(feeding.assign)),
             patch.object(Queue, "take", serving(Queue.take)),
             patch.multiple(Consumer, hold=hold, hold_all=hold_all),

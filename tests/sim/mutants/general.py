@@ -29,7 +29,7 @@ from cluster.replication.transient_group import TransientProxy
 from cluster.types import Configuration, EntryKind, SnapshotMeta
 from node.broker.errors import UnknownCommand
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.queues.commands import framing, publishing
+from node.broker.queues.commands import framing
 from node.broker.queues.fifo import kind as fifo
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import consumer
@@ -344,8 +344,7 @@ def unknown_commands_are_passed_over(patch: Patch) -> None:
         except UnknownCommand:
             return []
 
-    for module in (framing, publishing):
-        patch.setattr(module, "frames", frames)
+    patch.setattr(framing, "frames", frames)
 
 
 def returned_messages_go_to_the_end(patch: Patch) -> None:

@@ -1,7 +1,7 @@
 """The parts with clients of AMQP 1.0 and STOMP. They use `Queues`, the run's routes, and its queues of dead letters."""
 
-from collections.abc import Callable
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any
 from unittest.mock import patch
 
@@ -20,10 +20,13 @@ SERVICE_MS_MAX = 30_000
 class Amqp10(Part):
     since = Behaviour.RELEASE_0_5
 
-    def patches(self) -> AbstractContextManager[object]:
-        return patch.multiple(
-            fifo, assign=_within_windows(fifo.assign), hand_over=_within_windows(fifo.hand_over)
-        )
+    @contextmanager
+    def patches(self) -> Iterator[None]:
+        with (
+            patch.object(fifo, "assign", _within_windows(fifo.assign)),
+            patch.object(fifo.FifoKind, "try_hand_over", _within_windows(fifo.FifoKind.try_hand_over)),
+        ):
+            yield
 
     def cast(self) -> list[Actor]:
         run = self.run
@@ -70,12 +73,13 @@ class Stomp(Part):
 def _within_windows(assign: Callable[..., Any]) -> Callable[..., Any]:
     """Link credit shrinks a window below what its consumer holds. So only the moment of an assignment tells."""
 
-    def checked(queue: Queue, *rest: Any, **flags: bool) -> Any:
+    def checked(*values: Any, **flags: bool) -> Any:
+        queue = next(each for each in values if isinstance(each, Queue))
         bounds = [
             (each, max(each.unacked, each.window + each.read_ahead))
             for each in queue.consumers.by_key.values()
         ]
-        result = assign(queue, *rest, **flags)
+        result = assign(*values, **flags)
         for each, bound in bounds:
             require(each.unacked <= bound, "prefetch", f"{each.key} holds {each.unacked} of {bound}")
         return result

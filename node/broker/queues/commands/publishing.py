@@ -1,14 +1,13 @@
 """The enqueue commands, and how to find the messages in a log entry."""
 
 import struct
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import repeat
 from typing import Final, NamedTuple
 
 from cluster.replication.hollow import MARK
-from node.broker.errors import UnknownCommand
 from node.broker.queues.commands.fields import U32, FieldReader, pack_numbers, pack_text
-from node.broker.queues.commands.framing import HEAD, U64, CommandKind, MalformedCommand, Parts, frames
+from node.broker.queues.commands.framing import HEAD, U64, CommandKind, MalformedCommand, Parts
 from node.broker.queues.commands.special_ids import IF_CONSUMED, NUMBER_END, NUMBERED
 from node.message import codec
 
@@ -227,28 +226,6 @@ def unpack_keys(packed: bytes) -> list[str]:
 # --- reading the messages of an entry ---
 
 
-def are_valid(data: bytes, offset: int, finders: Mapping[int, RecordFinder]) -> bool:
-    """Whether all commands in `data[offset:]` have a known kind, and whether their messages can be read.
-
-    `apply` ignores other malformed bodies. But it does not read messages, so damaged ones would reach a delivery.
-    """
-    try:
-        for kind, command_offset, body, end in frames(data, offset):
-            if kind in ENQUEUE_KINDS:
-                records, count = enqueue_layout(data, command_offset)
-                if not codec.are_records(data, records, count, end):
-                    return False
-            elif kind in finders and not all(
-                codec.are_records(record, 0, 1, len(record))
-                for record in finders[kind](data, body, end)
-                if record
-            ):
-                return False
-    except (UnknownCommand, MalformedCommand, struct.error):
-        return False
-    return True
-
-
 def enqueue_layout(data: bytes, command_offset: int) -> tuple[int, int]:
     """Find the messages of an enqueue command. Returns (offset of record 0, number of records).
 
@@ -301,14 +278,6 @@ def body_sizes(data: bytes, offset: int, count: int) -> list[int]:
     """
     try:
         return codec.body_sizes(data, offset, count)
-    except ValueError as error:
-        raise MalformedCommand from error
-
-
-def body_bytes(data: bytes, offset: int, count: int) -> int:
-    """Return the sum of `body_sizes`, and raise as that does."""
-    try:
-        return codec.body_bytes(data, offset, count)
     except ValueError as error:
         raise MalformedCommand from error
 

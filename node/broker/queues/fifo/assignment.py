@@ -15,7 +15,7 @@ from node.broker.queues.read_ahead import EXPIRY_MS_MIN, may_read_ahead
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, FAILURES, PRIORITY, TRAITS, Run, first_part
+from node.broker.queues.state.runs import COUNT, FAILURES, TRAITS, Run, first_part
 
 Assigned = Callable[[Consumer, Run, int, int], None]
 """Called for each assignment with: the consumer, the run, its first delivery id, and the number of failed deliveries
@@ -86,35 +86,6 @@ def assign(
         if queue.is_timed:
             queue.expire(now, is_served=False)
     return slice_count
-
-
-def hand_over(queue: Queue, run: Run, now: int, assigned: Assigned) -> bool:
-    """Give a new run to the consumer whose turn it is, if that gets all of it. Returns whether it did.
-
-    The queue must be empty, and have a consumer with credit. The result is that of `Queue.put` and `assign`.
-    """
-    rotations, count = queue.consumers.with_credit, run[COUNT]
-    rotation = rotations[max(rotations)]
-    consumer = rotation[0]
-    credit = consumer.window - consumer.unacked
-    if count > credit or (count > 1 and len(rotation) > 1):
-        return False
-    lane = queue.lane(run[TRAITS][PRIORITY]) if run[TRAITS][PRIORITY] else queue.base
-    lane.head += 1
-    lane.is_head_taken = True
-    queue.unacked_count += count
-    first_id = consumer.hold(run)
-    if consumer.timeout_ms:
-        consumer.mark(first_id, now)
-    assigned(consumer, run, first_id, 0)
-    queue.consumers.dirty[consumer.key] = None
-    if count < credit:
-        rotation.rotate(-1)
-    else:
-        rotation.popleft().has_credit = False
-        if not rotation:
-            del rotations[consumer.priority]
-    return True
 
 
 def _stretch_count(lane: Lane, rotation: deque[Consumer], now: int, *, is_read_ahead: bool) -> int:

@@ -1,6 +1,7 @@
 """The kind of most queues: the oldest message of the highest priority goes to the next consumer with credit."""
 
 from itertools import chain
+from typing import Final
 
 from cluster.replication.state_machine import Meta
 from node.broker.effects import GetResult, QueueFlow
@@ -8,7 +9,7 @@ from node.broker.queues import read_ahead
 from node.broker.queues.commands.consuming import ALL_IDS, UNSENT, pairs
 from node.broker.queues.engine import Engine
 from node.broker.queues.fifo import basic_get
-from node.broker.queues.fifo.assignment import assign, hand_over
+from node.broker.queues.fifo.assignment import assign
 from node.broker.queues.handlers import admission
 from node.broker.queues.kind import Ranges
 from node.broker.queues.replay import feeding
@@ -17,21 +18,43 @@ from node.broker.queues.state.books import Exit
 from node.broker.queues.state.consumer import Consumer, ConsumerKey, read_ahead_count
 from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import Run
+from node.broker.queues.state.runs import COUNT, PRIORITY, TRAITS, Run
 from node.broker.version import Behaviour
+
+_ACKED: Final = Exit.ACKED  # enum attribute access is slow
+_AUTO_ACKED: Final = Exit.AUTO_ACKED
 
 
 class FifoKind(ReplayableKind):
     admit = staticmethod(admission.admit)
 
     def try_hand_over(self, queue: Queue, engine: Engine, run: Run) -> bool:
-        consumers = queue.consumers
-        if queue.ready_count or self.replay.remaining or not consumers.with_credit or engine.slices_left <= 0:
+        """The consumer whose turn it is must get all of the run. The result is that of `Queue.put` and `assign`."""
+        consumers, rotations, count = queue.consumers, queue.consumers.with_credit, run[COUNT]
+        if queue.ready_count or self.replay.remaining or not rotations or engine.slices_left <= 0:
             return False
         if consumers.reading_ahead or consumers.pending_gets or queue.gone:  # work for a follow-up
             return False
-        if not hand_over(queue, run, engine.now, engine.effects.deliver):
+        rotation = rotations[max(rotations)]
+        consumer = rotation[0]
+        credit = consumer.window - consumer.unacked
+        if count > credit or (count > 1 and len(rotation) > 1):
             return False
+        lane = queue.lane(run[TRAITS][PRIORITY]) if run[TRAITS][PRIORITY] else queue.base
+        lane.head += 1
+        lane.is_head_taken = True
+        queue.unacked_count += count
+        first_id = consumer.hold(run)
+        if consumer.timeout_ms:
+            consumer.mark(first_id, engine.now)
+        engine.effects.deliver(consumer, run, first_id, 0)
+        consumers.dirty[consumer.key] = None
+        if count < credit:
+            rotation.rotate(-1)
+        else:
+            rotation.popleft().has_credit = False
+            if not rotation:
+                del rotations[consumer.priority]
         engine.slices_left -= 1
         if queue.is_timed:
             engine.retimed[queue.uid] = None
@@ -110,18 +133,22 @@ class FifoKind(ReplayableKind):
 
     # --- acks and returns ---
 
-    def settle(self, queue: Queue, engine: Engine, consumer: Consumer, ranges: Ranges) -> None:
-        is_behind = (queue.ready_count or self.replay.remaining) and queue.settings.is_plain_fifo
-        if is_behind and read_ahead.needs_more(consumer):
+    def settle(self, queue: Queue, engine: Engine, consumer: Consumer, ranges: Ranges) -> bool:
+        has_backlog, consumers = queue.ready_count or self.replay.remaining, queue.consumers
+        if has_backlog and queue.settings.is_plain_fifo and read_ahead.needs_more(consumer):
             engine.effects.late = consumer
         held = consumer.unacked
         runs = engine.release(consumer, queue, ranges)
-        queue.book(Exit.AUTO_ACKED if consumer.no_ack else Exit.ACKED, held - consumer.unacked, runs)
+        count = held - consumer.unacked
+        queue.book(_AUTO_ACKED if consumer.no_ack else _ACKED, count, runs)
+        engine.settled[queue.uid] += count
         if runs and (queue.keeps_acked or self.kept_ms):
             self.keep(queue, runs, engine.now)
-        else:
-            engine.refcounts.release(queue, runs)
-        engine.settled[queue.uid] += held - consumer.unacked
+            return True
+        engine.refcounts.release(queue, runs)
+        return bool(
+            has_backlog or consumers.reading_ahead or consumers.pending_gets or queue.is_timed or queue.gone
+        )
 
     def discard(self, queue: Queue, engine: Engine, consumer: Consumer, ranges: Ranges) -> None:
         queue.dead_letter(engine.release(consumer, queue, ranges), DeathReason.REJECTED, engine.now)

@@ -10,9 +10,10 @@ def settle(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None
     number, ranges = decode_settle(data, body, end)
     if (key := (meta.origin, number)) in engine.consumers.by_key:
         consumer, queue = engine.consumers.by_key[key]
-        queue.kind.settle(queue, engine, consumer, ranges)
+        must_follow_up = queue.kind.settle(queue, engine, consumer, ranges)
         serve_or_remove(engine, consumer, queue)
-        engine.follow_up(queue)
+        if must_follow_up:
+            engine.follow_up(queue)
         engine.effects.late = None
 
 

@@ -1,15 +1,14 @@
 """Applies the enqueue commands. A deleted queue takes and drops messages; one that has moved away rejects them."""
 
 from cluster.replication.state_machine import Meta
+from cluster.replication.version import RELEASE_0_4, RELEASE_0_5, RELEASE_1_0
 from node.broker.effects import Overflowed, Rejection
-from node.broker.queues.commands import IF_CONSUMED, MalformedCommand, Range, merge_ranges
+from node.broker.queues.commands import IF_CONSUMED, MalformedCommand, MessageOptions, Range, merge_ranges
 from node.broker.queues.commands.framing import HEAD
 from node.broker.queues.commands.publishing import (
     ENQUEUE_BODY,
     KIND_ENQUEUE,
     UID_BYTES,
-    body_bytes,
-    body_sizes,
     decode_enqueue,
     decode_enqueue_with,
     enqueue_layout,
@@ -20,33 +19,35 @@ from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.numbered import admit_numbered
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import PLAIN
-from node.broker.version import Behaviour
+from node.message import codec
 
 
 def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:  # noqa: C901 - the hot path
     index, command_offset, live = meta.index, body - HEAD.size, engine.refcounts.recent
-    options = None
     if data[command_offset] == KIND_ENQUEUE:
         request_id, count, uids = decode_enqueue(data, body, end)
-        records = body + ENQUEUE_BODY.size + UID_BYTES * len(uids)
+        records, options = body + ENQUEUE_BODY.size + UID_BYTES * len(uids), None
     else:
-        request_id, count, uids, options = decode_enqueue_with(data, body, end)
-        if (options.bcc and engine.version < Behaviour.RELEASE_0_4) or (
-            options.columns is not None and engine.version < Behaviour.RELEASE_0_5
-        ):
-            raise MalformedCommand
+        request_id, count, uids, options = _decode_with_options(engine, data, body, end)
         records = enqueue_layout(data, command_offset)[0]
-    is_warned = request_id < UNWARNED or engine.version < Behaviour.RELEASE_1_0
+    is_warned = request_id < UNWARNED or engine.version < RELEASE_1_0
     if request_id == UNWARNED and not is_warned:
         request_id = 0
     if uids[1:]:
         uids = tuple(dict.fromkeys(uids))
-    queues, missing, counts_bytes = _find_queues(engine, uids)
-    if missing and options is not None and engine.version >= Behaviour.RELEASE_0_5:
-        uids = _without_unconsumed(engine, uids)
-        queues, missing, counts_bytes = _find_queues(engine, uids)
-    sizes = body_sizes(data, records, count) if counts_bytes else []
-    size_bytes = body_bytes(data, records, count) if queues and engine.version >= Behaviour.RELEASE_1_0 else 0
+    queues: list[Queue] = []
+    missing, counts_bytes = 0, False
+    for uid in uids:
+        if uid in engine.queues:
+            queues += (queue := engine.queues[uid],)
+            counts_bytes = counts_bytes or queue.counts_bytes
+        else:
+            missing += 1
+    try:
+        sizes = codec.body_sizes(data, records, count) if counts_bytes else []
+        size_bytes = codec.body_bytes(data, records, count) if queues and engine.version >= RELEASE_1_0 else 0
+    except ValueError as error:  # the data ends before the records do
+        raise MalformedCommand from error
     rejected: list[Range] = []
     for queue in queues:
         engine.enqueued += count
@@ -75,33 +76,40 @@ def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
         engine.effects.items += effects
         missing -= taken
     if missing and not engine.departed.isdisjoint(uids):
-        if options is not None and options.source_uid:  # a dead letter that is merely rejected may be dropped
-            engine.effects.reply(meta, request_id, Rejection.MOVED)
-            return
-        rejected.append((0, count - 1))
-    if rejected or meta.origin in engine.effects.unreported_overflows:
+        _reject_moved(engine, meta, request_id, count, options)
+    elif rejected or meta.origin in engine.effects.unreported_overflows:
         engine.effects.reply_overflowed(meta, request_id, Overflowed(tuple(merge_ranges(rejected))))
     elif request_id:
         engine.effects.reply(meta, request_id, missing)
 
 
 def trace(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:
-    if engine.version >= Behaviour.RELEASE_1_0:
+    if engine.version >= RELEASE_1_0:
         engine.witness.marked = (end, decode_trace(data, body, end))
 
 
-def _find_queues(engine: Engine, uids: tuple[int, ...]) -> tuple[list[Queue], int, bool]:
-    """The queues of a command, how many are missing, and whether one needs the size of each body."""
-    queues: list[Queue] = []
-    missing, counts_bytes = 0, False
-    for uid in uids:
-        if uid in engine.queues:
-            queue = engine.queues[uid]
-            queues.append(queue)
-            counts_bytes = counts_bytes or queue.counts_bytes
-        else:
-            missing += 1
-    return queues, missing, counts_bytes
+def _decode_with_options(
+    engine: Engine, data: bytes, body: int, end: int
+) -> tuple[int, int, tuple[int, ...], MessageOptions]:
+    """Like `decode_enqueue_with`, by the rules of the group's version."""
+    request_id, count, uids, options = decode_enqueue_with(data, body, end)
+    if (options.bcc and engine.version < RELEASE_0_4) or (
+        options.columns is not None and engine.version < RELEASE_0_5
+    ):
+        raise MalformedCommand
+    if engine.version >= RELEASE_0_5 and not all(map(engine.queues.__contains__, uids)):
+        uids = _without_unconsumed(engine, uids)
+    return request_id, count, uids, options
+
+
+def _reject_moved(
+    engine: Engine, meta: Meta, request_id: int, count: int, options: MessageOptions | None
+) -> None:
+    """One of the queues has moved away, so all messages of the command count as rejected."""
+    if options is not None and options.source_uid:  # a dead letter that is merely rejected may be dropped
+        engine.effects.reply(meta, request_id, Rejection.MOVED)
+    else:
+        engine.effects.reply_overflowed(meta, request_id, Overflowed(((0, count - 1),)))
 
 
 def _without_unconsumed(engine: Engine, uids: tuple[int, ...]) -> tuple[int, ...]:

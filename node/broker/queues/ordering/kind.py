@@ -5,7 +5,7 @@ from node.broker.effects import Pending
 from node.broker.queues.engine import Engine
 from node.broker.queues.fifo import basic_get
 from node.broker.queues.fifo.kind import FifoKind
-from node.broker.queues.kind import Blocks
+from node.broker.queues.kind import Blocks, Ranges
 from node.broker.queues.ordering import dispatch, rows
 from node.broker.queues.ordering.key_order import KeyOrder
 from node.broker.queues.replay.replay import Replay
@@ -16,6 +16,8 @@ from node.broker.version import Behaviour
 
 
 class KeyedKind(FifoKind):
+    HAS_BUSY_KEYS = True
+
     def __init__(self, before: FifoKind | None = None, *, is_rekeying: bool = False) -> None:
         super().__init__(before)
         self.order = KeyOrder()
@@ -61,6 +63,10 @@ class KeyedKind(FifoKind):
         return True
 
     # --- busy keys ---
+
+    def settle(self, queue: Queue, engine: Engine, consumer: Consumer, ranges: Ranges) -> bool:
+        super().settle(queue, engine, consumer, ranges)
+        return True
 
     def on_released(self, runs: list[Run]) -> None:
         self.order.unlock(runs)

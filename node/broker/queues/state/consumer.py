@@ -105,11 +105,17 @@ class Consumer:
         else:
             numbers = [number for number in chunks if low <= number <= high]
         for number in numbers:
-            if number in chunks and (part := _cut(chunks[number], first, last)):
+            if number not in chunks:
+                continue
+            held = chunks[number]
+            if first <= held[0][0] and held[-1][0] + held[-1][1][COUNT] <= last + 1:  # a client that keeps up
+                released += map(_run_of, held)
+                del chunks[number], held[:]
+            elif part := _cut(held, first, last):
                 released += part
-                self.dirty_chunks[number] = None
-                if not chunks[number]:
-                    del chunks[number]
+            else:
+                continue
+            self.dirty_chunks[number] = None
         for run in released:
             self.unacked -= run[COUNT]
         return released
@@ -155,10 +161,6 @@ def read_ahead_count(consumers: Iterable[Consumer]) -> int:
 
 def _cut(held: list[Held], first: int, last: int) -> list[Run]:
     """Remove the ids `first..last` from a chunk, and return their runs. Runs that are only partly in it are cut."""
-    if first <= held[0][0] and held[-1][0] + held[-1][1][COUNT] <= last + 1:  # a client that keeps up
-        runs = list(map(_run_of, held))
-        held.clear()
-        return runs
     start = bisect_left(held, (first, _NO_RUN))
     if start and held[start - 1][0] + held[start - 1][1][COUNT] > first:
         start -= 1

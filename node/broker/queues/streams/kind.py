@@ -98,11 +98,12 @@ class StreamKind(Kind[Queue, Engine]):
 
     # --- acks and returns: each only releases the reader's own references ---
 
-    def settle(self, queue: Queue, engine: Engine, consumer: Consumer, ranges: Ranges) -> None:
+    def settle(self, queue: Queue, engine: Engine, consumer: Consumer, ranges: Ranges) -> bool:
         if consumer.next_id <= self.history.end and needs_more(consumer):
             engine.effects.late = consumer
         engine.refcounts.release(queue, engine.release(consumer, queue, ranges))
         readers.store_progress(self.stream, consumer, engine.now)
+        return True
 
     def discard(self, queue: Queue, engine: Engine, consumer: Consumer, ranges: Ranges) -> None:
         queue.gone += engine.release(consumer, queue, ranges)
