@@ -6,6 +6,7 @@ It does no IO, and knows no queue. A protocol adds the steps of its handshake, i
 """
 
 from abc import ABC, abstractmethod
+from collections.abc import Sized
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Any, ClassVar, Final, NamedTuple
@@ -97,8 +98,8 @@ class ProtocolConnection(ABC):
     """
 
     __slots__ = (
-        "_buffer", "_chunks", "_deadline_ms", "_discards_input", "_error", "_heartbeats", "client_closes_first",
-        "now_ms", "reading_paused", "state",
+        "_buffer", "_chunks", "_deadline_ms", "_discards_input", "_error", "_gathered", "_heartbeats",
+        "client_closes_first", "now_ms", "reading_paused", "state",
     )  # fmt: skip
 
     heartbeat_frame: ClassVar = b""
@@ -113,6 +114,7 @@ class ProtocolConnection(ABC):
         self._heartbeats = Heartbeats()
         self._buffer = ReceiveBuffer()
         self._chunks: list[bytes] = []  # the output; always the same list, so that channels can share it
+        self._gathered: Sized = ()  # answers that wait for `_write_gathered`; the subclass sets it once
         self._error: AmqpError | None = None  # for `finish`
 
     # What the subclass of a protocol does
@@ -131,6 +133,9 @@ class ProtocolConnection(ABC):
     @abstractmethod
     def _say_farewell(self, error: AmqpError | None) -> int:
         """Write the last frames, in the words of the present state. Returns how long the socket stays open."""
+
+    def _write_gathered(self) -> None:  # noqa: B027 - not every protocol gathers answers
+        """Write what `_gathered` holds, and empty it. Many answers of a turn may share a frame."""
 
     def _release(self) -> None:  # noqa: B027 - not every protocol holds something
         """Let go of channels and the like, because nothing more is sent. It may be called again."""
@@ -200,10 +205,12 @@ class ProtocolConnection(ABC):
     @property
     def has_output(self) -> bool:
         """Whether there is anything to send, or the socket is to be closed."""
-        return bool(self._chunks) or self.state is CLOSED
+        return bool(self._chunks or self._gathered) or self.state is CLOSED
 
     def data_to_send(self) -> list[bytes]:
         """All output since the last call, in order."""
+        if self._gathered:
+            self._write_gathered()
         chunks = self._chunks[:]
         if chunks:
             del self._chunks[:]

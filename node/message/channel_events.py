@@ -8,7 +8,7 @@ A close or a protocol error of the client is an event too, so that the session f
 
 from dataclasses import dataclass
 from enum import Enum
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from node.errors import AmqpError
 from node.message.published_run import PublishedRun
@@ -46,8 +46,7 @@ Deliveries = list[tuple[int, int, int]]
 """The id of a holder, and a first and a last delivery id, both included."""
 
 
-@dataclass(slots=True)
-class Publish:
+class Publish(NamedTuple):
     """A burst: messages that were published on one channel, one after the other, and read together.
 
     `first_seq` is the confirm number of the first. The others follow without gaps. 0: the client wants no confirms.
@@ -59,8 +58,7 @@ class Publish:
     details: Any = None  # only its protocol knows what they are
 
 
-@dataclass(slots=True)
-class Settle:
+class Settle(NamedTuple):
     """The client has settled at least one delivery. They are in the order in which it got them."""
 
     channel: ChannelHandle

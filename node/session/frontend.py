@@ -10,7 +10,7 @@ turn depends on its runs and effects, and not on the number of connections.
 from collections import Counter
 from collections.abc import Callable, Container, Iterable, Mapping
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from cluster.types import METADATA_GROUP, transient_group_of
 from node.broker.effects import (
@@ -61,6 +61,8 @@ from node.session.topology.metadata_sync import MetadataSync
 
 CUT_OFF = "the node is cut off from its cluster; connect to another node"
 GROUP_RESET = "the node lost its place in the cluster; connect again"
+
+_new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
 
 class Frontend:
@@ -528,7 +530,7 @@ class Frontend:
                 continue
             session = self._sessions[conn]
             if chunks:
-                outputs.append(Write(conn, chunks))
+                outputs.append(_new(Write, (conn, chunks)))
                 if not session.writable:
                     session.sent_unread(chunks)
             is_over = core.state is CLOSED or (session.has_hung_up and not session.has_input)

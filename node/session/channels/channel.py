@@ -262,12 +262,14 @@ class ClientChannel(Sequencer[ChannelEvent]):
         return self.reply_consumer.address if self.reply_consumer is not None else ""
 
     def confirm(self, ranges: list[tuple[int, int]], *, ok: bool = True) -> None:
-        count = sum([last - first + 1 for first, last in ranges])
+        session, count = self.session, 0
+        for first, last in ranges:
+            count += last - first + 1
         self.traffic.confirm += count
-        self.session.traffic.confirm += count
+        session.traffic.confirm += count
         if not self.is_silenced:
             self.wire.confirm(ranges, ok=ok)
-            self.session.touch()
+            session.context.dirty[session.conn] = session
 
     def return_unroutable(self, count: int, packed: bytes) -> None:
         """In a transaction, the messages wait for its commit."""

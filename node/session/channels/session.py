@@ -56,7 +56,7 @@ class SessionWithChannels(ClientSession, Generic[Channel]):
 
     def receive(self, data: bytes) -> None:
         self.received_bytes += len(data)
-        received = self.core.receive_data(data, self.node.now_ms())
+        received = self.core.receive_data(data, self.node.clock.now_ms)
         partial_bytes = self.core.partial_bytes
         if partial_bytes != self.partial_bytes and not self.ended:
             self.context.input_budget.reserve(self, partial_bytes)

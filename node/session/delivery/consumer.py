@@ -297,10 +297,10 @@ class ClientConsumer:
         node = self._consumers.node
         if is_late and self.window:  # without a prefetch, nothing is read ahead: all is sent at once
             self._set_depth(
-                self._ack_rate.target_depth(self._settled_count, node.now_ms(), node.round_ms(self.group))
+                self._ack_rate.target_depth(self._settled_count, node.clock.now_ms, node.round_ms(self.group))
             )
         else:  # the client may have been idle, so this time says nothing about its rate
-            self._ack_rate.begin(self._settled_count, node.now_ms())
+            self._ack_rate.start = (self._settled_count, node.clock.now_ms)
         if buffer.count:
             self._consumers.waiting[self] = None
 

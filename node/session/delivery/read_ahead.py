@@ -34,31 +34,31 @@ _new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
 
 class AckRate:
-    """Measures how fast a client settles messages."""
+    """Measures how fast a client settles messages.
 
-    __slots__ = ("_count", "_passed_ms", "_settled", "_since_ms")
+    Attributes:
+        start: of the next measurement: how many messages the client had settled, and when.
+    """
+
+    __slots__ = ("_passed_ms", "_settled", "start")
 
     def __init__(self, now_ms: int) -> None:
         self._settled = self._passed_ms = 0  # exponentially decaying sums
-        self.begin(0, now_ms)
-
-    def begin(self, count: int, now_ms: int) -> None:
-        """Begin the next measurement. The client has settled `count` messages so far."""
-        self._count, self._since_ms = count, now_ms
+        self.start = (0, now_ms)
 
     def target_depth(self, count: int, now_ms: int, round_ms: int) -> int:
-        """Measure the ack rate since the last call. Returns how many messages to read ahead.
+        """Measure the ack rate since `start`. Returns how many messages to read ahead.
 
         Args:
             count: the client has settled so many messages so far.
             round_ms: how long the group of the queue needs to apply a command of this node.
         """
-        settled = count - self._count
+        (before, since_ms), self.start = self.start, (count, now_ms)
+        settled = count - before
         # One long pause must not hide for long that the client is fast again.
-        passed_ms = min(now_ms - self._since_ms, AGE_MS_MAX * max(settled, 1))
+        passed_ms = min(now_ms - since_ms, AGE_MS_MAX * max(settled, 1))
         self._settled += settled - self._settled // AVERAGED_COUNT
         self._passed_ms += passed_ms - self._passed_ms // AVERAGED_COUNT
-        self.begin(count, now_ms)
         if self._passed_ms > self._settled * SLOW_MS:
             return 0
         ahead_ms = min(max(ROUNDS * round_ms, READ_AHEAD_MS_MIN), READ_AHEAD_MS_MAX)

@@ -25,6 +25,8 @@ OVERLAPS_MIN: Final = 2
 COPIES_MAX: Final = 8
 COPIED_BYTES_MAX: Final = 4096
 """A plan with more queues, or whose first messages are larger, is not sorted by queue: a group stores them once."""
+JOINED_PIECE_BYTES_MAX: Final = 4096
+"""Smaller pieces of a bundle are joined: the copy costs less than the loops over them on their way into the log."""
 
 Opened = tuple[tuple[Bundle, ...], Receipt]
 """The bundles that the messages of a plan join, and the receipt that confirms them."""
@@ -68,7 +70,8 @@ class Bundler:
         The plan leads to at least one queue. The arguments are the fields of a `Part`.
         """
         self.size_bytes += size_bytes
-        if not self.bundles and header_options is None and self._try_bypass(plan, count, packed):
+        is_local = plan.groups == self._publisher.session.context.local_transient
+        if is_local and not self.bundles and header_options is None and self._try_bypass(plan, count, packed):
             self._confirm_unstored(count, size_bytes)
             return
         packed_bytes, opened = len(packed), self.bundles.get(plan)
@@ -111,17 +114,40 @@ class Bundler:
         self._confirm_unstored(count, size_bytes)
 
     def submit(self) -> None:
-        if self._by_queue:
-            self._submit_by_queue()
-            return
-        for receipt in self._receipts:
-            receipt.submit()
+        """Complete the open bundles. Submit them to their groups, or pass them to the open transaction."""
+        session, transaction = self._publisher.session, self._publisher.transaction
+        sampled_below, notes = session.context.tracer.sampled_below, session.context.publish_notes
+        for receipt in self._receipts_by_group() if self._by_queue else self._receipts:
+            bundles: list[Bundle] = []
+            for bundle in receipt.bundles:
+                if bundle.count > 1 and bundle.packed_bytes < JOINED_PIECE_BYTES_MAX * len(bundle.packed):
+                    bundle.packed = [b"".join(bundle.packed)]
+                columns = codec.option_columns(
+                    bundle.packed, bundle.plan.priority_max, session.default_priority, sampled_below
+                )
+                if (columns and columns[2]) or session.vhost in notes.rules:
+                    bundle.marks = notes.choose(session, bundle.packed, bundle.plan)
+                if bundle.header_options:
+                    receipt.only = 0
+                if columns or bundle.header_options:
+                    bundles += bundle.divide(session.node, *columns[:2] if columns else ((), ()))
+                else:
+                    bundles += (bundle,)
+            receipt.bundles = []
+            if transaction is None:
+                receipt.submit(bundles)
+            else:
+                session.release(receipt.size_bytes)
+                transaction.keep(bundles, receipt.size_bytes)
 
     def _try_bypass(self, plan: RoutePlan, count: int, packed: bytes) -> bool:
-        """Write messages straight to their consumer, if their queue would do nothing else. Returns whether it did."""
+        """Write messages straight to their consumer, if their local transient queue would do nothing else.
+
+        Returns whether it did.
+        """
         publisher = self._publisher
         context = publisher.session.context
-        if plan.groups != context.local_transient or publisher.transaction is not None:
+        if publisher.transaction is not None:
             return False
         if publisher.session.vhost in context.firehose.vhosts:  # it sees only the deliveries of queues
             return False
@@ -144,26 +170,43 @@ class Bundler:
         self._publisher.session.release(size_bytes)
 
     def _open(self, plan: RoutePlan, count: int, packed_bytes: int) -> Opened:
-        """Find room for messages of a plan that has no bundle, or a full one."""
+        """Find room for messages of a plan that has no bundle, or a full one.
+
+        All that go to the same groups share a receipt, except where a reply counts the messages of a bundle.
+        """
+        bundles = self._make_room(plan, count, packed_bytes) if self.bundles else ()
+        if plan.may_refuse and self.next_seq:
+            receipt: Receipt = RefusableReceipt(self._publisher, plan)
+            self._receipts += (receipt,)
+        elif plan.groups in self._receipt_by_groups:
+            receipt = self._receipt_by_groups[plan.groups]
+        else:
+            receipt = self._receipt_by_groups[plan.groups] = Receipt(self._publisher, plan)
+            self._receipts += (receipt,)
+        if not bundles:
+            bundles = (Bundle(plan),)
+            receipt.bundles += bundles
+        return bundles, receipt
+
+    def _make_room(self, plan: RoutePlan, count: int, packed_bytes: int) -> tuple[Bundle, ...]:
+        """Submit the open bundles if they must leave first. Returns those of the plan's queues, if it is sorted so."""
         if self._by_queue:
             if not self._may_copy(plan, count, packed_bytes):
                 self._restart()
-        elif self.bundles and plan not in self.bundles and self._overlaps_open(plan):
+        elif plan not in self.bundles and self._overlaps_open(plan):
             self._overlaps += 1
             self._restart()
         if (
-            self._overlaps >= OVERLAPS_MIN
-            and (self._by_queue or not self.bundles)
-            and self._may_copy(plan, count, packed_bytes)
+            self._overlaps < OVERLAPS_MIN
+            or (self.bundles and not self._by_queue)
+            or not self._may_copy(plan, count, packed_bytes)
         ):
+            return ()
+        bundles = self._queue_bundles(plan)
+        if not _have_room(bundles, packed_bytes):
+            self._restart()
             bundles = self._queue_bundles(plan)
-            if not _have_room(bundles, packed_bytes):
-                self._restart()
-                bundles = self._queue_bundles(plan)
-            return bundles, self._receipt(plan)
-        bundle, receipt = Bundle(plan), self._receipt(plan)
-        receipt.bundles.append(bundle)
-        return (bundle,), receipt
+        return bundles
 
     def _may_copy(self, plan: RoutePlan, count: int, packed_bytes: int) -> bool:
         """A refusal names positions in a bundle, and only the plan has the options. Inboxes have no record."""
@@ -182,17 +225,6 @@ class Bundler:
                 by_queue[record.uid] = Bundle(RoutePlan(((record.group, (record.uid,)),), (record,)))
         return tuple([by_queue[record.uid] for record in plan.records])
 
-    def _receipt(self, plan: RoutePlan) -> Receipt:
-        """The receipt of all that go to the same groups; a new one where a reply counts the messages of a bundle."""
-        if plan.may_refuse and self.next_seq:
-            receipt: Receipt = RefusableReceipt(self._publisher, plan)
-        elif plan.groups in self._receipt_by_groups:
-            return self._receipt_by_groups[plan.groups]
-        else:
-            receipt = self._receipt_by_groups[plan.groups] = Receipt(self._publisher, plan)
-        self._receipts.append(receipt)
-        return receipt
-
     def _overlaps_open(self, plan: RoutePlan) -> bool:
         """Whether an open bundle has a queue of this new plan. Its messages came before, so it must leave first."""
         if not self._uids:
@@ -210,7 +242,8 @@ class Bundler:
         self._receipt_by_groups.clear()
         self._uids.clear()
 
-    def _submit_by_queue(self) -> None:
+    def _receipts_by_group(self) -> list[Receipt]:
+        """For a burst that is sorted by queue. The receipts of its plans follow these."""
         by_group: dict[int, GroupReceipt] = {}
         for bundle in self._by_queue.values():
             if bundle.count:
@@ -220,8 +253,7 @@ class Bundler:
                 by_group[group].bundles.append(bundle)
         for receipt in self._receipts:
             receipt.follow(by_group)
-        for each in by_group.values():
-            each.submit()
+        return list(by_group.values())
 
 
 def _have_room(bundles: tuple[Bundle, ...], packed_bytes: int) -> bool:

@@ -52,9 +52,9 @@ def publish(
         SoftError: 403 or 404 as in `route`, or 406 for a wrong property. All messages before it were submitted.
     """
     session = publisher.session
-    plans = session.plans
+    context, plans = session.context, session.plans
     cached = plans.known(session.node.metadata.routes_version)
-    if session.vhost in session.context.firehose.vhosts:
+    if session.vhost in context.firehose.vhosts:
         cached = {}  # the compiled loop would not tell which run takes which plan
     if outcomes is not None and first_seq:
         bundler: Bundler = ReportingBundler(publisher, first_seq, outcomes)
@@ -62,7 +62,7 @@ def publish(
         bundler = Bundler(publisher, first_seq)
     else:
         bundler, runs = NumberedBundler(publisher, first_seq, numbering), numbering.addressed(runs)
-    sizes = session.context.counters.sizes
+    sizes = context.counters.sizes
     unroutable: Unroutable = {}
     done = published = 0
     try:
@@ -87,10 +87,14 @@ def publish(
         raise
     finally:
         if published:
-            _count(publisher, published, first_seq)
+            if not publisher.traffic.publish:
+                context.counters.publishers[session.protocol_label] += 1
+            publisher.traffic.publish += published
+            if first_seq:
+                session.traffic.publish_confirm += published
         bundler.submit()
-        if session.context.taps.open:
-            session.context.taps.observe_records(session.vhost, [run[1:] for run in runs[:done] if run[2]])
+        if context.taps.open:
+            context.taps.observe_records(session.vhost, [run[1:] for run in runs[:done] if run[2]])
     return done
 
 
@@ -164,13 +168,3 @@ def _note_refused(publisher: Publisher, runs: list[PublishedRun], error: SoftErr
     for args, count, packed in runs:
         session.context.publish_notes.dropped(session, exchange_of(args), count, partial(bytes, packed), text)
         text = "an earlier message has closed the channel"
-
-
-def _count(publisher: Publisher, published: int, first_seq: int) -> None:
-    traffic = publisher.traffic
-    if not traffic.publish:
-        publisher.session.context.counters.publishers[publisher.session.protocol_label] += 1
-    traffic.publish += published
-    session = publisher.session
-    if first_seq:
-        session.traffic.publish_confirm += published

@@ -1,19 +1,14 @@
 """Confirms messages to their publisher when the groups have answered."""
 
 from collections import deque
-from typing import Final
 
 from node.broker.effects import Overflowed
 from node.broker.queues.commands import Mark
 from node.broker.version import Behaviour
 from node.limits import RUN_BYTES_MAX_DEFAULT
-from node.message import codec
 from node.session.publishing.bundle import Bundle
 from node.session.publishing.publisher import Publisher
 from node.session.publishing.route_cache import RoutePlan
-
-JOINED_PIECE_BYTES_MAX: Final = 4096
-"""Smaller pieces of a bundle are joined: the copy costs less than the loops over them on their way into the log."""
 
 
 class Receipt:
@@ -26,10 +21,11 @@ class Receipt:
         ranges: first and last confirm number, ascending; empty without confirms.
         size_bytes: what the messages count for in flow control.
         bundles: not submitted yet, in the order of their first message.
+        only: as in a plan, but for all bundles.
     """
 
     __slots__ = (
-        "_awaited", "_count", "_marks", "_only", "bundles", "groups", "publisher", "ranges", "session", "size_bytes",
+        "_awaited", "_count", "_marks", "bundles", "groups", "only", "publisher", "ranges", "session", "size_bytes",
     )  # fmt: skip
 
     def __init__(self, publisher: Publisher, plan: RoutePlan) -> None:
@@ -41,46 +37,21 @@ class Receipt:
         self.bundles: list[Bundle] = []
         self._awaited = len(self.groups)
         self._count = 0  # messages that were submitted
-        self._only = plan.only  # as in a plan, but for all bundles
+        self.only = plan.only
         self._marks: list[tuple[int, Mark]] | None = None  # of the followed messages, with their positions
 
-    def submit(self) -> None:
-        """Submit the bundles to their groups, or pass them to the open transaction."""
-        session, publisher = self.session, self.publisher
-        sampled_below, notes = session.context.tracer.sampled_below, session.context.publish_notes
-        bundles: list[Bundle] = []
-        for bundle in self.bundles:
-            if bundle.count > 1 and bundle.packed_bytes < JOINED_PIECE_BYTES_MAX * len(bundle.packed):
-                bundle.packed = [b"".join(bundle.packed)]
-            columns = codec.option_columns(
-                bundle.packed, bundle.plan.priority_max, session.default_priority, sampled_below
-            )
-            if (columns and columns[2]) or session.vhost in notes.rules:
-                bundle.marks = notes.choose(session, bundle.packed, bundle.plan)
-            if bundle.header_options:
-                self._only = 0
-            if columns or bundle.header_options:
-                bundles += bundle.divide(session.node, *columns[:2] if columns else ((), ()))
-            else:
-                bundles += (bundle,)
-        self.bundles = []
-        if publisher.transaction is not None:
-            session.release(self.size_bytes)
-            publisher.transaction.keep(bundles, self.size_bytes)
-        else:
-            self._submit(bundles)
-
-    def _submit(self, bundles: list[Bundle]) -> None:
+    def submit(self, bundles: list[Bundle]) -> None:
+        """Submit its bundles, which are complete and divided, to their groups."""
         session, publisher = self.session, self.publisher
         publisher.in_flight += 1
         for bundle in bundles:
             self._count += bundle.count
             if bundle.marks:
                 self._marks = [*(self._marks or ()), *bundle.marks.items()]
-            if bundle.plan.only != self._only:
-                self._only = 0
+            if bundle.plan.only != self.only:
+                self.only = 0
         is_deferred = not self.ranges and session.context.lag_control.apply_backpressure(
-            publisher, self._only, self._count, self.size_bytes
+            publisher, self.only, self._count, self.size_bytes
         )
         submit, last = session.node.submit, bundles[-1]
         for position, group in enumerate(self.groups):
@@ -101,7 +72,7 @@ class Receipt:
     def follow(self, by_group: "dict[int, GroupReceipt]") -> None:
         """Instead of `submit`: its messages are in the bundles of these receipts, which pass their replies on."""
         self.publisher.in_flight += 1
-        self._only = 0
+        self.only = 0
         for group in self.groups:
             by_group[group].followers.append(self)
 
@@ -111,11 +82,10 @@ class Receipt:
             self._on_rejected(value)
         self._awaited -= 1
         if self._awaited == 0:
-            self.session.release(self.size_bytes)
+            context = self.session.context
+            context.pressure.release(self.session, self.size_bytes)
             if self.ranges:
-                self.session.context.lag_control.confirm_in_time(
-                    self.publisher, self._only, self._count, self._finish
-                )
+                context.lag_control.confirm_in_time(self.publisher, self.only, self._count, self._finish)
             else:
                 self._finish()
 
@@ -132,7 +102,8 @@ class Receipt:
     def _finish(self) -> None:
         if self._marks:
             self._note_answer(ok=True)
-        self._confirm()
+        if self.ranges:
+            self.publisher.confirm(self.ranges)
         self.publisher.answer_received()
 
     def _on_rejected(self, _refused: Overflowed) -> None:
@@ -154,10 +125,6 @@ class Receipt:
     def _is_taken(self, _position: int, /) -> bool:
         return True
 
-    def _confirm(self) -> None:
-        if self.ranges:
-            self.publisher.confirm(self.ranges)
-
 
 class GroupReceipt(Receipt):
     """For the bundles of one group in a burst that is sorted by queue. Its `followers` confirm their messages."""
@@ -166,7 +133,7 @@ class GroupReceipt(Receipt):
 
     def __init__(self, publisher: Publisher, plan: RoutePlan) -> None:
         super().__init__(publisher, plan)
-        self._only = 0  # it does not know whether the publisher wants confirms, which lag control asks
+        self.only = 0  # it does not know whether the publisher wants confirms, which lag control asks
         self.followers: list[Receipt] = []
 
     def answered(self, value: object) -> None:
@@ -191,16 +158,16 @@ class RefusableReceipt(Receipt):
         super().__init__(publisher, plan)
         self._refused: list[tuple[int, int]] = []
 
-    def _submit(self, bundles: list[Bundle]) -> None:
+    def submit(self, bundles: list[Bundle]) -> None:
         """If the bundle was divided, each part needs a reply, and so a receipt, of its own."""
         if len(bundles) > 1:
             numbers = [number for first, last in self.ranges for number in range(first, last + 1)]
             for bundle in bundles:
                 receipt = self if bundle is bundles[-1] else type(self)(self.publisher, bundle.plan)
                 receipt.ranges = [(numbers[at], numbers[at]) for at in bundle.positions]
-                Receipt._submit(receipt, [bundle])
+                Receipt.submit(receipt, [bundle])
         else:
-            super()._submit(bundles)
+            super().submit(bundles)
 
     def _on_rejected(self, refused: Overflowed) -> None:
         self._refused += refused.ranges
@@ -208,12 +175,11 @@ class RefusableReceipt(Receipt):
     def _is_taken(self, position: int, /) -> bool:
         return not any(first <= position <= last for first, last in self._refused)
 
-    def _confirm(self) -> None:
-        acked, refused = _split_confirms(self.ranges, sorted(self._refused))
+    def _finish(self) -> None:
+        self.ranges, refused = _split_confirms(self.ranges, sorted(self._refused))
         if refused:
             self.publisher.confirm(refused, ok=False)
-        if acked:
-            self.publisher.confirm(acked)
+        super()._finish()
 
 
 def _split_confirms(

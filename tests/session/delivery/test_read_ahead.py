@@ -292,7 +292,7 @@ def test_no_message_expires_because_another_consumer_is_cancelled(monkeypatch: p
     original = broker.machines[shard].apply
 
     def apply_slowly(*arguments: Any) -> Any:
-        broker._now_ms += 1
+        broker.clock.now_ms = broker._now_ms = broker._now_ms + 1
         return original(*arguments)
 
     monkeypatch.setattr(broker.machines[shard], "apply", apply_slowly)

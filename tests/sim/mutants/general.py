@@ -390,11 +390,11 @@ def confirm_comes_before_commit(patch: Patch) -> None:
     """A publish is confirmed when it was handed to the stream."""
     original = Receipt.submit
 
-    def submit(receipt: Any) -> None:
+    def submit(receipt: Any, bundles: Any) -> None:
         if receipt.ranges:
             receipt.publisher.confirm(receipt.ranges)
         receipt.ranges = []
-        original(receipt)
+        original(receipt, bundles)
 
     patch.setattr(Receipt, "submit", submit)
 

@@ -45,6 +45,7 @@ _BODY_LENGTH: Final = slice(4, 8)
 """The body length in a record."""
 _TICKET_BYTES: Final = 2
 _OPEN: Final = ChannelState.OPEN  # enum attribute access is slow
+_new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
 
 @dataclass(slots=True)
@@ -79,11 +80,6 @@ class ChannelsShared:
 
     def write(self, data: bytes) -> None:
         self.chunks.append(data)
-
-    def write_confirms(self) -> None:
-        """They come last in the output of a turn: a basic.return goes before its confirm."""
-        self.chunks += [frames for confirms in self.confirming if (frames := confirms.frames())]
-        self.confirming.clear()
 
 
 class Channel:
@@ -217,31 +213,34 @@ class Channel:
             del self._shared.channels[self.number]
 
     def _receive_publish(self, runs: list[PublishedRun], events: list[Event]) -> None:
+        """Number a burst. Raises for the first run that is refused, after those before it."""
+        count, size_bytes, flags = totals(runs)
+        error = None
+        if size_bytes > self._shared.budget.message_size_bytes_max or flags & IMMEDIATE:
+            runs, error = self._until_refused(runs)
+            count = totals(runs)[0]
+        if runs:
+            confirms, first_seq = self.confirms, 0
+            if confirms is not None:
+                first_seq = confirms.next_seq
+                confirms.next_seq += count
+            events.append(_new(Publish, (self, runs, first_seq, None)))
+        if error is not None:
+            raise _with_method(error, states.BASIC_PUBLISH)
+
+    def _until_refused(self, runs: list[PublishedRun]) -> tuple[list[PublishedRun], AmqpError | None]:
         budget = self._shared.budget
-        size_bytes_max = budget.message_size_bytes_max
-        total, size_bytes, flags = totals(runs)
-        if size_bytes <= size_bytes_max and not flags & IMMEDIATE:
-            self._published(runs, total, events)
-            return
-        taken = total = 0
-        try:
-            for args, count, packed in runs:
+        for at, (args, count, packed) in enumerate(runs):
+            try:
                 if args[-1] & IMMEDIATE:
                     parse_publish(args)
-                if count == 1 and len(packed) > size_bytes_max:
+                if count == 1 and len(packed) > budget.message_size_bytes_max:
                     # A run of several messages has no oversized one: see Connection's run_bytes_max.
                     budget.check_size(int.from_bytes(packed[_BODY_LENGTH], "big"))
-                taken += 1
-                total += count
-        except AmqpError as error:
-            if taken:
-                self._published(runs[:taken], total, events)
-            raise _with_method(error, states.BASIC_PUBLISH) from None
-        self._published(runs, total, events)
-
-    def _published(self, runs: list[PublishedRun], total: int, events: list[Event]) -> None:
-        first_seq = self.confirms.number(total) if self.confirms is not None else 0
-        events.append(Publish(self, runs, first_seq))
+            except AmqpError as error:
+                error.drop_traceback()
+                return runs[:at], error
+        return runs, None
 
     def _receive_content(self, item: Item, events: list[Event]) -> None:
         assembly = self._assembly
@@ -259,7 +258,7 @@ class Channel:
         if complete:
             run = assembly.run()
             self._release_assembly()
-            self._published([run], 1, events)
+            self._receive_publish([run], events)
 
     def _settle(
         self, outcome: Disposition, first_tag: int, last_tag: int, multiple: bool, events: list[Event]
@@ -276,9 +275,9 @@ class Channel:
         if deliveries:
             before = events[-1] if events else None
             if type(before) is Settle and before.channel is self and before.outcome is outcome:
-                before.deliveries += deliveries
+                before.deliveries.extend(deliveries)
             else:
-                events.append(Settle(self, outcome, deliveries))
+                events.append(_new(Settle, (self, outcome, deliveries)))
         if unknown is not None:
             raise unknown_tag(unknown)
 

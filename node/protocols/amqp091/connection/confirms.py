@@ -15,6 +15,9 @@ _BASIC: Final = 60
 _ACK: Final = 80
 _NACK: Final = 120
 _REQUEUE: Final = 2
+_BY_OUTCOME: Final = ((_NACK, _REQUEUE), (_ACK, 0))
+"""The method and its bits, by `ok`. Both have the same layout: a tag, then bits. `requeue` means nothing to a
+publisher. But RabbitMQ sends true there, and clients are used to it."""
 
 
 class Confirms:
@@ -37,12 +40,6 @@ class Confirms:
             self.next_seq - 1 - self._settled - sum([last - first + 1 for first, last in self._lasts.items()])
         )
 
-    def number(self, count: int) -> int:
-        """Take numbers for `count` published messages. Returns the first of them."""
-        first_seq = self.next_seq
-        self.next_seq += count
-        return first_seq
-
     def gather(self, ranges: list[tuple[int, int]], *, ok: bool) -> bool:
         """Add pending confirms, each number once. Returns whether they are the first of this turn."""
         pending = self._pending
@@ -58,22 +55,14 @@ class Confirms:
         pending = self._pending
         if not pending:
             return b""
-        if len(pending) > 1:
-            pending.sort()
+        pending.sort()
         self._pending = []
         parts: list[bytes] = []
-        beyond = self._confirm_prefix(pending, parts)
-        if beyond < len(pending):
-            self._confirm_singly(pending[beyond:], parts)
-        return parts[0] if len(parts) == 1 else b"".join(parts)
-
-    def _confirm_prefix(self, pending: list[tuple[int, int, bool]], parts: list[bytes]) -> int:
-        """Confirm all numbers up to the first gap. Returns the index of the first range beyond it."""
-        at = 0
-        while at < len(pending) and pending[at][0] == self._settled + 1:
+        at, end = 0, len(pending)
+        while at < end and pending[at][0] == self._settled + 1:  # one frame for neighbours with one outcome
             ok = pending[at][2]
             open_count = last_open = 0
-            while at < len(pending) and pending[at][0] == self._settled + 1 and pending[at][2] is ok:
+            while at < end and pending[at][0] == self._settled + 1 and pending[at][2] is ok:
                 first, last_open, _ = pending[at]
                 open_count += last_open - first + 1
                 self._settled = last_open
@@ -81,8 +70,14 @@ class Confirms:
                     self._settled = self._lasts.pop(last_open + 1)
                     del self._firsts[self._settled]
                 at += 1
-            parts.append(self._frame(last_open, ok=ok, multiple=open_count > 1))
-        return at
+            method_id, bits = _BY_OUTCOME[ok]
+            bits |= open_count > 1  # multiple
+            parts.append(
+                _FRAME.pack(1, self.channel, _PAYLOAD_BYTES, _BASIC, method_id, last_open, bits, 0xCE)
+            )
+        if at < end:
+            self._confirm_singly(pending[at:], parts)
+        return b"".join(parts)
 
     def _confirm_singly(self, pending: list[tuple[int, int, bool]], parts: list[bytes]) -> None:
         """Confirm ranges beyond the gap, and merge each with its neighbours there.
@@ -91,15 +86,8 @@ class Confirms:
         """
         firsts, lasts, pack, channel = self._firsts, self._lasts, _FRAME.pack, self.channel
         for first, last, ok in pending:
-            method_id, bits = (_ACK, 0) if ok else (_NACK, _REQUEUE)
+            method_id, bits = _BY_OUTCOME[ok]
             for seq in range(first, last + 1):
                 parts.append(pack(1, channel, _PAYLOAD_BYTES, _BASIC, method_id, seq, bits, 0xCE))  # noqa: PERF401
             low, high = firsts.pop(first - 1, first), lasts.pop(last + 1, last)
             lasts[low], firsts[high] = high, low
-
-    def _frame(self, seq: int, *, ok: bool, multiple: bool) -> bytes:
-        # basic.ack and basic.nack have the same layout: a tag, then bits. `requeue` means nothing to a publisher. But
-        # RabbitMQ sends true there, and clients are used to it.
-        method_id = _ACK if ok else _NACK
-        bits = multiple if ok else multiple | _REQUEUE
-        return _FRAME.pack(1, self.channel, _PAYLOAD_BYTES, _BASIC, method_id, seq, bits, 0xCE)

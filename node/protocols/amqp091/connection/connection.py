@@ -54,6 +54,7 @@ from node.protocols.amqp091.wire.scan_items import ACK, BODY, ERROR, HEADER, HEA
 
 FRAME_TYPES: Final = {METHOD: 1, PUBLISH: 1, ACK: 1, HEADER: 2, BODY: 3, HEARTBEAT: 8}
 """The first octet of a frame, by the kind of item that `scan` makes of the frame."""
+_OF_CHANNELS: Final = frozenset((METHOD, PUBLISH, ACK, HEADER, BODY))
 _FRAME_HEAD_BYTES: Final = 7
 _FRAMES_SCANNED_MAX: Final = 4
 
@@ -89,7 +90,7 @@ class Connection(ProtocolConnection):
         self._options = options
         self._certified_user = certified_user
         self._shared = ChannelsShared(options.message_size_bytes_max, self._chunks)
-        self.channels = self._shared.channels
+        self.channels, self._gathered = self._shared.channels, self._shared.confirming
         # So a run of several messages never has one that is too large: only single ones need the check.
         self._run_bytes_max = min(options.run_bytes_max, options.message_size_bytes_max)
 
@@ -98,10 +99,6 @@ class Connection(ProtocolConnection):
     @property
     def due_ms(self) -> int:
         return min(super().due_ms, next(iter(self._shared.leaving.values()), NEVER_MS))
-
-    @property
-    def has_output(self) -> bool:
-        return bool(self._chunks or self._shared.confirming) or self.state is CLOSED
 
     @property
     def arrived_bytes(self) -> int:
@@ -122,10 +119,12 @@ class Connection(ProtocolConnection):
             channel.finish()
         return [*map(ChannelClosed, late), *super().tick(now_ms)]
 
-    def data_to_send(self) -> list[bytes]:
-        if self._shared.confirming:
-            self._shared.write_confirms()
-        return super().data_to_send()
+    def _write_gathered(self) -> None:
+        """Confirms come last in the output of a turn: a basic.return goes before its confirm."""
+        for confirms in self._shared.confirming:
+            if frames := confirms.frames():
+                self._chunks.append(frames)
+        self._shared.confirming.clear()
 
     # For the session
 
@@ -159,7 +158,10 @@ class Connection(ProtocolConnection):
             return self._read_header(data, events)
         items, size_bytes = scan(data[offset : frame_end(data, offset)], self.frame_max, self._run_bytes_max)
         for item in items:
-            self._receive(item, events)
+            try:
+                self._receive_own(item, events)
+            except AmqpError as error:
+                self._refuse(item, error, events)
         if size_bytes or self._discards_input:
             return offset + size_bytes
         self._buffer.keep(data[offset:], frame_end(data, offset) - offset)
@@ -181,8 +183,15 @@ class Connection(ProtocolConnection):
     def _read(self, data: bytes, events: Events) -> None:
         self._shared.now_ms = self.now_ms
         items, offset = scan(data, self.frame_max, self._run_bytes_max)
+        channels = self.channels
         for item in items:
-            self._receive(item, events)
+            try:
+                if item[1] in channels and item[0] in _OF_CHANNELS and self.state is OPEN:
+                    channels[item[1]].receive(item, events)
+                else:
+                    self._receive_own(item, events)
+            except AmqpError as error:
+                self._refuse(item, error, events)
         if offset < len(data) and not self._discards_input:
             rest = data[offset:]
             self._buffer.keep(rest, needed_bytes(rest))
@@ -193,33 +202,28 @@ class Connection(ProtocolConnection):
     def _out_of_turn(self, *ids: int) -> ChannelError:
         return ChannelError(f"unexpected method in connection state {self.step.value}", *ids)
 
-    def _receive(self, item: Item, events: Events) -> None:
-        number = item[1]
-        try:
-            if item[0] == ERROR:
-                raise AmqpError.by_reply_code[item[2]](item[3])
-            if number == 0:
-                self._receive_control(item, events)
-            elif self.state is OPEN:
-                channel = self.channels.get(number)
-                if item[0] == HEARTBEAT:
-                    raise unexpected(item)
-                if channel is not None:
-                    channel.receive(item, events)
-                else:
-                    self._open_channel(item, events)
-            elif self.state not in ENDING:
-                raise unexpected(item)
-        except AmqpError as error:
-            error.drop_traceback()
-            if number in self.channels and not isinstance(error, HardError):
-                self.channels[number].leave(error, events)
-            else:
-                self._leave(error, events)
-            if item[0] == ERROR:  # framing is lost: the client's close-ok would not be found
-                self._discard_input()
-                if self.state is CLOSING:
-                    self._enter(CLOSING, SILENT_CLOSE_MS)
+    def _receive_own(self, item: Item, events: Events) -> None:
+        """Handle an item that is for no open channel."""
+        if item[0] == ERROR:
+            raise AmqpError.by_reply_code[item[2]](item[3])
+        if item[1] == 0:
+            self._receive_control(item, events)
+        elif self.state is OPEN and item[0] != HEARTBEAT:
+            self._open_channel(item, events)
+        elif self.state not in ENDING:
+            raise unexpected(item)
+
+    def _refuse(self, item: Item, error: AmqpError, events: Events) -> None:
+        """Close the channel of an item, or the connection."""
+        error.drop_traceback()
+        if item[1] in self.channels and not isinstance(error, HardError):
+            self.channels[item[1]].leave(error, events)
+        else:
+            self._leave(error, events)
+        if item[0] == ERROR:  # framing is lost: the client's close-ok would not be found
+            self._discard_input()
+            if self.state is CLOSING:
+                self._enter(CLOSING, SILENT_CLOSE_MS)
 
     def _open_channel(self, item: Item, events: Events) -> None:
         """Handle a frame on a channel that is not open: only channel.open is valid."""
@@ -314,7 +318,7 @@ class Connection(ProtocolConnection):
                 f"Login was refused using authentication mechanism {self.mechanism}. "
                 "For details see the broker logfile."
             )
-        self._shared.write_confirms()
+        self._write_gathered()
         if error is not None:
             self._write(ConnectionClose(error.reply_code, error.reply_text, error.class_id, error.method_id))
         if self.client_closes_first:

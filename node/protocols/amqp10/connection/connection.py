@@ -7,7 +7,6 @@ from enum import Enum, auto
 from typing import Any
 
 from node.connection.lifecycle import (
-    CLOSED,
     CLOSING,
     HANDSHAKE,
     LEAVING,
@@ -82,6 +81,7 @@ class Connection(ProtocolConnection):
         self._options = options
         self._certified_user = certified_user if options.takes_certificates else None
         self._shared = Shared(self._chunks, options.message_size_bytes_max)
+        self._gathered = self._shared.outcomes
 
     @property
     def frame_max(self) -> int:
@@ -90,10 +90,6 @@ class Connection(ProtocolConnection):
     @property
     def due_ms(self) -> int:
         return min(super().due_ms, next(iter(self._shared.leaving.values()), NEVER_MS))
-
-    @property
-    def has_output(self) -> bool:
-        return bool(self._chunks or self._shared.outcomes) or self.state is CLOSED
 
     @property
     def arrived_bytes(self) -> int:
@@ -118,10 +114,8 @@ class Connection(ProtocolConnection):
         events, shared.events = shared.events, []
         return events + super().tick(now_ms)
 
-    def data_to_send(self) -> list[bytes]:
-        if self._shared.outcomes:
-            self._shared.write_outcomes()
-        return super().data_to_send()
+    def _write_gathered(self) -> None:
+        self._shared.write_outcomes()
 
     def _write(self, body: Composite) -> None:
         self._chunks.append(frames.encode_frame(0, body))

@@ -25,7 +25,7 @@ def sent_frames(confirms: Confirms) -> list[tuple[str, int, bool]]:
 
 def with_pending(count: int, *ranges: tuple[int, int, bool]) -> Confirms:
     confirms = Confirms(1)
-    confirms.number(count)
+    confirms.next_seq += count
     for first, last, ok in ranges:
         confirms.gather([(first, last)], ok=ok)
     return confirms
@@ -61,7 +61,7 @@ def test_confirms_cover_each_message_once_whatever_the_order() -> None:
         rng = random.Random(seed)
         confirms = Confirms(1)
         total = 60
-        confirms.number(total)
+        confirms.next_seq += total
         outcome = {seq: rng.random() < 0.8 for seq in range(1, total + 1)}
         order = list(outcome)
         rng.shuffle(order)
