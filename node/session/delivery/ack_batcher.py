@@ -35,10 +35,11 @@ class AckBatcher:
 
     def take(self, group: int) -> commands.Parts:
         """Remove the acks for a group, and return them as commands. There may be none."""
-        holders = self._by_group.pop(group, None)
-        if holders is None:
-            return ()
-        return tuple([part for holder, ranges in holders.items() for part in commands.settle(holder, ranges)])
+        parts: list[bytes] = []
+        if group in self._by_group:
+            for holder, ranges in self._by_group.pop(group).items():
+                parts += commands.settle(holder, ranges)
+        return tuple(parts)
 
     def groups(self) -> list[int]:
         return list(self._by_group)

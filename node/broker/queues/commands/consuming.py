@@ -6,6 +6,7 @@ from itertools import starmap
 
 from node.broker.queues.commands.fields import pack_flags
 from node.broker.queues.commands.framing import (
+    HEAD,
     U64_PAIR,
     CommandKind,
     MalformedCommand,
@@ -98,12 +99,12 @@ def close_session(request_id: int, session: int) -> Parts:
 
 def settle(consumer: int, ranges: Sequence[Range]) -> Parts:
     """Settle deliveries of a consumer. Ids that the consumer does not hold are ignored."""
-    return frame(CommandKind.SETTLE, SETTLE.pack(consumer, len(ranges)) + _pack_ranges(ranges))
+    return _with_ranges(CommandKind.SETTLE, SETTLE.pack(consumer, len(ranges)), ranges)
 
 
 def discard(consumer: int, ranges: Sequence[Range]) -> Parts:
     """Reject deliveries for good (basic.reject or basic.nack without requeue)."""
-    return frame(CommandKind.DISCARD, SETTLE.pack(consumer, len(ranges)) + _pack_ranges(ranges))
+    return _with_ranges(CommandKind.DISCARD, SETTLE.pack(consumer, len(ranges)), ranges)
 
 
 def decode_settle(data: bytes, body: int, end: int) -> tuple[int, tuple[int, ...]]:
@@ -123,7 +124,7 @@ def requeue(consumer: int, ranges: Sequence[Range], *, failed: bool) -> Parts:
 
     With `failed`, each also counts as a failed delivery, and so towards the delivery limit.
     """
-    return frame(CommandKind.REQUEUE, REQUEUE.pack(consumer, failed, len(ranges)) + _pack_ranges(ranges))
+    return _with_ranges(CommandKind.REQUEUE, REQUEUE.pack(consumer, failed, len(ranges)), ranges)
 
 
 def unsent(consumer: int, ranges: Sequence[Range]) -> Parts:
@@ -131,7 +132,7 @@ def unsent(consumer: int, ranges: Sequence[Range]) -> Parts:
 
     The consumer gets no more read-ahead, until its acks have shown again how fast it is.
     """
-    return frame(CommandKind.REQUEUE, REQUEUE.pack(consumer, UNSENT, len(ranges)) + _pack_ranges(ranges))
+    return _with_ranges(CommandKind.REQUEUE, REQUEUE.pack(consumer, UNSENT, len(ranges)), ranges)
 
 
 def rewind(consumer: int, first_id: int) -> Parts:
@@ -147,8 +148,9 @@ def decode_requeue(data: bytes, body: int, end: int) -> tuple[int, int, tuple[in
     return consumer, failed, _unpack_ranges(data, body + REQUEUE.size, end, count)
 
 
-def _pack_ranges(ranges: Sequence[Range]) -> bytes:
-    return b"".join(starmap(U64_PAIR.pack, ranges))
+def _with_ranges(kind: CommandKind, fields: bytes, ranges: Sequence[Range]) -> Parts:
+    body = b"".join((fields, *starmap(U64_PAIR.pack, ranges)))
+    return (HEAD.pack(kind, len(body)) + body,)
 
 
 def _unpack_ranges(data: bytes, offset: int, end: int, count: int) -> tuple[int, ...]:

@@ -23,6 +23,7 @@ from node.broker.version import Behaviour
 
 _ACKED: Final = Exit.ACKED  # enum attribute access is slow
 _AUTO_ACKED: Final = Exit.AUTO_ACKED
+_new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
 
 class FifoKind(ReplayableKind):
@@ -193,4 +194,4 @@ class FifoKind(ReplayableKind):
         """
         if self.replay.remaining or not queue.settings.is_plain_fifo:
             return None
-        return QueueFlow(settled, self.counts(queue)[0], bool(queue.consumers.with_credit))
+        return _new(QueueFlow, (settled, self.counts(queue)[0], bool(queue.consumers.with_credit)))
