@@ -5,6 +5,7 @@ does the same with many nodes in one process. On a message's path it stands betw
 go from the sessions to the host's command pipelines, and the effects of applied entries go back to the sessions.
 """
 
+import itertools
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from typing import TypeVar
@@ -17,7 +18,7 @@ from cluster.replication.group import Group, Handle
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.turn import Turn
 from cluster.roster import Roster, node_name_of
-from cluster.types import METADATA_GROUP, Entry, owner_of, transient_group_of
+from cluster.types import METADATA_GROUP, owner_of, transient_group_of
 from node.broker.effects import Reply, Slice
 from node.broker.metadata.audit.trail import Audited
 from node.broker.metadata.effects import QueueDeleted
@@ -100,7 +101,8 @@ class NodeCore:
         frames = FrameCodec()
         self.host = Host(options, store, machines, draw, now_ms, frames=frames, on_handle=self._follow_handle)
         self.receive, self.persisted = self.host.receive, self.host.persisted
-        self.relayed = self.host.replicas.gateways
+        self.relayed, self.entry_nowait = self.host.replicas.gateways, self.host.directory.entry_nowait
+        self.next_id = itertools.count(1).__next__
         self.names: Mapping[int, str] = self.host.membership.names
         self.lease, self.clock = self.host.lease, self.host.clock
         self._answers = HeldAnswers(self.metadata, self.host.invalidations)
@@ -122,10 +124,10 @@ class NodeCore:
             self._sightings, self.host.directory, store, self.frontend.context.tracer
         )
         self._open_control_loops(disk, moves_queues=moves_queues)
-        self._services = tuple(services(self))
+        self._services = self.frontend.services = tuple(services(self))
+        self.take_output = self.frontend.take_output
         self._draw_bytes = draw_bytes
         self._queue_queries: dict[int, tuple[int, int]] = {}  # (group, uid) by request id
-        self._ids = 0
         # For each transient group of another node: positions in its command pipeline, with the requests up to there.
         self._forwarded: dict[int, deque[tuple[int, list[int]]]] = {}
 
@@ -266,9 +268,6 @@ class NodeCore:
     def entry_data(self, group: int, index: int) -> bytes:
         return self.host.directory.entry_data(group, index)
 
-    def entry_nowait(self, group: int, index: int) -> Entry:
-        return self.host.directory.entry_nowait(group, index)
-
     def relayed_records(self, group: int, piece: Slice) -> tuple[bytes, int, int]:
         return self.relay.locate(group, piece)
 
@@ -281,10 +280,6 @@ class NodeCore:
 
     def now_ms(self) -> int:
         return self.host.clock.now_ms
-
-    def next_id(self) -> int:
-        self._ids += 1
-        return self._ids
 
     def random_bytes(self, size_bytes: int) -> bytes:
         return self._draw_bytes(size_bytes)
@@ -375,12 +370,6 @@ class NodeCore:
                 return True
         return self._flows.is_urgent and bool(self._flows.arrived)
 
-    def take_output(self) -> list[Output]:
-        for service in self._services:
-            if service.is_active:
-                service.step()
-        return self.frontend.take_output()
-
     def revoke_stale(self, outputs: list[Output], now_ms: int) -> list[Output]:
         """Return outputs without the deliveries that a long pause has made stale. Call this just before they are sent.
 
@@ -414,7 +403,7 @@ class NodeCore:
             self._flows.report()
         if host.messenger.waiting:
             host.messenger.release(turn.envelopes)
-        outputs = self.take_output()
+        outputs = frontend.take_output()
         if host.health.has_stalled:
             outputs = self.revoke_stale(outputs, now_ms)
         if self._sightings.losses or self._sightings.steps:
@@ -423,7 +412,7 @@ class NodeCore:
             host.transients.own.evict_dead()
         host.close_turn()
         turn.resets, turn.outputs = resets, outputs
-        turn.more = turn.more or self._answers.is_due or frontend.has_work
+        turn.more = turn.more or self._answers.is_due or any(frontend.left_over)
         for service in self._services:
             turn.more = turn.more or (service.is_active and service.has_pending_work())
         return turn

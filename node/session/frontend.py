@@ -8,7 +8,7 @@ turn depends on its runs and effects, and not on the number of connections.
 """
 
 from collections import Counter
-from collections.abc import Callable, Container, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping, Sized
 from functools import partial
 from typing import Any, Final
 
@@ -57,6 +57,7 @@ from node.session.interfaces import (
     Write,
 )
 from node.session.monitoring.counters import NodeCounters
+from node.session.service import Service
 from node.session.topology.metadata_sync import MetadataSync
 
 CUT_OFF = "the node is cut off from its cluster; connect to another node"
@@ -70,11 +71,13 @@ class Frontend:
 
     Attributes:
         effect_handlers: by the type of an effect that is rare, or that only one protocol knows.
+        left_over: the deliveries and the closes that wait for the next turn. If there are any, call `take_output` soon.
+        services: those of the protocols. The active ones take their step before the output is taken.
     """
 
     __slots__ = (
         "_condemned", "_context", "_held", "_is_cut_off", "_lease", "_node", "_pending_bytes_max", "_revocation",
-        "_sessions", "_undecided", "effect_handlers", "is_draining", "lag_control", "moves",
+        "_sessions", "_undecided", "effect_handlers", "is_draining", "lag_control", "left_over", "moves", "services",
     )  # fmt: skip
 
     def __init__(self, options: SessionOptions, node: NodeInterface) -> None:
@@ -91,6 +94,8 @@ class Frontend:
         self.effect_handlers: dict[type, Callable[[Any], None]] = {
             Followed: self._context.consumers.notes.on_effect
         }
+        self.left_over: tuple[Sized, ...] = (self._context.stalled, self._context.closes.waiting)
+        self.services: tuple[Service, ...] = ()
         self._is_cut_off = False
         self._pending_bytes_max = options.node_bytes_max
         self.is_draining = False  # the node leaves its cluster, and takes no new clients
@@ -348,11 +353,6 @@ class Frontend:
             self.lag_control.release_all()
             session.close(ConnectionForced(text), timeout_ms)
 
-    @property
-    def has_work(self) -> bool:
-        """Whether deliveries or closes are left over for the next turn. Then call `take_output` again soon."""
-        return bool(self._context.stalled or self._context.closes.waiting)
-
     def has_pending_work(self) -> bool:
         """Whether `take_output` would do anything."""
         context = self._context
@@ -504,6 +504,9 @@ class Frontend:
     def take_output(self) -> list[Output]:
         """Return everything that the shell has to do, in order. There is at most one Write for each connection."""
         context, revocation = self._context, self._revocation
+        for service in self.services:
+            if service.is_active:
+                service.step()
         if context.closes.work:
             context.closes.begin_turn()
         if self._node.metadata.accounts.change_count != revocation.seen:  # not every change has an effect

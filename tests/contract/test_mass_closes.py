@@ -83,7 +83,7 @@ def test_client_that_waits_to_be_closed_neither_publishes_nor_receives(
     with monkeypatch.context() as patch:
         frontend.context.closes.work = closes.WORK_MAX
         patch.setattr(closes.Closes, "begin_turn", lambda _: None)
-        patch.setattr(Frontend, "has_work", False)  # or no time would pass
+        patch.setattr(frontend, "left_over", ())  # or no time would pass
         patch.setattr(
             Frontend, "has_pending_work", lambda self: bool(self.context.dirty or self.context.outputs)
         )

@@ -362,4 +362,4 @@ class Loopback:
                     is_right = password == user and self.metadata.accounts.user(user) is not None
                     answer = Identity(user) if is_right else BAD_CREDENTIALS
                     self.frontend.login_result(conn, self.tokens.get(password, answer))
-        return bool(outputs) or self.frontend.has_work
+        return bool(outputs) or any(self.frontend.left_over)

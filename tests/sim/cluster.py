@@ -128,9 +128,10 @@ class WatchedFrontend(Frontend):
     def on_effects(self, group: int, effects: Iterable[object]) -> None:
         """Effects name requests and consumers by numbers that the process has given out."""
         core: Any = self._node
+        next_id = int(repr(core.next_id.__self__).strip("count()"))  # a call would use the id up
         for effect in effects:
             number = getattr(effect, "request_id", getattr(effect, "consumer", 0))
-            if number & ~UNWARNED > core._ids:
+            if number & ~UNWARNED >= next_id:
                 raise Violation("effect of an earlier process", f"n{core.node_id} g{group} {effect}")
             if group == METADATA_GROUP and type(effect) is Reply:
                 core.metadata_checks.on_reply(core, effect)

@@ -30,7 +30,7 @@ def test_clients_that_close_together_are_released_in_turn_and_all_answered() -> 
     for client in clients:
         broker.frontend.receive(client.conn, method_frame(0, m.ConnectionClose(200, "", 0, 0)))
     assert broker.frontend.consumer_count == 8
-    while broker.frontend.has_work:
+    while any(broker.frontend.left_over):
         broker.run()
     assert [client.take_methods()[-1] for client in clients] == [m.ConnectionCloseOk()] * 10
     assert (all(client.is_closed for client in clients), ready_count(other)) == (True, 10)

@@ -116,7 +116,7 @@ def test_output_of_a_turn_is_bounded_and_the_rest_follows() -> None:
         client.publish("q", b"%d" % number * 1000)
     client.send(1, m.BasicConsume(queue="q"))
     assert len(client.take()) == 11
-    assert not broker.frontend.has_work
+    assert not any(broker.frontend.left_over)
 
 
 def test_cancel_returns_what_was_assigned_and_not_written() -> None:
