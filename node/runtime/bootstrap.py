@@ -43,7 +43,6 @@ from node.storage.data_directory import DataDirectory, StartupError
 from node.storage.disk_space import release_reserve
 from node.storage.environment import Environment
 from node.storage.errors import DiskFull
-from node.storage.flusher import skip_sequence
 from node.storage.fsync import sync_directory
 from node.storage.log_store import LmdbStore
 from node.storage.quarantine import quarantined
@@ -288,7 +287,7 @@ class Bootstrap:
         mark = max((reply.mark for reply in result.replies), default=0) + MARK_GAP
         is_initial_member = result.record.is_founder(local.node, environment.uuid)
         if self._history.is_trusted:
-            skip_sequence(environment, mark)
+            self.store.skip_to(mark)
             (self._path / TRUST).unlink()
             sync_directory(self._path)
         local.save()  # first, so that a store never belongs to a cluster of which the directory knows nothing
@@ -296,7 +295,7 @@ class Bootstrap:
             # A former member's empty store may be a copy of its initial store, from before all that it promised.
             is_initial_member = is_initial_member and self._history.member_of is None
             if not is_initial_member:
-                skip_sequence(environment, mark)
+                self.store.skip_to(mark)
             self._records.set_bootstrap_record(result.record, local.node)
             self.is_new = is_initial_member
             if local.node in local.roster.ids(State.JOINING):

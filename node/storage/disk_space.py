@@ -7,12 +7,13 @@ journal into LMDB, and store acks and purges.
 
 import ctypes
 import os
+import threading
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 from node.storage.errors import DiskFull
-from node.storage.journal.journal import SEGMENTS
+from node.storage.journal.journal import SEGMENTS, Journal
 
 RESERVE_SEGMENTS = SEGMENTS + 6
 """Size of the reserve, 128 MiB: the whole journal, and what is written until space is freed."""
@@ -31,9 +32,12 @@ class DiskSpace:
 
     Args:
         used_bytes: gives the bytes on LMDB's pages that hold data.
-        unflushed_bytes: gives the bytes that only the journal has.
+        journal: LMDB will need space for what only the journal has. Call `update` when that has changed.
 
     Attributes:
+        free_bytes: what the store can still take.
+        is_full: the rest of the space must be kept for the writes that make space.
+        on_full: gets each new value of `is_full`, on the thread that has changed it.
         low_bytes: with less free space, publishers must wait, whatever the configuration allows.
         stalled: the writers that wait for space, because the disk is full.
     """
@@ -45,27 +49,37 @@ class DiskSpace:
         segment_bytes: int,
         *,
         used_bytes: Callable[[], int],
-        unflushed_bytes: Callable[[], int],
+        journal: Journal,
     ) -> None:
         self._file = path / "data.mdb"
         self._lmdb = environment
         self._reserve_bytes = RESERVE_SEGMENTS * segment_bytes
         self._used_bytes = used_bytes
-        self._unflushed_bytes = unflushed_bytes
+        self._journal = journal
+        self._lock = threading.Lock()  # else an older result could overwrite a newer one
         self._capacity_bytes = 0  # what LMDB could take at the last `refresh`
-        self.low_bytes = 0
+        self.free_bytes = self.low_bytes = 0
+        self.is_full = False
+        self.on_full: Callable[[bool], None] = lambda _: None
         self.stalled: set[str] = set()
         self.refresh()
 
-    @property
-    def free_bytes(self) -> int:
-        """Bytes that the store can still take. LMDB will need space for what only the journal has."""
-        return 0 if self.stalled else max(0, self._capacity_bytes - self._unflushed_bytes())
+    def stall(self, writer: str) -> None:
+        self.stalled.add(writer)
+        self.update()
 
-    @property
-    def is_full(self) -> bool:
-        """Whether the rest of the space must be kept for the writes that make space."""
-        return self.free_bytes < self.low_bytes // 4
+    def resume(self, writer: str) -> None:
+        self.stalled.discard(writer)
+        self.update()
+
+    def update(self) -> None:
+        """Work out `free_bytes` and `is_full` again, without IO."""
+        with self._lock:
+            free_bytes = self._capacity_bytes - self._journal.unflushed_bytes
+            self.free_bytes = free_bytes if free_bytes > 0 and not self.stalled else 0
+            if self.is_full != (self.free_bytes < self.low_bytes // 4):
+                self.is_full = not self.is_full
+                self.on_full(self.is_full)
 
     def refresh(self) -> None:
         """Fill the reserve up, and measure: LMDB's free pages, the reserve, and what the disk has left."""
@@ -79,6 +93,7 @@ class DiskSpace:
         journal_bytes = self._reserve_bytes // RESERVE_SEGMENTS * SEGMENTS
         largest = min(map_bytes, max(0, disk.f_blocks * disk.f_frsize - journal_bytes))
         self.low_bytes = min(self._reserve_bytes, largest // 4)
+        self.update()
 
     def _allocate(self, end: int, target_bytes: int) -> None:
         """Allocate up to `target_bytes` bytes behind `end`. A file system that cannot do that has no reserve."""

@@ -90,11 +90,7 @@ class Environment:
                 self.journal = self._open_journal(segment_bytes)
                 opened.callback(self.journal.close)
                 self.space = DiskSpace(
-                    self.path,
-                    self.lmdb,
-                    segment_bytes,
-                    used_bytes=self.used_bytes,
-                    unflushed_bytes=lambda: self.journal.unflushed_bytes,
+                    self.path, self.lmdb, segment_bytes, used_bytes=self.used_bytes, journal=self.journal
                 )
             except (lmdb.Error, OSError) as error:
                 raise described(error, self.path) from error

@@ -138,12 +138,12 @@ class Flusher:
             self._make_space(delta)
             return False
         self._space.refresh()
-        self._space.stalled.discard("flusher")
+        self._space.resume("flusher")
         return True
 
     def _make_space(self, delta: Delta | None) -> None:
         """Wait a moment, and then delete what later records have trimmed. A closing flusher gives up."""
-        self._space.stalled.add("flusher")
+        self._space.stall("flusher")
         with self._wake:
             if delta is not None:
                 self._unflushed.put_back(delta)
@@ -158,7 +158,7 @@ class Flusher:
                 raise
         else:
             if delta is None:  # only trims had failed, and they are done now
-                self._space.stalled.discard("flusher")
+                self._space.resume("flusher")
 
     def _take(self) -> Delta | None:
         """The next delta. None if only trims are left to do, or if nothing is left at the end."""

@@ -6,13 +6,14 @@ and `flushed` when they are in LMDB.
 """
 
 from collections.abc import Iterable, Iterator
+from functools import partial
 
 from cluster.interfaces import GroupWrite
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
 from node.storage.entry_cache import EntryCache
 from node.storage.environment import Environment
 from node.storage.errors import described
-from node.storage.flusher import replay_wal
+from node.storage.flusher import replay_wal, skip_sequence
 from node.storage.group_log import GroupLog
 from node.storage.journal.record import Journaled
 from node.storage.prefetcher import Prefetcher
@@ -32,6 +33,10 @@ class LmdbStore:
     Args:
         environment: an open data directory. Its WAL is first replayed into LMDB. If that fails, the
             directory is closed.
+
+    Attributes:
+        mark: the high-water mark (`Environment.mark`). `Writer` reports nothing above it as durable.
+        is_full: the rest of the disk's space must be kept for the writes that make space.
 
     Raises:
         DamagedStore: something is missing that was promised.
@@ -56,20 +61,18 @@ class LmdbStore:
         except Exception as error:
             environment.close()
             raise described(error, environment.path) from error
-
-    @property
-    def mark(self) -> int:
-        """The high-water mark (`Environment.mark`). `Writer` reports nothing above it as durable."""
-        return self.environment.mark
-
-    @property
-    def is_full(self) -> bool:
-        """Whether the rest of the disk's space must be kept for the writes that make space."""
-        return self.environment.space.is_full
+        self.mark = environment.mark
+        self.is_full = environment.space.is_full
+        environment.space.on_full = partial(setattr, self, "is_full")
 
     @property
     def has_unflushed_deletion(self) -> bool:
         return any(log.has_unflushed_deletion for log in self._logs.values())
+
+    def skip_to(self, mark: int) -> None:
+        """Go on above a high-water mark that a peer has seen. Call this before the first write only."""
+        skip_sequence(self.environment, mark)
+        self.mark = self.environment.mark
 
     def form(self, group: int, configuration: Configuration, *, recovering: bool = False) -> None:
         """Like `add`, but durable at once. It blocks and needs space, so it is for a node that does not run yet."""
@@ -104,6 +107,7 @@ class LmdbStore:
 
     def settle(self, journaled: Iterable[Journaled]) -> None:
         """The next noted writes, in their order, are durable in the journal."""
+        self.mark = self.environment.journal.mark
         for write in journaled:
             self._settled += 1
             self._logs[write.write.group].settle(self._settled, write)

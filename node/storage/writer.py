@@ -124,14 +124,15 @@ class Writer:
             if not self._journal.allocate(body.length):
                 self._wait_for_space()
                 return
-            self._space.stalled.discard("writer")
             self._begun_s = self._loop.time()
             self._journal.append(body)
+            self._space.stalled.discard("writer")
+            self._space.update()
         except Exception as error:  # noqa: BLE001 - whatever failed, nothing may be promised any more
             self._fail(error)
 
     def _wait_for_space(self) -> None:
-        self._space.stalled.add("writer")
+        self._space.stall("writer")
         self._retry_timer = self._loop.call_later(RETRY_S, self._retry)
 
     def _retry(self) -> None:
@@ -161,7 +162,8 @@ class Writer:
             if journaled is None:
                 return
             self._prepared = None
-            self._space.stalled.discard("writer")
+            if self._space.stalled:
+                self._space.resume("writer")
             self.flushes_ms.add((self._loop.time() - self._begun_s) * 1000)
             self._store.settle(journaled)
             self._flusher.add(self._journal.segment, self._journal.sequence, journaled)
@@ -181,6 +183,7 @@ class Writer:
     def _on_flushed(self, delta: Delta) -> None:
         self._store.flushed(delta.writes, delta.groups)
         self._journal.release(delta.segment)
+        self._space.update()
         self._begin()
 
     def _fail(self, error: Exception) -> None:

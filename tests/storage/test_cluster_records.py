@@ -4,7 +4,6 @@ from pathlib import Path
 
 from cluster.membership.bootstrap import BootstrapRecord
 from node.storage.cluster_records import ClusterRecords
-from node.storage.flusher import skip_sequence
 from tests.storage.conftest import FIRST, Harness
 
 BOOTSTRAP_RECORD = BootstrapRecord("c1", ("s1", "s2"))
@@ -32,9 +31,9 @@ def test_store_with_groups_and_no_bootstrap_record_is_of_an_earlier_version(harn
 def test_new_store_goes_on_above_the_mark_that_others_remember(tmp_path: Path) -> None:
     harness = Harness(tmp_path)
     expected = harness.store.mark + 1_000_000
-    skip_sequence(harness.environment, expected)
+    harness.store.skip_to(expected)
     assert harness.store.mark == expected
-    skip_sequence(harness.environment, 5)
+    harness.store.skip_to(5)
     assert harness.store.mark == expected
     again = harness.reopen()
     assert again.store.mark > expected

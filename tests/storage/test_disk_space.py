@@ -64,6 +64,18 @@ def test_trims_make_space_for_the_records_before_them(harness: Harness) -> None:
     again.close()
 
 
+def test_store_is_full_by_what_only_the_journal_has(harness: Harness) -> None:
+    """Nobody measures in between: each record counts at once."""
+    space = harness.environment.space
+    space._capacity_bytes = space.low_bytes // 4 + 3 * len(BODY) // 2
+    found = []
+    for index in (1, 2):
+        harness.write(GroupWrite(1, entries=[entry(index, BODY)]))
+        found.append(harness.store.is_full)
+    space.refresh()
+    assert [*found, harness.store.is_full] == [False, True, False]
+
+
 def test_large_record_waits_until_its_file_can_grow(
     harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
