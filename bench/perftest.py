@@ -98,20 +98,24 @@ def _run(arguments: list[str], plan: Plan) -> Figures:
 
 
 def figures(lines: Iterable[str], *, from_s: float, until_s: float) -> Figures:
-    """Of those intervals in PerfTest's CSV whose middle lies between two times. Their lengths may differ."""
+    """Of those intervals in PerfTest's CSV whose middle lies between two times. Their lengths may differ.
+
+    PerfTest writes a median of 0 for an interval in which it has timed no message. Without another, there is no p50.
+    """
     began_s, lengths_s, rates, medians_us = 0.0, [], [], []
     for row in csv.DictReader(lines):
         ended_s = float(row["time (s)"])
         if from_s <= (began_s + ended_s) / 2 <= until_s:
             lengths_s.append(ended_s - began_s)
             rates.append(float(row["received (msg/s)"]))
-            medians_us += [
-                float(value) for key, value in row.items() if key.startswith("median consumer") and rates[-1]
-            ]
+            median = next(value for key, value in row.items() if key.startswith("median consumer"))
+            if median_us := float(median or 0):
+                medians_us.append(median_us)
         began_s = ended_s
-    if not medians_us:
+    if not any(rates):
         raise LoadError("PerfTest: no message was received")
-    return {"rate": statistics.fmean(rates, lengths_s), "p50_ms": statistics.median(medians_us) / 1000}
+    latency = {"p50_ms": statistics.median(medians_us) / 1000} if medians_us else {}
+    return {"rate": statistics.fmean(rates, lengths_s), **latency}
 
 
 def table(results: Results) -> Table:

@@ -16,6 +16,12 @@ def test_intervals_count_by_their_length_and_only_in_the_measured_time() -> None
     assert perftest.figures(rows, from_s=1, until_s=5) == {"rate": 400, "p50_ms": 2}
 
 
+def test_an_interval_in_which_no_message_was_timed_has_no_latency() -> None:
+    rows = [HEADER, "1.0,100,0", "2.0,100,0", "3.0,100,4000"]
+    assert perftest.figures(rows, from_s=0, until_s=3) == {"rate": 100, "p50_ms": 4}
+    assert perftest.figures(rows, from_s=0, until_s=2) == {"rate": 100}
+
+
 def test_a_run_without_deliveries_fails() -> None:
     with pytest.raises(LoadError, match="no message"):
         perftest.figures([HEADER, "1.0,0,0"], from_s=0, until_s=1)
