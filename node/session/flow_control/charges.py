@@ -3,7 +3,7 @@
 The sizes are about twice what was measured, because a checkpoint or a peer message makes a copy for a while.
 """
 
-from enum import Enum, auto
+from enum import IntEnum, auto
 from typing import Any, Final, NamedTuple
 
 from node.message.nesting import decoded_bytes
@@ -12,7 +12,7 @@ COPIES: Final = 4
 """Of a name or a payload that is replicated: in the request, the log, the state and the checkpoint."""
 
 
-class Need(Enum):
+class Need(IntEnum):
     """What becomes of a charge during a memory alarm."""
 
     ESSENTIAL = auto()  # consumers need it to empty their queues, so it has a reserve

@@ -77,6 +77,8 @@ class _Account:
         "_ticks",
         "held",
         "is_low",
+        "is_settled",
+        "is_shared",
         "left",
         "measured",
         "nodes",
@@ -85,7 +87,9 @@ class _Account:
         "unmeasured_bytes",
     )
 
-    def __init__(self) -> None:
+    def __init__(self, *, is_shared: bool) -> None:
+        self.is_shared = is_shared
+        self.is_settled = True  # all its charges are measured, and nothing is reserved: time changes nothing
         self.room = UNMEASURED
         self.nodes = 1
         self.is_low = False
@@ -109,6 +113,7 @@ class _Account:
     def spend(self, size_bytes: int) -> None:
         self.unmeasured_bytes += size_bytes
         self._ticks[-1] += size_bytes
+        self.is_settled = False
 
     def reserve(self, session: ClientConnection, charge: Charge) -> bool:
         now_ms, reserve_bytes = session.node.now_ms(), self.room.reserve_bytes
@@ -121,6 +126,7 @@ class _Account:
         if self.reserved_bytes > bytes_max:
             return False
         self.held[session] = share
+        self.is_settled = False
         share.size_bytes += charge.size_bytes
         self.reserved_bytes += charge.size_bytes
         return True
@@ -147,6 +153,7 @@ class _Account:
         if any(self._ticks):
             self._ticks.append(0)
             self.unmeasured_bytes -= self._ticks.popleft()
+        self.is_settled = not (self.held or self.left or any(self._ticks))
         while self.measured.waits and not self.is_spent:
             self.measured.fire_first()
 
@@ -157,30 +164,43 @@ class MemoryGuard:
     Essential charges have accounts of their own, so that a client that declares in bulk keeps nobody from connecting.
 
     Attributes:
+        own_room: as last measured.
         is_low_here: this node's own alarm. `BackPressure` knows whether any node has one.
         is_holding_back: the node's last process ran out of memory, so links and the readers of streams wait.
     """
 
-    __slots__ = ("_accounts", "_pressure", "_requests", "is_holding_back", "is_low_here")
+    __slots__ = (
+        "_accounts",
+        "_by_kind",
+        "_pressure",
+        "_requests",
+        "is_holding_back",
+        "is_low_here",
+        "own_room",
+    )
 
     def __init__(self, pressure: BackPressure, requests: PendingRequests) -> None:
         self._pressure = pressure
         self._requests = requests
         self.is_low_here = self.is_holding_back = False
+        self.own_room = UNMEASURED
         needs = (Need.ESSENTIAL, Need.GROWTH, Need.ELASTIC)
-        self._accounts = {(is_shared, need): _Account() for is_shared in (False, True) for need in needs}
+        self._by_kind = {(each, need): _Account(is_shared=each) for each in (False, True) for need in needs}
+        self._accounts = list(self._by_kind.values())
+        self._by_kind |= {(each, Need.OPTIONAL): self._by_kind[each, Need.GROWTH] for each in (False, True)}
 
     # For the node
 
     def set_rooms(self, own: Room, of_peers: list[Room]) -> None:
-        rooms = [own, *of_peers]
-        least = Room(min(room.free_bytes for room in rooms), min(room.reserve_bytes for room in rooms))
-        for (is_shared, _), account in self._accounts.items():
-            account.room, account.nodes = (least, len(rooms)) if is_shared else (own, 1)
+        self.own_room, rooms = own, [own, *of_peers]
+        least = Room(*map(min, zip(*rooms, strict=True)))
+        for account in self._accounts:
+            account.room, account.nodes = (least, len(rooms)) if account.is_shared else (own, 1)
 
     def tick(self) -> None:
-        for (is_shared, _), account in self._accounts.items():
-            account.tick(is_low=self._is_low(is_shared=is_shared))
+        for account in self._accounts:
+            if not account.is_settled or account.measured.waits:
+                account.tick(is_low=self._is_low(is_shared=account.is_shared))
 
     # For the sessions
 
@@ -241,7 +261,7 @@ class MemoryGuard:
         account.reserved_bytes -= account.left.pop(key, 0)
 
     def remove(self, session: ClientConnection) -> None:
-        for account in self._accounts.values():
+        for account in self._accounts:
             if (share := account.held.pop(session, None)) is not None:
                 account.reserved_bytes -= share.size_bytes
 
@@ -262,10 +282,6 @@ class MemoryGuard:
         """Count what was found `available`, or has been taken already. A negative size returns it."""
         self._account(charge).spend(charge.size_bytes)
 
-    @property
-    def own_room(self) -> Room:
-        return self._accounts[False, Need.ELASTIC].room
-
     def is_exhausted(self, charge: Charge, *, is_urgent: bool) -> bool:
         """Whether the last measurement has found nothing `available`, so that the next one will hardly help."""
         return self._account(charge).available_bytes(is_urgent=is_urgent) <= 0
@@ -275,9 +291,7 @@ class MemoryGuard:
         return self._account(charge).unmeasured_bytes <= 0
 
     def _account(self, charge: Charge) -> _Account:
-        account = self._accounts[
-            charge.is_shared, Need.GROWTH if charge.need is Need.OPTIONAL else charge.need
-        ]
+        account = self._by_kind[charge.is_shared, charge.need]
         account.is_low = self._is_low(is_shared=charge.is_shared)
         return account
 

@@ -82,15 +82,23 @@ class Windows:
         """Submit the caps that must change. Call this a few times a second."""
         consumers = self._consumers
         if consumers.fed:
-            fed = [consumer for consumer in consumers.fed if consumer.id in consumers.by_id]
-            self._guard.spend(ASSIGNED_RUN.times(sum([each.count_runs() for each in consumers.fed])))
-            consumers.fed.clear()
-            self._lower(fed)
+            self._charge_fed()
         if len(self._capped) < len(consumers.by_id) and self._guard.is_exhausted(
             ASSIGNED_RUN, is_urgent=False
         ):
             self._cap_all()
         self._busy = self._raise() if self._capped else 0
+
+    def _charge_fed(self) -> None:
+        fed, runs, is_crowded = list(self._consumers.fed), 0, False
+        self._consumers.fed.clear()
+        for consumer in fed:
+            runs += consumer.count_runs()
+            is_crowded = is_crowded or consumer.read_ahead.count > SLICES_MAX  # it has no more slices
+        if runs:
+            self._guard.spend(ASSIGNED_RUN.times(runs))
+        if is_crowded or not self._guard.available(ASSIGNED_RUN):
+            self._lower([consumer for consumer in fed if consumer.id in self._consumers.by_id])
 
     def _cap_all(self) -> None:
         """Else each idle one could still take its whole window, when its queue fills or its client gives credit."""

@@ -9,7 +9,7 @@ from node.broker.queues.mqtt.state import MqttState
 from node.protocols.amqp091.wire import methods as m
 from node.protocols.mqtt.session.publishing import wills
 from node.protocols.mqtt.session.subscribing import interest
-from node.session.flow_control import charges
+from node.session.flow_control import charges, memory_guard
 from node.session.flow_control.memory_guard import IDLE_MS, RESERVE_PARTS, UNMEASURED, Room
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
@@ -274,3 +274,18 @@ def test_alarm_frees_the_cached_routes_of_topics() -> None:
     assert topics._watched
     raise_alarm(fleet, 1)
     assert not topics._watched
+
+
+def test_tick_leaves_out_the_accounts_whose_charges_are_measured(monkeypatch: pytest.MonkeyPatch) -> None:
+    guard, ticked, tick = Loopback().frontend.context.memory, [], memory_guard._Account.tick
+
+    def counting(account: memory_guard._Account, *, is_low: bool) -> None:
+        ticked.append(account)
+        tick(account, is_low=is_low)
+
+    monkeypatch.setattr(memory_guard._Account, "tick", counting)
+    guard.spend(charges.ASSIGNED_RUN)
+    for _ in range(3 * memory_guard.UNMEASURED_TICKS):
+        guard.tick()
+    assert len(ticked) == memory_guard.UNMEASURED_TICKS
+    assert guard.is_measured(charges.ASSIGNED_RUN)
