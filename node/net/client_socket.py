@@ -9,7 +9,9 @@ from node.auth.client_address import is_loopback
 from node.config.addresses import Address
 from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY
 from node.net.remains import remains_of
+from node.net.sockets import unsent_bytes
 from node.session.clients.client import Row, SessionFactory
+from node.session.flow_control.unread_deliveries import Sent
 from node.session.interfaces import NETWORK, NO_SOCKET, LocalEnd
 
 READ_BYTES_MAX = 1 << 20
@@ -124,17 +126,20 @@ class ClientSocket(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         if self._is_ending:
             return
-        if not self._received.count and data.startswith(PROXY_SIGNATURES):
+        received = self._received
+        if not received.count and data.startswith(PROXY_SIGNATURES):
             self._listener.refuse(self, UNTRUSTED_PROXY)
             return
-        self._received.add(len(data))
-        if len(data) == PING_BYTES and (answer := self._listener.answer_ping(self.conn, data)):
+        size_bytes = len(data)
+        received.total += size_bytes
+        received.count += 1
+        if size_bytes == PING_BYTES and (answer := self._listener.answer_ping(self.conn, data)):
             self.write([answer])
             return
         began_s = perf_counter()
         self._listener.received(self.conn, data, began_s)
         spent_s = perf_counter() - began_s
-        self._read_bytes += len(data)
+        self._read_bytes += size_bytes
         self._read_s += spent_s
         if self._read_bytes >= READ_BYTES_MAX or self._read_s >= READ_S_MAX:
             self.pause_for(spent_s if spent_s >= READ_S_MAX else 0.0)
@@ -200,6 +205,11 @@ class ClientSocket(asyncio.Protocol):
         taken_bytes = self._sent.total - self.unread_bytes
         return sum([taken_bytes - write.start for write in self._large_writes if taken_bytes in write])
 
+    def sent(self) -> Sent:
+        """The kernel keeps megabytes for a client that reads slowly, so this asks it too."""
+        own = self._transport.get_extra_info("socket") if self._transport is not None else None
+        return Sent(self._sent.total, self.unread_bytes + (unsent_bytes(own.fileno()) if own else 0))
+
     def eof_received(self) -> bool:
         """The socket stays open while the session has bytes to handle: the client may still read the answers."""
         self._has_eof = True
@@ -224,7 +234,8 @@ class ClientSocket(asyncio.Protocol):
         """Send chunks in order, with one system call where that is possible."""
         if self._transport is not None and not self._is_ending and not self._transport.is_closing():
             size_bytes = sum(map(len, chunks))
-            self._sent.add(size_bytes)
+            self._sent.total += size_bytes
+            self._sent.count += 1
             self._transport.writelines(chunks)
             if self._is_behind:
                 if size_bytes > BEHIND_BYTES:
@@ -295,10 +306,6 @@ class ByteCounter:
         """`start` is the time in seconds, and 0. Both directions share it, to save memory."""
         self.total = self.count = 0
         self._older = self._newer = start
-
-    def add(self, size_bytes: int) -> None:
-        self.total += size_bytes
-        self.count += 1
 
     def rate(self, now_s: float) -> float:
         """Bytes a second since an earlier call; at the first call, since the socket was opened."""

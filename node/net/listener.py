@@ -16,6 +16,7 @@ from node.net.layer import ProtocolFactory
 from node.net.proxy_protocol import Proxies
 from node.session.access.remote_grant import Answers
 from node.session.clients.client import Row, SessionFactory
+from node.session.flow_control.unread_deliveries import Sent
 from node.session.frontend import Frontend
 from node.session.interfaces import (
     Abort,
@@ -83,6 +84,7 @@ class Listener:
         self._refusals = RejectionLog("requests")
         self._acceptor = Acceptor(self._rejections)
         self._proxies = Proxies(proxies, self._rejections)
+        frontend.watch_sockets(self._sent_to)
 
     async def start(
         self,
@@ -180,6 +182,10 @@ class Listener:
             self._behind.pop(client.conn, None)
         self._frontend.unread(client.conn, size_bytes, client.pinned_bytes if size_bytes else 0)
         self._notice()
+
+    def _sent_to(self, conn: int) -> Sent:
+        client = self._sockets.get(conn)
+        return client.sent() if client is not None else Sent()
 
     def name_of(self, conn: int) -> str:
         """The name of a connection, as in `socket_stats`; "" if it is closed."""

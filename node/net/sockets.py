@@ -1,8 +1,10 @@
-"""The listening sockets of a node, bound before anything else starts."""
+"""The listening sockets of a node, bound before anything else starts, and what the kernel holds for a client."""
 
 import errno
+import fcntl
 import logging
 import socket
+import sys
 from typing import Any
 
 from node.config.addresses import Address
@@ -11,6 +13,7 @@ from node.storage.data_directory import StartupError, describe
 logger = logging.getLogger(__name__)
 
 _EVERYWHERE: dict[int, str] = {socket.AF_INET: "0.0.0.0", socket.AF_INET6: "::"}  # noqa: S104 - only if a setting says so
+_SIOCOUTQNSD = 0x894B
 _Target = tuple[int, tuple[Any, ...]]
 
 
@@ -80,3 +83,13 @@ def _bound(family: int, target: tuple[Any, ...], *, is_shared: bool) -> socket.s
         raise
     server.setblocking(False)
     return server
+
+
+def unsent_bytes(descriptor: int) -> int:
+    """What the kernel has taken for a TCP socket and not sent yet. 0 if it does not tell: only Linux does."""
+    if descriptor < 0:
+        return 0
+    try:
+        return int.from_bytes(fcntl.ioctl(descriptor, _SIOCOUTQNSD, bytes(4)), sys.byteorder)
+    except OSError:
+        return 0

@@ -43,6 +43,7 @@ from node.session.context import SessionContext, SessionOptions
 from node.session.flow_control import charges
 from node.session.flow_control.held_input import HeldInput
 from node.session.flow_control.memory_guard import Room
+from node.session.flow_control.unread_deliveries import Sent
 from node.session.interfaces import (
     NETWORK,
     NO_SOCKET,
@@ -248,6 +249,8 @@ class Frontend:
         if self._held.waiting:
             self._held.release(is_leased=self._lease.is_valid)
         self._context.memory.tick()
+        if self._context.consumers.fed or self.lag_control.unread.by_uid:
+            self.lag_control.watch(self._context.consumers.fed, self._node.clock.now_ms)
         self._context.windows.tick()
         self._context.consumers.tick()
         self._context.locator.tick()
@@ -307,6 +310,10 @@ class Frontend:
     def watch_leases(self, groups: Container[int]) -> None:
         """Deliver no message of a group while it is among these. The caller keeps them up to date."""
         self._context.locator.lapsed = groups
+
+    def watch_sockets(self, sent_to: Callable[[int], Sent]) -> None:
+        """`sent_to` tells how much the socket of a connection holds for its client."""
+        self.lag_control.unread.sent_to = sent_to
 
     def revoke_deliveries(self, outputs: list[Output]) -> list[Output]:
         """Return outputs without what is written to clients that consume. These clients are closed with 320."""

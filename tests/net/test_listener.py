@@ -6,6 +6,7 @@ import errno
 import fcntl
 import logging
 import socket
+import sys
 from collections.abc import Awaitable, Callable
 from itertools import count, pairwise
 from typing import Any, cast
@@ -19,6 +20,7 @@ from node.net.client_socket import BEHIND_BYTES, READ_BYTES_MAX
 from node.net.listener import Listener
 from node.net.sockets import listen
 from node.protocols.amqp091.session.session import AmqpSession
+from node.session.flow_control.unread_deliveries import Sent
 from node.session.frontend import Frontend
 from node.session.interfaces import Abort, CheckLogin, Close, Fault, PauseReading, ResumeReading, Write
 from node.system.file_descriptors import Budget
@@ -35,6 +37,9 @@ class Recorder:
         self.unread_bytes: list[int] = []
         self.pinned_bytes = 0
         self.is_overfull = False
+
+    def watch_sockets(self, sent_to: Callable[[int], Sent]) -> None:
+        self.sent_to = sent_to
 
     def connect(self, _speaks: object, conn: int, peer: str, *, loopback: bool, **_socket: object) -> None:
         self.calls.append(("connect", conn, peer.rpartition(":")[0], loopback))
@@ -403,6 +408,32 @@ SCENARIOS = [
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__.strip("_"))
 def test_sockets(scenario: Callable[[], Awaitable[None]], loop: str) -> None:
     """Each scenario on both event loops: uvloop's transports are not asyncio's."""
+    run(scenario(), loop)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells what it has not sent")
+@pytest.mark.parametrize("loop", LOOPS)
+def test_what_the_kernel_keeps_for_a_client_counts_as_waiting(loop: str) -> None:
+    size_bytes = 1 << 20
+
+    async def scenario() -> None:
+        server = Server()
+        await server.start([server.socket])
+        with socket.socket() as client:
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+            client.connect(("127.0.0.1", server.port))
+            client.setblocking(False)
+            await server.until(lambda: bool(server.frontend.calls))
+            server.listener.execute([Write(1, [bytes(size_bytes)])])
+            await asyncio.sleep(0)
+            assert size_bytes - (64 << 10) < server.frontend.sent_to(1).waiting_bytes <= size_bytes
+            left_bytes = size_bytes
+            while left_bytes:
+                left_bytes -= len(await asyncio.get_running_loop().sock_recv(client, left_bytes))
+            assert server.frontend.sent_to(1) == Sent(size_bytes, 0)
+        assert server.frontend.sent_to(99) == Sent()
+        server.listener.close()
+
     run(scenario(), loop)
 
 

@@ -9,6 +9,8 @@ depth. Publishers may fill the queue up to it. Then they wait for acks (ADR 43):
 - Other messages without confirms are deferred, and share a round between the nodes. They would wait anyway.
 - A bulk publisher (`bulk_detector.py`) is read once a tick.
 
+What a consumer without a prefetch has not read yet counts as waiting in its queue (`unread_deliveries.py`).
+
 A queue stays a buffer. With slow consumers it has no target depth, each publisher keeps a free rate, and no
 publisher waits for long.
 
@@ -16,7 +18,7 @@ Publishers resume only when acks come or with a tick, so many confirms leave tog
 cut the window of a publisher into ever smaller pieces, and each piece costs a round between the nodes.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from heapq import heappop, heappush
 from typing import Final, NamedTuple, Protocol
 
@@ -26,8 +28,10 @@ from cluster.token_bucket import TokenBucket
 from node.broker.effects import QueueFlow
 from node.limits import NEVER_MS
 from node.session.clients.connection import ClientConnection
+from node.session.delivery.consumer import ClientConsumer
 from node.session.flow_control.backpressure import BackPressure
 from node.session.flow_control.bulk_detector import BulkDetector
+from node.session.flow_control.unread_deliveries import UnreadDeliveries
 
 LAG_MS_MIN: Final = 100
 """A queue begins to lag when its consumers need longer than this for the messages that wait."""
@@ -54,7 +58,10 @@ PROBE_BACKOFF_MS_MAX: Final = 60_000
 FREE_PER_S = 4_000
 """Each publisher gets so many confirms a second without delay."""
 FLOOD_PER_S = 20_000
-"""A publisher without confirms is read without delay up to so many messages a second."""
+"""A publisher without confirms is read without delay up to so many messages a second.
+
+While the backlog is in the sockets of consumers, it has FREE_PER_S: there it takes memory, and no other can have it.
+"""
 BURST_MS: Final = 2 * TICK_MS
 """After a wait, a publisher may catch up on this much time. So it still reaches FREE_PER_S or FLOOD_PER_S."""
 DEFERRAL_MS_MAX: Final = 3 * TICK_MS
@@ -212,7 +219,7 @@ class LagControl:
         controlled_uids: uids of the queues with a target depth. Call `observe` in each turn while there are any.
     """
 
-    __slots__ = ("_by_uid", "_flows", "_pressure", "_tick_ms", "controlled_uids")
+    __slots__ = ("_by_uid", "_flows", "_pressure", "_tick_ms", "controlled_uids", "unread")
 
     def __init__(self, pressure: BackPressure, now_ms: int) -> None:
         self._pressure = pressure
@@ -220,13 +227,23 @@ class LagControl:
         self._by_uid: dict[int, Lag] = {}
         self._flows: dict[int, QueueFlow] = {}  # by uid, since the last tick
         self._tick_ms = now_ms
+        self.unread = UnreadDeliveries()
+
+    def watch(self, fed: Collection[ClientConsumer], now_ms: int) -> None:
+        """Call this with each tick in which consumers were assigned messages, or `unread` has any."""
+        self.unread.watch(fed, FAST_PER_S, now_ms)
 
     def observe(self, flows: Mapping[int, QueueFlow]) -> None:
         """Take the stats of queues whose consumers have settled messages since the last call, by uid."""
-        for uid, flow in flows.items():
-            self._flows[uid] = flow._replace(settled=self._flows.get(uid, _NO_FLOW).settled + flow.settled)
+        for uid, reported in flows.items():
+            flow = reported
+            if uid in self.unread.by_uid and (unread := self.unread.count(uid)):
+                flow = QueueFlow(flow.settled, flow.waiting + unread, is_drained=False)
             if lag := self._by_uid.get(uid):
                 lag.observe(flow)
+            if uid in self._flows:
+                flow = QueueFlow(self._flows[uid].settled + flow.settled, flow.waiting, flow.is_drained)
+            self._flows[uid] = flow
 
     def tick(self, now_ms: int) -> None:
         """Decide which queues have a target depth, and resume publishers that are due. Call `observe` first."""
@@ -241,7 +258,8 @@ class LagControl:
         for uid, flow in flows.items():
             if flow.waiting * WATCHED_RATIO > flow.settled and uid not in self._by_uid:
                 self._by_uid[uid] = Lag(flow.waiting, now_ms)
-        self.controlled_uids = [uid for uid, lag in self._by_uid.items() if lag.target_depth]
+        if self._by_uid or self.controlled_uids:
+            self.controlled_uids = [uid for uid, lag in self._by_uid.items() if lag.target_depth]
 
     def confirm_in_time(
         self, publisher: PacedPublisher, uid: int, count: int, confirm: Callable[[], None]
@@ -262,7 +280,7 @@ class LagControl:
         lag = self._by_uid.get(uid)
         if lag is None:
             return False
-        due_ms = lag.due_ms(publisher, count, FLOOD_PER_S)
+        due_ms = lag.due_ms(publisher, count, FREE_PER_S if uid in self.unread.by_uid else FLOOD_PER_S)
         if due_ms and not session.consumes:  # acks on the same socket would have to wait, too
             session.slowed_until_ms = due_ms + FLOW_STATE_MS
             lag.defer(due_ms, count, self._pressure.pause_for_a_while(session))

@@ -8,6 +8,7 @@ from node.broker.effects import QueueFlow
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from node.session.flow_control import consumer_lag
+from node.session.flow_control.unread_deliveries import Sent
 from tests.session.client import content
 from tests.session.loopback import Loopback
 from tests.session.ready import ready
@@ -29,7 +30,9 @@ def _scaled(monkeypatch: pytest.MonkeyPatch) -> None:
 class Scene:
     """A publisher fills its window in each step, and a consumer settles messages at a fixed rate."""
 
-    def __init__(self, consumed_per_s: int, window: int = 50, *, confirms: bool = True) -> None:
+    def __init__(
+        self, consumed_per_s: int, window: int = 50, *, confirms: bool = True, prefetch: int | None = None
+    ) -> None:
         self.broker = Loopback()
         self.publisher, self.consumer = ready(self.broker), ready(self.broker)
         self.consumed_per_s, self.window, self.confirms = consumed_per_s, window, confirms
@@ -37,7 +40,8 @@ class Scene:
         self.message = content(1, "q", b"")
         if confirms:
             self.publisher.call(m.ConfirmSelect(), m.ConfirmSelectOk)
-        self.consumer.call(m.BasicQos(prefetch_count=consumed_per_s // STEPS_PER_S + 1), m.BasicQosOk)
+        prefetch = consumed_per_s // STEPS_PER_S + 1 if prefetch is None else prefetch
+        self.consumer.call(m.BasicQos(prefetch_count=prefetch), m.BasicQosOk)
         self.consumer.call(m.BasicConsume(queue="q"), m.BasicConsumeOk)
 
     @property
@@ -81,6 +85,54 @@ def test_queue_catches_up_with_a_publisher_at_full_speed(consumed_per_s: int, co
     scene.second()
     assert scene.second() == pytest.approx(consumed_per_s, rel=0.1)
     assert scene.waiting < consumed_per_s * consumer_lag.LAG_MS_MIN // 1000
+
+
+class SceneWithoutPrefetch(Scene):
+    """The queue stays empty. What the consumer has not settled is in its socket, unless it `reads_all`."""
+
+    def __init__(self, consumed_per_s: int, window: int, *, confirms: bool, reads_all: bool = False) -> None:
+        super().__init__(consumed_per_s, window, confirms=confirms, prefetch=0)
+        self._reads_all = reads_all
+        self.broker.frontend.watch_sockets(self._sent_to)
+
+    def _sent_to(self, _conn: int) -> Sent:
+        return Sent(100 * self.published, 0 if self._reads_all else 100 * self.waiting)
+
+
+@pytest.mark.parametrize(("window", "confirms"), [(18, False), (50, False), (50, True)])
+def test_backlog_in_the_socket_of_a_consumer_stays_short(window: int, confirms: bool) -> None:
+    """Left alone, the publisher would send 1,800 or 5,000 messages a second. The first is no flood."""
+    scene = SceneWithoutPrefetch(1200, window, confirms=confirms)
+    scene.second()
+    scene.second()
+    scene.second()
+    before = scene.consumed
+    assert scene.second() == pytest.approx(1200, rel=0.15)
+    assert scene.consumed - before == pytest.approx(1200, rel=0.1)
+    assert scene.waiting < 1200 * consumer_lag.TARGET_DELAY_MS_MAX // 1000
+
+
+@pytest.mark.parametrize(
+    ("consumed_per_s", "reads_all"),
+    [
+        pytest.param(1200, True, id="it works on all at once"),
+        pytest.param(50, False, id="it is slow"),
+        pytest.param(0, False, id="it stands still"),
+    ],
+)
+def test_consumer_without_a_prefetch_sets_no_pace(consumed_per_s: int, reads_all: bool) -> None:
+    scene = SceneWithoutPrefetch(consumed_per_s, 50, confirms=False, reads_all=reads_all)
+    assert [scene.second(), scene.second()] == [5000, 5000]
+
+
+def test_consumer_without_a_prefetch_is_watched_no_longer_when_it_has_stopped() -> None:
+    scene = SceneWithoutPrefetch(1200, 18, confirms=False)
+    scene.second()
+    scene.consumed_per_s = 0
+    scene.second()
+    scene.second()
+    assert scene.second() == 1800
+    assert not scene.broker.frontend.lag_control.unread.by_uid
 
 
 def test_messages_with_expirations_of_their_own_wait_too() -> None:

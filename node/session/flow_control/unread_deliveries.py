@@ -1,0 +1,68 @@
+"""The backlog of a consumer without a prefetch. It waits in the consumer's socket, while the queue looks empty.
+
+A client may also hold many messages because it works on them all at once, or acks them in batches. Those do not wait,
+and to slow their publishers would gain nothing. So only what the client has not read counts.
+"""
+
+from collections.abc import Callable, Iterable
+from typing import Final, NamedTuple
+
+from node.session.delivery.consumer import ClientConsumer
+
+HELD_MIN: Final = 100
+"""A consumer is watched while it holds so many messages. Fewer are no lag for a fast one."""
+STOPPED_MS: Final = 1_000
+"""A consumer that has settled nothing for so long is not fast, whatever its rate was."""
+
+
+class Sent(NamedTuple):
+    """All bytes that were written to a socket, and the last of them, which the client has not had room for yet."""
+
+    total_bytes: int = 0
+    waiting_bytes: int = 0
+
+
+class UnreadDeliveries:
+    """Watches the fast consumers of this node that have no prefetch and hold many messages.
+
+    Attributes:
+        sent_to: looks at the socket of a connection. The shell sets it.
+        by_uid: the consumers of each queue, each with the bytes and messages that it was sent before the watch.
+    """
+
+    __slots__ = ("by_uid", "sent_to")
+
+    def __init__(self) -> None:
+        self.sent_to: Callable[[int], Sent] = lambda _conn: Sent()
+        self.by_uid: dict[int, dict[ClientConsumer, tuple[int, int]]] = {}
+
+    def watch(self, fed: Iterable[ClientConsumer], per_s_min: int, now_ms: int) -> None:
+        """Keep those that qualify, of the watched consumers and of those that were assigned messages.
+
+        A consumer without acks does not: until its socket is full, nothing shows how fast it is.
+        """
+        before, self.by_uid = self.by_uid, {}
+        for consumers in (fed, *before.values()):
+            for consumer in consumers:
+                writer, progress = consumer.writer, consumer.progress
+                if consumer.window or consumer.unacked < HELD_MIN or writer is None:
+                    continue
+                if now_ms - progress.active_ms < STOPPED_MS and progress.rate(now_ms) >= per_s_min:
+                    start = before.get(consumer.uid, {}).get(consumer)
+                    self.by_uid.setdefault(consumer.uid, {})[consumer] = start or (
+                        self.sent_to(writer.session.conn).total_bytes,
+                        consumer.assigned_count - consumer.read_ahead.count,
+                    )
+
+    def count(self, uid: int) -> int:
+        """How many messages of a queue in `by_uid` wait for its watched consumers, by the mean size of the latest."""
+        count = 0
+        for consumer, (bytes_before, sent_before) in self.by_uid[uid].items():
+            if consumer.writer is None:
+                continue
+            total_bytes, waiting_bytes = self.sent_to(consumer.writer.session.conn)
+            count += consumer.read_ahead.count
+            if total_bytes > bytes_before:
+                sent = consumer.assigned_count - consumer.read_ahead.count - sent_before
+                count += min(waiting_bytes * sent // (total_bytes - bytes_before), consumer.unacked)
+        return count
