@@ -96,7 +96,7 @@ class Raft(RaftState):
             return leader.read(self, self.id, token)
         if self.leader == 0:
             return False
-        self.messages.append(ReadIndex(self.id, self.leader, self.term, token))
+        self.messages.append(ReadIndex(self.id, self.leader, self.term, token, not self.recovering))
         return True
 
     def transfer_leader(self, target: int) -> bool:

@@ -27,6 +27,7 @@ from cluster.raft.log import size_bytes
 from cluster.raft.membership import LEAVE_JOINT, MembershipChange, MembershipRefused
 from cluster.raft.progress import REPLICATE, Progress, ProgressState
 from cluster.raft.quorum import Election, joint_value, vote_outcome
+from cluster.raft.read_index import are_majority
 from cluster.raft.ready import ReadState, Role
 from cluster.raft.rpc import (
     AppendEntries,
@@ -159,6 +160,7 @@ def tick(raft: RaftState) -> None:
         leave_joint(raft)
     # All groups of a node count the same ticks, so their heartbeats leave together.
     if raft.ticks % raft.options.heartbeat_ticks == 0:
+        lead.reads.quickest = []
         _send_heartbeats(raft, lead)
 
 
@@ -173,11 +175,12 @@ def _has_quorum(raft: RaftState, lead: Leadership) -> bool:
 
 
 def _send_heartbeats(raft: RaftState, lead: Leadership) -> None:
-    commit, token = raft.log.commit, lead.reads.number
+    commit, token, quickest = raft.log.commit, lead.reads.number, lead.reads.quickest
     for progress in lead.peers:
-        # Only up to the last entry that is known to match: after it, the peer's log may differ.
-        known = min(progress.match_index, commit)
-        raft.messages.append(Heartbeat(raft.id, progress.id, raft.term, known, token))
+        if not quickest or progress.id in quickest:
+            # Only up to the last entry that is known to match: after it, the peer's log may differ.
+            known = min(progress.match_index, commit)
+            raft.messages.append(Heartbeat(raft.id, progress.id, raft.term, known, token))
 
 
 def on_persisted(raft: RaftState) -> None:
@@ -417,17 +420,22 @@ def step_heartbeat_reply(raft: RaftState, message: HeartbeatReply) -> None:
 
 
 def step_read_index(raft: RaftState, message: ReadIndex) -> None:
-    read(raft, message.source, message.token)
+    is_confirmed = message.confirms and are_majority(raft.configuration, raft.id, message.source)
+    read(raft, message.source, message.token, is_confirmed=is_confirmed)
 
 
-def read(raft: RaftState, node: int, token: int) -> bool:
+def read(raft: RaftState, node: int, token: int, *, is_confirmed: bool = False) -> bool:
     """Take a read of this or another node. False if too many reads wait: ask again later."""
     lead = raft.leadership
     assert lead is not None
     if lead.reads.count >= raft.options.reads_max:
         return False
-    lead.reads.add(node, token)
-    lead.wants_broadcast = True
+    if is_confirmed and raft.log.commit >= lead.term_start:
+        lead.reads.add_confirmed(node, token, max(raft.log.commit, lead.offered))
+        _answer_reads(raft, lead)
+    else:
+        lead.reads.add(node, token)
+        lead.wants_broadcast = True
     return True
 
 
@@ -491,6 +499,7 @@ def peer_lost(raft: RaftState, peer: int) -> None:
         return
     progress.become_probe(paused=True)
     progress.is_active = False
+    lead.reads.quickest = []
     lead.wants_broadcast = True  # a lazy follower may have to take its place
     if lead.transferee == peer:
         lead.transferee = 0

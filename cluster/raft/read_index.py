@@ -3,6 +3,12 @@
 A read needs no log entry. An answer to a round proves that the leader still led after all reads of this round had
 arrived. The leader numbers the rounds of its term, and heartbeats carry this number. They do not carry a token of the
 caller: if it used one token twice, a late answer to the first read would confirm the second one.
+
+A follower's read needs no round if the follower and the leader are a majority. The read began before the follower
+asked, and both were in this term after that: the follower when it asked, the leader when it got the question. Every
+majority that elects a later leader has one of the two, and a voter's term never falls. So no later term had a leader
+when the read began, and all that was committed by then, this leader has committed or offered. A round proves no more.
+The term of a recovering member may have fallen, so its question proves nothing.
 """
 
 from collections import deque
@@ -26,20 +32,37 @@ class Round(NamedTuple):
     requests: list[ReadRequest]
 
 
-class ReadRounds:
-    """The reads of one leader in one term. If a read is lost, its caller asks again with a new token."""
+def are_majority(configuration: Configuration, leader: int, follower: int) -> bool:
+    """Whether these two alone confirm a read. In a joint configuration they must be both majorities."""
+    return joint_value(configuration.voters, configuration.outgoing, {leader: 1, follower: 1}) > 0
 
-    __slots__ = ("_acks", "_rounds", "count", "number", "waiting")
+
+class ReadRounds:
+    """The reads of one leader in one term. If a read is lost, its caller asks again with a new token.
+
+    Attributes:
+        quickest: the peers that have confirmed the last round. The next one asks only them, or all if there are none.
+            The leader empties this with its regular heartbeats, which also bring the open rounds to all others.
+    """
+
+    __slots__ = ("_acks", "_confirmed", "_rounds", "count", "number", "quickest", "waiting")
 
     def __init__(self) -> None:
         self.number = 0
         self.count = 0
         self.waiting: list[ReadRequest] = []
+        self.quickest: list[int] = []
+        self._confirmed = 0
         self._rounds: deque[Round] = deque()
         self._acks: dict[int, int] = {}
 
     def add(self, node: int, token: int) -> None:
         self.waiting.append(ReadRequest(node, token))
+        self.count += 1
+
+    def add_confirmed(self, node: int, token: int, commit: int) -> None:
+        """Take a read that needs no round. `commit` is as in `begin`."""
+        self._rounds.append(Round(0, commit, [ReadRequest(node, token)]))
         self.count += 1
 
     def begin(self, commit: int) -> None:
@@ -62,6 +85,9 @@ class ReadRounds:
         """
         acks: Mapping[int, int] = {**self._acks, leader: self.number}
         confirmed = joint_value(configuration.voters, configuration.outgoing, acks)
+        if confirmed > self._confirmed:
+            self._confirmed = confirmed
+            self.quickest = [node for node, number in self._acks.items() if number >= confirmed]
         taken = []
         while self._rounds and self._rounds[0].number <= confirmed and self._rounds[0].commit <= commit:
             taken.append(self._rounds.popleft())

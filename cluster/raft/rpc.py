@@ -176,13 +176,18 @@ class TimeoutNow:
 
 @dataclass(slots=True)
 class ReadIndex:
-    """Follower to leader: up to which index must I apply the log before my read is current (dissertation 6.4)?"""
+    """Follower to leader: up to which index must I apply the log before my read is current (dissertation 6.4)?
+
+    With `confirms`, the question counts as its sender's answer to a round for this read (read_index.py). It is False
+    from a recovering member, and from an older release, which does not say whether it recovers.
+    """
 
     KIND: ClassVar[RpcKind] = RpcKind.READ_INDEX
     source: int
     target: int
     term: int
     token: int
+    confirms: bool = False
 
 
 @dataclass(slots=True)

@@ -338,7 +338,8 @@ def _write_timeout_now(target: pb.Rpc, _message: rpc.TimeoutNow) -> None:
 
 
 def _write_read_index(target: pb.Rpc, message: rpc.ReadIndex) -> None:
-    target.read_index.token = message.token
+    out = target.read_index
+    out.token, out.confirms = message.token, message.confirms
 
 
 def _write_read_index_reply(target: pb.Rpc, message: rpc.ReadIndexReply) -> None:
@@ -395,7 +396,7 @@ _READERS: dict[str, Callable[[Any, int, int, int], rpc.RaftMessage]] = {
     ),
     "vote_reply": lambda m, s, t, term: rpc.VoteReply(s, t, term, m.granted, m.pre, m.commit, m.commit_term),
     "timeout_now": lambda _, s, t, term: rpc.TimeoutNow(s, t, term),
-    "read_index": lambda m, s, t, term: rpc.ReadIndex(s, t, term, m.token),
+    "read_index": lambda m, s, t, term: rpc.ReadIndex(s, t, term, m.token, m.confirms),
     "read_index_reply": lambda m, s, t, term: rpc.ReadIndexReply(s, t, term, m.token, m.index),
     "install_snapshot": lambda m, s, t, term: rpc.InstallSnapshot(s, t, term, _read_meta(m.meta)),
 }

@@ -550,10 +550,12 @@ class TimeoutNow(_message.Message):
     def __init__(self) -> None: ...
 
 class ReadIndex(_message.Message):
-    __slots__ = ("token",)
+    __slots__ = ("token", "confirms")
     TOKEN_FIELD_NUMBER: _ClassVar[int]
+    CONFIRMS_FIELD_NUMBER: _ClassVar[int]
     token: int
-    def __init__(self, token: _Optional[int] = ...) -> None: ...
+    confirms: bool
+    def __init__(self, token: _Optional[int] = ..., confirms: _Optional[bool] = ...) -> None: ...
 
 class ReadIndexReply(_message.Message):
     __slots__ = ("token", "index")

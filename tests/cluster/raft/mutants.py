@@ -164,6 +164,19 @@ def reads_are_answered_without_asking_anybody(patch: Patch) -> None:
     patch.setattr(ReadRounds, "take_confirmed", take)
 
 
+def confirmed_read_ignores_offers(patch: Patch) -> None:
+    original = leader.read
+
+    def read(raft: Any, node: int, token: int, *, is_confirmed: bool = False) -> bool:
+        lead = raft.leadership
+        before, lead.offered = lead.offered, 0
+        is_taken = original(raft, node, token, is_confirmed=is_confirmed)
+        lead.offered = before
+        return is_taken
+
+    patch.setattr(leader, "read", read)
+
+
 def several_changes_are_in_flight(patch: Patch) -> None:
     original = leader.propose_membership
 
@@ -329,8 +342,9 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (late_write_vouches_for_overwritten_entries, 5),
     (follower_commits_what_the_leader_did_not_send, 4),
     (late_append_truncates_what_matches, 9),
-    (reads_are_answered_before_the_terms_first_commit, 5),
+    (reads_are_answered_before_the_terms_first_commit, 14),
     (reads_are_answered_without_asking_anybody, 34),
+    (confirmed_read_ignores_offers, 45),
     (several_changes_are_in_flight, 4),
     (snapshot_brings_no_configuration, 43),
     (own_vote_counts_before_it_is_durable, 1),

@@ -59,6 +59,7 @@ MESSAGES: list[rpc.RaftMessage] = [
     rpc.InstallSnapshot(1, 2, 3, META),
     rpc.TimeoutNow(1, 2, 3),
     rpc.ReadIndex(1, 2, 3, 1 << 60),
+    rpc.ReadIndex(1, 2, 3, 4, confirms=True),
     rpc.ReadIndexReply(1, 2, 3, 1 << 60, 9),
 ]
 
