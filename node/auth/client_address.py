@@ -1,6 +1,7 @@
 """Classifies a client's IP address, for loopback-only users and for limits per client."""
 
 import ipaddress
+from functools import lru_cache
 from typing import Final
 
 OUTSIDER: Final = "127.255.255.254"
@@ -12,6 +13,7 @@ FORWARDING_HEADERS: Final = frozenset(
 )
 
 
+@lru_cache(maxsize=256)  # each connection asks several times, and parsing is slow
 def is_loopback(host: str | None) -> bool:
     """Whether an address is this machine's own, also where an IPv6 socket took an IPv4 connection."""
     try:

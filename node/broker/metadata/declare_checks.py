@@ -159,9 +159,11 @@ def check_same_queue(
     is_stream = record.type == "stream"
     if version >= Behaviour.RELEASE_0_5 and is_stream != declares_stream(arguments):
         _check_same(subject, "x-queue-type", record.type, read_settings(arguments).type)
+    current = record.arguments
     for key in _COMPARED_IN_STREAMS if is_stream else known_arguments(version):
-        if key not in _NOT_COMPARED_FROM or version < _NOT_COMPARED_FROM[key]:
-            _check_same_argument(subject, key, record.arguments, arguments)
+        is_given = key in current or key in arguments
+        if is_given and (key not in _NOT_COMPARED_FROM or version < _NOT_COMPARED_FROM[key]):
+            _check_same_argument(subject, key, current, arguments)
 
 
 def check_same_exchange(record: ExchangeRecord, requested: ExchangeRecord) -> None:

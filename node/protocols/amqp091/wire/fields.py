@@ -30,6 +30,7 @@ Table: TypeAlias = field_types.Table
 FIELD_TYPES: Final = ("Octet", "Short", "Long", "Longlong", "Bit", "Shortstr", "Longstr", "Table")
 
 _FRAME_HEAD: Final = struct.Struct(">BHI")
+_IDS: Final = struct.Struct(">HH")
 _METHOD_FRAME: Final = 1
 
 
@@ -49,7 +50,7 @@ class Method:
 
     def encode(self) -> bytes:
         """Return the payload of the method frame: ids and arguments. Raises ValueError if a value does not fit."""
-        parts = [field_types.encode_short(self.class_id), field_types.encode_short(self.method_id)]
+        parts = [_IDS.pack(self.class_id, self.method_id)]
         bit = 0
         for name, kind in self.layout:
             value = getattr(self, name)
