@@ -249,6 +249,9 @@ class NodeCore:
         machine = self.queues.get(group)
         return group not in self.relayed if machine is None else machine.has_queue(uid)
 
+    def is_empty(self, group: int, uid: int) -> bool:
+        return group in self.shards and self.shards[group].is_empty(uid)
+
     def idle_consumer(self, uid: int) -> tuple[int, int] | None:
         """The consumer that would at once get a plain message of a local transient queue."""
         group = self.host.transients.own
@@ -257,9 +260,21 @@ class NodeCore:
     def barrier(self, request_id: int) -> None:
         self.host.handles[METADATA_GROUP].barrier(request_id)
 
+    def lease_proves(self, uid: int = 0) -> bool:
+        """Older releases answer a change without regard to leases."""
+        pipeline = self.host.groups[METADATA_GROUP].pipeline
+        return (
+            self.lease.is_valid
+            and self.metadata.version >= Behaviour.RELEASE_1_0
+            and pipeline.applied == pipeline.submitted
+            and (not uid or self.host.invalidations.is_settled(self._index_of(uid)))
+        )
+
     def await_peers(self, request_id: int, uid: int) -> None:
-        index = min(self.metadata.index_of(uid), self.host.groups[METADATA_GROUP].applied)
-        self._answers.hold_request(request_id, index)
+        self._answers.hold_request(request_id, self._index_of(uid))
+
+    def _index_of(self, uid: int) -> int:
+        return min(self.metadata.index_of(uid), self.host.groups[METADATA_GROUP].applied)
 
     def subscribe_metadata(self, *, is_needed: bool) -> None:
         """Whether this node needs every metadata change at once, and so must not be a lazy follower."""

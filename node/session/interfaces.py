@@ -105,6 +105,12 @@ class NodeInterface(Protocol):
         Only the number of commands depends on this. A node without a replica of a shard is never sure.
         """
 
+    def is_empty(self, group: int, uid: int) -> bool:
+        """Whether a basic.get would find nothing and change nothing, by the local replica of a shard. False: unknown.
+
+        The replica may lag, so this is only a hint, unless `query_queue` has just been answered.
+        """
+
     def idle_consumer(self, uid: int) -> tuple[int, int] | None:
         """The id and the next delivery id of the consumer that would get a plain message at once, without an ack.
 
@@ -117,6 +123,13 @@ class NodeInterface(Protocol):
 
         Current means: this node has applied all that was committed in group 0 before this call, and all that it
         submitted to group 0 before. No majority, no reply.
+        """
+
+    def lease_proves(self, uid: int = 0) -> bool:
+        """Whether the local metadata can answer a request, without a barrier or a command.
+
+        It then has every change that any node has answered, and all that this node has submitted. And no node can act
+        on metadata that lacks the entity with this uid.
         """
 
     def await_peers(self, request_id: int, uid: int) -> None:

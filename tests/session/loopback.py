@@ -19,6 +19,7 @@ from node.broker.queues import commands
 from node.broker.queues.commands.framing import CommandKind, frames
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.transient import TransientQueueMachine
+from node.broker.version import Behaviour
 from node.control.jobs import Jobs
 from node.control.leader_tasks import dead_letter_jobs
 from node.protocols.amqp091.session.session import AmqpSession
@@ -133,6 +134,9 @@ class Loopback:
         """Whether the group has the queue, as far as this node may know."""
         return group not in self.machines or self.machines[group].has_queue(uid)
 
+    def is_empty(self, group: int, uid: int) -> bool:
+        return group <= SHARDS and group not in self.relayed and self.machines[group].is_empty(uid)
+
     def idle_consumer(self, uid: int) -> tuple[int, int] | None:
         """Nobody, while commands wait for the memory of this node."""
         machine: Any = self.machines[TRANSIENT_GROUP + NODE]
@@ -141,6 +145,11 @@ class Loopback:
     def barrier(self, request_id: int) -> None:
         """Passed when all that was submitted before is applied."""
         self._barriers.append(request_id)
+
+    def lease_proves(self, uid: int = 0) -> bool:
+        """Not while the metadata is held, or has something to apply."""
+        is_level = METADATA_GROUP not in self.held and METADATA_GROUP not in self._waiting
+        return is_level and self.lease.is_valid and self.has_version(METADATA_GROUP, Behaviour.RELEASE_1_0)
 
     def await_peers(self, request_id: int, uid: int) -> None:
         """Answered together with the barriers."""

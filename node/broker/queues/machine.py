@@ -30,7 +30,7 @@ from node.broker.queues.commands.special_ids import AUDIT_STREAMS
 from node.broker.queues.consumer_summary import ConsumerSummary, summarize
 from node.broker.queues.effect_buffer import EffectBuffer
 from node.broker.queues.engine import Engine
-from node.broker.queues.handlers import admin, reconfigure
+from node.broker.queues.handlers import admin, gets, reconfigure
 from node.broker.queues.handlers.reconfigure import Backfill
 from node.broker.queues.hollowing.census import Census
 from node.broker.queues.ordering.kind import order_of
@@ -258,6 +258,11 @@ class QueueMachine:
     def has_queue(self, uid: int) -> bool:
         """Whether the queue is here and not expired."""
         return uid in self._queues
+
+    def is_empty(self, uid: int) -> bool:
+        """Whether the queue is here, and a basic.get would find nothing and change nothing, whatever the time is."""
+        queue = self._queues.get(uid)
+        return queue is not None and gets.is_futile(queue)
 
     def stream(self, uid: int) -> Stream | None:
         """None: there is no such stream here. Do not change it, or keep it."""

@@ -286,6 +286,22 @@ def get(channel: ClientChannel, name: str, *, no_ack: bool) -> Generator[None, A
     record = yield from find_queue(channel, name)
     _check_get(channel, record)
     getter = _getter_of(channel, record)
+    # A read shows an empty queue without an entry. It would only delay a get that finds something.
+    if getter.is_dry and not session.pending_bytes and session.node.is_empty(record.group, record.uid):
+        session.node.query_queue(record.group, record.uid, channel.request(record.group))
+        yield
+        if session.node.is_empty(record.group, record.uid):
+            _found_nothing(channel, getter)
+            return None
+        record = yield from find_queue(channel, name)  # it may have moved meanwhile
+        getter = _getter_of(channel, record)
+    return (yield from _take(channel, record, getter, no_ack=no_ack))
+
+
+def _take(
+    channel: ClientChannel, record: QueueRecord, getter: Getter, *, no_ack: bool
+) -> Generator[None, Any, Got | None]:
+    session = channel.session
     if not no_ack:
         session.context.windows.admit_get(getter)
     channel.groups[record.group] = None
@@ -295,10 +311,9 @@ def get(channel: ClientChannel, name: str, *, no_ack: bool) -> Generator[None, A
             getter.request(channel.request(record.group))
             value = yield
             if isinstance(value, Rejection):
-                raise rejection_error(session, value, name)
+                raise rejection_error(session, value, record.name)
             if not isinstance(value, GetResult):
-                for counted in channel.holders[getter.id].traffic:
-                    counted.get_empty += 1
+                _found_nothing(channel, getter)
                 return None
             result = getter.keep(value)
         if channel.is_silenced:
@@ -323,6 +338,12 @@ def get(channel: ClientChannel, name: str, *, no_ack: bool) -> Generator[None, A
                 return getter.id, result, data, offset
             del data
             yield from _await_output_budget(channel)
+
+
+def _found_nothing(channel: ClientChannel, getter: Getter) -> None:
+    getter.is_dry = True
+    for counted in channel.holders[getter.id].traffic:
+        counted.get_empty += 1
 
 
 def _getter_of(channel: ClientChannel, record: QueueRecord) -> Getter:

@@ -22,11 +22,12 @@ class Getter:
         id: the id by which the group knows this getter.
         unacked: number of messages that were sent to the client and that it has not settled.
         peak: so many were charged.
+        is_dry: the last get has found nothing, or there was none yet.
     """
 
     __slots__ = (
         "_ack_rate", "_buffer", "_consumers", "_remaining", "_sent_id", "_session", "_taken_at_tick", "_taken_count",
-        "group", "id", "peak", "progress", "uid", "unacked",
+        "group", "id", "is_dry", "peak", "progress", "uid", "unacked",
     )  # fmt: skip
 
     def __init__(self, consumers: Consumers, group: int, uid: int, session: int) -> None:
@@ -38,6 +39,7 @@ class Getter:
         self._taken_count = self._taken_at_tick = 0  # messages that the client has taken since the beginning
         self._sent_id = 0  # the delivery id of the last message that was sent to the client
         self.unacked = self.peak = 0
+        self.is_dry = True
         self.progress = Progress(consumers.stopwatch)
         self.id = consumers.node.next_id()
         self.group = group
@@ -61,7 +63,7 @@ class Getter:
         """Take the reply of the group: buffer the read-ahead, and return the message for the client."""
         self._buffer.keep(0)  # the group may have removed this getter, and then its delivery ids restart
         self._buffer.add((got.slice, *got.ahead))
-        self._remaining = got.remaining
+        self._remaining, self.is_dry = got.remaining, False
         if got.ahead:
             self._consumers.getters[self.id] = self
         return self._next()

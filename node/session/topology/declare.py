@@ -3,7 +3,8 @@
 The metadata is the desired state, and the shards are reconciled with it. The metadata group checks a
 declaration (node/broker/metadata/declare_checks.py), and it is answered when that group has it. The first node that
 uses the queue creates it in its group, just before the command that uses it. A deletion goes to the group of
-the queue first, because only that group knows whether the queue is empty or in use.
+the queue first, because only that group knows whether the queue is empty or in use. A declaration or binding that
+changes nothing mostly needs no command (repeats.py).
 
 Every node keeps the whole topology in memory. So what is new is charged to the memory guard first.
 """
@@ -36,8 +37,9 @@ from node.session.access.token_scopes import Identity
 from node.session.clients.sequencer import Sequencer
 from node.session.flow_control import charges
 from node.session.pending_requests import Fields, Script
-from node.session.topology import direct_reply
+from node.session.topology import direct_reply, repeats
 from node.session.topology.lookup import (
+    await_metadata,
     await_move,
     find_queue,
     generate_name,
@@ -66,20 +68,15 @@ def declare_exchange(
     if isinstance(alternate, str):
         yield from require_access(script, "read", "exchange", name)
         yield from require_access(script, "write", "exchange", alternate)
+    flags = {"durable": durable, "auto_delete": auto_delete, "internal": internal}
+    if repeats.has_exchange(session, name, kind, arguments, **flags):
+        return
     charge = charges.EXCHANGE.with_table(arguments)
     yield from _check_memory(
         script, charge, lambda: session.node.metadata.topology.exchange(session.vhost, name)
     )
     yield from _change(
-        script,
-        changes.declare_exchange,
-        session.vhost,
-        name,
-        kind,
-        durable=durable,
-        auto_delete=auto_delete,
-        internal=internal,
-        arguments=arguments,
+        script, changes.declare_exchange, session.vhost, name, kind, arguments=arguments, **flags
     )
 
 
@@ -89,7 +86,7 @@ def check_exchange(script: Sequencer[Any], name: str) -> Script:
     _check_not_default(name)
     yield from require_any_access(script, "exchange", name)
     if session.node.metadata.topology.exchange(session.vhost, name) is None:
-        yield from script.barrier()
+        yield from await_metadata(script)
         if isinstance(error := session.node.metadata.topology.find_exchange(session.vhost, name), AmqpError):
             raise error
 
@@ -119,6 +116,11 @@ def declare_queue(
     name = name or generate_name(session, str(arguments.get("x-name-prefix", SERVER_NAME_PREFIX)))
     yield from require_access(script, "configure", "queue", name)
     yield from _check_dead_letters(script, name, arguments)
+    flags = {"durable": durable, "exclusive": exclusive, "auto_delete": auto_delete}
+    record = repeats.same_queue(session, name, arguments, **flags)
+    if record is not None and (state := (yield from renew_queue(script, record))) is not None:
+        session.context.counters.churn.queue_declared += 1
+        return record.name, state
     charge = charges.QUEUE.with_table(arguments)
     yield from _check_memory(script, charge, lambda: node.metadata.topology.queue(session.vhost, name))
     # Set before the command leaves: even if no answer comes, the end of the session must delete the queue.
@@ -130,9 +132,7 @@ def declare_queue(
             changes.declare_queue,
             session.vhost,
             name,
-            durable=durable,
-            exclusive=exclusive,
-            auto_delete=auto_delete,
+            **flags,
             arguments=arguments,
             group=transient_group_of(node.node_id)
             if exclusive
@@ -151,8 +151,11 @@ def inspect_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, Que
     state: QueueState | None = QueueState(0, 1)
     if not name.startswith(direct_reply.QUEUE):
         yield from require_any_access(script, "queue", name)
-        # Another node may have deleted the queue, and this node has not applied that yet. It would create it again.
-        yield from script.barrier()
+        record = session.node.metadata.topology.queue(session.vhost, name)
+        if record is None or session.context.queue_creator.is_created(record):
+            yield from await_metadata(script)
+        else:  # its deletion may be under way, and this node would create it again
+            yield from script.barrier()
         state = yield from renew_queue(script, (yield from find_queue(script, name)))
     elif name != direct_reply.QUEUE:
         target = direct_reply.target(session.node, name)
@@ -231,6 +234,8 @@ def bind(script: Sequencer[Any], binding: BindingRecord) -> Script:
     yield from check_binding(script, binding)
     check_events(session, source)
     key = (to_exchange, destination, routing_key, encode_table(arguments))
+    if repeats.has_binding(session, source, key):
+        return
     charge = charges.BINDING.with_table(dict(arguments)).plus(charges.WORD_BYTES * routing_key.count("."))
     yield from _check_memory(
         script, charge, lambda: session.node.metadata.topology.has_binding(vhost, source, key)
@@ -274,7 +279,9 @@ def check_binding(script: Sequencer[Any], binding: BindingRecord) -> Script:
 
 def _check_dead_letters(script: Sequencer[Any], name: str, arguments: Table) -> Script:
     """Raise 403 unless the user may read the queue and write to its dead letter exchange."""
-    exchange = read_settings(arguments).dead_letter_exchange
+    exchange = (
+        read_settings(arguments).dead_letter_exchange if "x-dead-letter-exchange" in arguments else None
+    )
     if exchange is not None:
         yield from require_access(script, "read", "queue", name)
         yield from require_access(script, "write", "exchange", exchange)
@@ -288,7 +295,7 @@ def _check_memory(script: Sequencer[Any], charge: charges.Charge, find: Callable
     """Raise 506 if `find` finds nothing, and there is no memory for it. Consumers declare again what exists."""
     if find() or not (refusal := (yield from script.session.context.memory.admit(script, charge))):
         return
-    yield from script.barrier()  # another node may have declared it a moment ago
+    yield from await_metadata(script)  # another node may have declared it a moment ago
     if not find():
         raise ResourceError(refusal)
 

@@ -19,6 +19,7 @@ from node.session.clients.sequencer import Sequencer
 from node.session.pending_requests import Script
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
 from node.session.topology import declare
+from node.session.topology.lookup import await_metadata
 
 
 class PathKind(Enum):
@@ -85,7 +86,7 @@ def ensure_queue(script: Sequencer[Any], name: str, options: QueueOptions = DURA
     So the caller checks first that the user may use the queue: a refusal here would tell that it is missing.
     """
     session = script.session
-    yield from script.barrier()
+    yield from await_metadata(script)
     record = session.node.metadata.topology.queue(session.vhost, name)
     if record is None or (
         declare.may_end_unnoticed(record) and (yield from declare.renew_queue(script, record)) is None

@@ -25,6 +25,12 @@ def generate_name(session: ClientSession, prefix: str) -> str:
     return prefix + urlsafe_b64encode(session.node.random_bytes(RANDOM_BYTES)).decode("ascii")[:22]
 
 
+def await_metadata(script: AnyRunner) -> Script:
+    """Wait until the local metadata has every change that any node has answered. Mostly the lease proves that."""
+    if not script.requests.node.lease_proves():
+        yield from script.barrier()
+
+
 def await_move(script: Sequencer[Any], record: QueueRecord) -> Generator[None, Any, QueueRecord]:
     """Wait while a queue moves between shards. Returns its present record, or its last if it was deleted."""
     session = script.session
@@ -68,13 +74,14 @@ def forget_if_ended(script: AnyRunner, node: NodeInterface, record: QueueRecord)
 def find_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, QueueRecord]:
     """Find a queue that the connection may use. Raises 404, or 405 if it belongs to another connection.
 
-    Another node may have declared the queue a moment ago, so the error comes only after a read barrier.
+    Another node may have declared the queue a moment ago. Or its owner may have gone, which nobody is answered for,
+    so the lease does not prove a 405.
     """
     session = script.session
     owner = Owner(session.node.node_id, session.id)
     result = session.node.metadata.topology.find_queue(session.vhost, name, owner)
     if isinstance(result, AmqpError):
-        yield from script.barrier()
+        yield from await_metadata(script) if isinstance(result, NotFound) else script.barrier()
         result = session.node.metadata.topology.find_queue(session.vhost, name, owner)
         if isinstance(result, AmqpError):
             raise result

@@ -57,11 +57,13 @@ class MetadataSync:
             yield from script.wait(self._became_current)
 
     def await_latest(self, script: AnyRunner) -> Script:
-        """Wait until all is applied that is committed now, but only for a while.
+        """Wait until every change is applied that any node has answered, but only for a while.
 
         Anybody can cause a refused login, and a barrier takes a round of the cluster. So only one is in flight. Who
         comes meanwhile waits for the next one, since the one in flight may be older than the change that it needs.
         """
+        if self._node.lease_proves():
+            return
         passed = self._next_passed
         if not self._is_sharing:
             self._requests.run(self._share_barrier)

@@ -22,9 +22,13 @@ class QueueCreator:
         self._node = node
         self.created: dict[int, None] = {}
 
+    def is_created(self, record: QueueRecord) -> bool:
+        """False also for a queue whose deletion has reached its group, and not yet the local metadata."""
+        return record.uid in self.created or self._node.knows_queue(record.group, record.uid)
+
     def ensure(self, record: QueueRecord) -> None:
         """Make sure that the group knows the queue. Call this before a command that names the queue."""
-        if record.uid in self.created or self._node.knows_queue(record.group, record.uid):
+        if self.is_created(record):
             return
         if len(self.created) >= CREATED_MAX:
             self.created.clear()

@@ -5,7 +5,9 @@ from node.broker.effects import Rejection
 from node.broker.queues.commands.consuming import GET, GET_SOME
 from node.broker.queues.commands.framing import decode_exact
 from node.broker.queues.engine import Engine
+from node.broker.queues.reservations import NO_NODE
 from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.queue import Queue
 
 
 def get_one(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
@@ -14,6 +16,11 @@ def get_one(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
 
 def get_some(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     _serve_get(engine, meta, decode_exact(GET_SOME, data, body, end))
+
+
+def is_futile(queue: Queue) -> bool:
+    """Whether anybody's basic.get needs no entry. A get is a use for x-expires, and its entry fires a due timer."""
+    return not (queue.kind.can_get(queue, (NO_NODE, 0)) or queue.settings.expires_ms or queue.next_due())
 
 
 def _serve_get(engine: Engine, meta: Meta, request: tuple[int, ...]) -> None:

@@ -33,7 +33,7 @@ from node.session.pending_requests import Script
 from node.session.publishing.uncached import check_publishable
 from node.session.topology import declare, direct_reply
 from node.session.topology.destinations import Path, PathKind, QueueOptions, declare_with, ensure_queue
-from node.session.topology.lookup import find_queue, generate_name, rejection_error
+from node.session.topology.lookup import await_metadata, find_queue, generate_name, rejection_error
 
 TOPIC: Final = "topic"
 TEMPORARY_TOPIC: Final = "temporary-topic"
@@ -149,7 +149,7 @@ class Terminus:
         elif path.kind is PathKind.QUEUE:
             yield from ensure_queue(channel, path.key)
         elif path.kind is PathKind.EXISTING_QUEUE:  # it may be another connection's, unlike a source
-            yield from channel.barrier()
+            yield from await_metadata(channel)
             if session.node.metadata.topology.queue(session.vhost, path.key) is None:
                 raise rejection_error(session, Rejection.NO_QUEUE, path.key)
 
