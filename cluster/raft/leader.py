@@ -83,7 +83,7 @@ def _append(raft: RaftState, kind: int, payloads: list[bytes]) -> int:
     ts = raft.time.stamp()
     first, term = log.last_index + 1, raft.term
     if log.commit == log.last_index:
-        lead.moved_ms = raft.clock.now_ms
+        lead.moved_ms, lead.is_round_new = raft.clock.now_ms, True
     for index, data in enumerate(payloads, first):
         log.append((_new(Entry, (index, term, kind, ts, data)),))
     lead.wants_broadcast = True
@@ -222,6 +222,8 @@ def broadcast(raft: RaftState) -> None:
     lead = raft.leadership
     assert lead is not None
     lead.wants_broadcast = False
+    if lead.is_round_new:
+        lead.moved_ms, lead.is_round_new = raft.clock.now_ms, False
     slices: Slices = {}
     lazy = lazy_followers(raft)
     for progress in lead.peers:

@@ -63,6 +63,8 @@ class Leadership:
         uncommitted_bytes: data of this leader's entries that were not handed out for applying yet.
         appended_bytes: data of all entries that this leader was asked to append.
         moved_ms: when the commit index last rose, or when an entry came while all others were committed.
+        is_round_new: such an entry is not sent yet. If a peer's batch has brought it, the clock was still that of the
+            last turn, so its broadcast sets `moved_ms` again.
         lacks_until_ms: until then this leader counts as one that cannot read an entry of a snapshot; see
             damaged_entries.py.
         transferee: the member that is to lead next, 0 if none.
@@ -77,6 +79,7 @@ class Leadership:
     uncommitted_bytes: int = 0
     appended_bytes: int = 0
     moved_ms: int = 0
+    is_round_new: bool = False
     lacks_until_ms: int = 0
     transferee: int = 0
     transfer_elapsed: int = 0

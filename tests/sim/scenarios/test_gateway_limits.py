@@ -91,3 +91,22 @@ def test_quota_counts_the_shards_that_a_node_lacks() -> None:
     admin.amqp.purge(1, "q")
     step(cluster, admin, 1500)
     assert publisher.amqp.unconfirmed(1) == []
+
+
+def test_batch_of_a_gateway_is_not_sent_to_the_lazy_follower() -> None:
+    cluster, leader, (gateway, _) = with_queue()
+    client, world, appends = connected(cluster, gateway), cluster.world, []
+    for rules in world.rules.values():
+        rules.delay_ms = (1, 1)
+    for sim in world.nodes.values():
+        sim.sync_ms = (1, 1)
+    step(cluster, client, 1_000)
+    world.on_send.append(
+        lambda sim, envelope: appends.extend(
+            [sim.id for gid, message in envelope.messages if gid and getattr(message, "entries", ())]
+        )
+    )
+    for _ in range(40):
+        client.amqp.publish(1, "", "q", b"")
+        step(cluster, client, 20)
+    assert 40 <= appends.count(leader) <= 50, "one for each batch, and one for each heartbeat"
