@@ -24,6 +24,7 @@ class Usage:
         free: by member: the bytes that it can store before its disk alarm.
         evacuating: the members that should give up their votes, because they are low on disk (low_disks.py).
         backing_off: the members that are low on disk, or were lately. They get no replica that could wait.
+        moved_ms: by shard: when a queue has last moved to or from it. Its load is smoothed only from then on.
     """
 
     load: dict[int, int] = field(default_factory=dict)
@@ -31,6 +32,7 @@ class Usage:
     free: dict[int, int] = field(default_factory=dict)
     evacuating: frozenset[int] = frozenset()
     backing_off: frozenset[int] = frozenset()
+    moved_ms: dict[int, int] = field(default_factory=dict)
 
 
 class Room:

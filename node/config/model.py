@@ -244,7 +244,7 @@ class Config(BaseSettings):
     )
     move_queues: bool = Field(
         True,
-        description="move short queues between shards, to even out a larger cluster or to pack a small one",
+        description="move short queues between shards: to their clients and for balance, or to pack a small cluster",
     )
 
     default_user: str = Field("guest", min_length=1, description="first user of a new cluster")

@@ -86,4 +86,6 @@ class UsageReports:
             work = machine.take_enqueued()
             if groups[shard].leads and shard in previous:
                 work += ENTRY_WEIGHT * max(self._applied[shard] - previous[shard], 0)
-                load[shard] = (load.get(shard, 0) * SMOOTHING_MS + work * 1000) // (SMOOTHING_MS + passed_ms)
+                unchanged_ms = now_ms - passed_ms - self._usage.moved_ms.get(shard, -SMOOTHING_MS)
+                past_ms = min(max(unchanged_ms, 1), SMOOTHING_MS)
+                load[shard] = (load.get(shard, 0) * past_ms + work * 1000) // (past_ms + passed_ms)

@@ -448,11 +448,20 @@ class QueueMachine:
         """Whether the queue is here, and could leave for another shard now."""
         return uid in self._queues and self._queues[uid].is_drained()
 
-    def delivery_counts(self) -> dict[int, int]:
-        """By uid, about how many messages the present consumers of each queue have got so far."""
-        counts: dict[int, int] = {}
+    def publish_counts(self) -> dict[tuple[int, int], int]:
+        """By uid and node, how many messages this replica has seen come into each queue."""
+        return {
+            (uid, node): count
+            for uid, queue in self._queues.items()
+            for node, count in queue.published_by.items()
+        }
+
+    def delivery_counts(self) -> dict[tuple[int, int], int]:
+        """By uid and node, about how many messages the present consumers of each queue have got so far."""
+        counts: dict[tuple[int, int], int] = {}
         for consumer, queue in self._engine.consumers.by_key.values():
-            counts[queue.uid] = counts.get(queue.uid, 0) + consumer.next_id
+            key = (queue.uid, consumer.key[0])
+            counts[key] = counts.get(key, 0) + consumer.next_id
         return counts
 
     def memory_of_queues(self) -> Iterator[tuple[int, int, int]]:

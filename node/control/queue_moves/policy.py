@@ -1,23 +1,29 @@
-"""Decides when the shards that this node leads give queues away. queue_placement.py says how many, and where to.
+"""Decides when the shards that this node leads give queues away.
 
-The leader of a shard decides, because only a replica knows which queues are short. A larger cluster evens
-out its shards. One in which each member has every shard packs the queues of each leader.
+The leader of a shard decides, because only a replica knows which queues are short. A larger cluster moves busy queues
+by their clients and their load (busy_queues.py), and evens out the numbers of queues (queue_placement.py). One in which
+each member has every shard packs the queues of each leader.
 """
 
 from collections import deque
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field
 from itertools import islice
+from typing import TypeVar
 
 from cluster.backoff import Backoff
 from cluster.membership.manager import MembershipManager
 from cluster.multiraft.health_monitor import HealthMonitor
 from cluster.replication.group import Handle
-from cluster.roster import State
+from cluster.roster import Placement, State
+from cluster.types import METADATA_GROUP
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import Move
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import Behaviour
+from node.control.queue_moves.busy_queues import Balance, BusyQueue
 from node.control.queue_moves.coordinator import MoveCoordinator
+from node.control.queue_moves.traffic import TrafficMeter
 from node.control.queue_placement import (
     MOVES_MAX,
     choose_moves,
@@ -29,34 +35,30 @@ from node.control.queue_placement import (
 MEMBERS_MIN = 4
 """With fewer, the shards are not evened out."""
 STEADY_PASSES = 10
-"""Passes for which all members must have been well. A queue must be as old, and its rate is measured over them."""
+"""Passes for which all members must have been well. A queue must be as old."""
 WAITING_MAX = 1000
 """A queue with more messages is not tried, nor one with more than its consumers take in a second."""
 EXAMINED_MAX = 500
-"""Queues of a shard that one pass examines."""
+BUSY_EXAMINED_MAX = 16
+"""Queues of a shard that one pass examines, and busy ones for which it compares all shards."""
 PAUSE_MS = 10_000
 """After an aborted move, which has paused publishers for a second, no queue of the cluster moves for so long."""
 BACKOFF_MS_MIN = 2 * PAUSE_MS
 BACKOFF_MS_MAX = 3_600_000
-"""Until the same queue is tried again. It doubles with each abort."""
+"""Until the same queue is tried again. It doubles with each move, whether that succeeds or not."""
+ABORTS_MAX = 3
+"""After so many in a row, a queue is no longer moved for its clients or its load."""
+
+T = TypeVar("T")
 
 
-class _Rates:
-    """The deliveries a second of a shard's queues."""
+@dataclass(slots=True)
+class _Past:
+    """The moves of one queue since the members have last changed. `place`: see `BusyQueue.last_place`."""
 
-    def __init__(self, machine: QueueMachine, now_ms: int) -> None:
-        self.by_uid: dict[int, float] | None = None
-        self._counts, self._since_ms, self._passes = machine.delivery_counts(), now_ms, 0
-
-    def update(self, machine: QueueMachine, now_ms: int) -> None:
-        self._passes += 1
-        if self._passes % STEADY_PASSES == 0:
-            counts, seconds = machine.delivery_counts(), max(now_ms - self._since_ms, 1) / 1000
-            # A queue that has arrived brings its counts along.
-            self.by_uid = {
-                uid: max(count - self._counts.get(uid, count), 0) / seconds for uid, count in counts.items()
-            }
-            self._counts, self._since_ms = counts, now_ms
+    backoff: Backoff = field(default_factory=lambda: Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX))
+    aborts: int = 0
+    place: Placement | None = None
 
 
 class MovePolicy:
@@ -86,9 +88,10 @@ class MovePolicy:
         self._mover = mover
         # The revisions of the metadata in the last steady passes.
         self._revisions: deque[int] = deque(maxlen=STEADY_PASSES)
-        self._rates: dict[int, _Rates] = {}
+        self._meters: dict[int, TrafficMeter] = {}
         self._watched: dict[int, Move] = {}
-        self._backoffs: dict[int, Backoff] = {}  # by uid
+        self._pasts: dict[int, _Past] = {}  # by uid
+        self._members = set(membership.roster.members)
         self._paused_until_ms = 0
         self._passes = 0
 
@@ -103,38 +106,44 @@ class MovePolicy:
         self._note_outcomes(now_ms)
         if not (self.is_enabled and self._is_steady()):
             self._revisions.clear()
-            self._rates.clear()
+            self._meters.clear()
             return
         self._revisions.append(self._metadata.revision)
         counts = {gid: len(self._metadata.topology.uids_in(gid)) for gid in self._handles if gid}
         led = {gid: machine for gid, machine in self._shards.items() if self._handles[gid].leads}
         if is_packing := is_fully_replicated(self._membership.roster):
             led = {gid: machine for gid, machine in led.items() if self._packing_target(gid, counts)}
-        self._rates = {gid: self._rates.get(gid) or _Rates(machine, now_ms) for gid, machine in led.items()}
+        self._meters = {gid: self._meters.get(gid) or TrafficMeter(each, now_ms) for gid, each in led.items()}
         for gid, machine in led.items():
-            self._rates[gid].update(machine, now_ms)
+            self._meters[gid].update(machine, now_ms)
         if self._metadata.moves.active or now_ms < self._paused_until_ms:
             return
-        choose = self._choose_packed if is_packing else self._choose_spread
-        for gid in sorted(led, key=lambda gid: -counts[gid]):
-            if chosen := choose(gid, counts):
+        sources = sorted(led, key=lambda gid: -counts[gid])
+        choices = self._packing(sources, counts) if is_packing else self._spreading(sources, counts, now_ms)
+        for source, chosen in choices:
+            if chosen:
                 for uid, target in chosen.items():
-                    self._mover.begin(uid, source=gid, target=target)
+                    self._mover.begin(uid, source=source, target=target)
                 return
         if is_packing:  # what is left may never move, such as streams and the queues of kept sessions
             self._paused_until_ms = now_ms + PAUSE_MS
 
     def _note_outcomes(self, now_ms: int) -> None:
-        topology = self._metadata.topology
+        topology, roster = self._metadata.topology, self._membership.roster
+        if roster.members.keys() != self._members:
+            self._members, self._pasts = set(roster.members), {}
         for uid in [uid for uid in self._watched if uid not in self._metadata.moves.active]:
             move, record = self._watched.pop(uid), topology.queue_by_uid(uid)
-            backoff = self._backoffs.pop(uid, None) or Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
+            past = self._pasts.setdefault(uid, _Past())
+            past.backoff.start(now_ms)
             if record is not None and record.group == move.source:
-                backoff.start(now_ms)
-                self._backoffs[uid], self._paused_until_ms = backoff, now_ms + PAUSE_MS
-        self._backoffs = {
-            uid: each for uid, each in self._backoffs.items() if topology.queue_by_uid(uid) is not None
-        }
+                past.aborts += 1
+                self._paused_until_ms = now_ms + PAUSE_MS
+            elif move.target <= roster.shard_count:
+                past.aborts, past.place = 0, roster.placements[move.target]
+                self._membership.lifecycle.usage.moved_ms |= {move.source: now_ms, move.target: now_ms}
+        for uid in [uid for uid in self._pasts if topology.queue_by_uid(uid) is None]:
+            del self._pasts[uid]
 
     def _is_steady(self) -> bool:
         """A move needs every member. Packing also waits until an upgrade is complete."""
@@ -155,21 +164,61 @@ class MovePolicy:
             membership.roster, gid, counts, large_shards(membership.lifecycle.usage.stored)
         )
 
-    def _choose_packed(self, gid: int, counts: dict[int, int]) -> dict[int, int]:
-        return dict.fromkeys(islice(self._movable(gid), MOVES_MAX), self._packing_target(gid, counts))
+    def _packing(self, sources: list[int], counts: dict[int, int]) -> Iterator[tuple[int, dict[int, int]]]:
+        """Each source, with the target of each queue that it should give away."""
+        for gid in sources:
+            yield gid, dict.fromkeys(islice(self._movable(gid), MOVES_MAX), self._packing_target(gid, counts))
 
-    def _choose_spread(self, gid: int, counts: dict[int, int]) -> dict[int, int]:
-        return (
-            choose_moves(self._membership.roster, gid, counts, self._movable(gid)) if counts[gid] > 1 else {}
-        )
+    def _spreading(
+        self, sources: list[int], counts: dict[int, int], now_ms: int
+    ) -> Iterator[tuple[int, dict[int, int]]]:
+        """Like `_packing`. The busy queues come first, and no move for the sake of the numbers undoes theirs."""
+        roster, settled = self._membership.roster, set[int]()
+        # An older release would undo their moves.
+        has_version = self._handles[METADATA_GROUP].version >= Behaviour.RELEASE_1_0
+        if busy := [queue for gid in sources if has_version for queue in self._busy_queues(gid)]:
+            balance = Balance(roster, self._membership.lifecycle.usage, busy, now_ms)
+            for gid in sources:
+                yield gid, balance.choose_moves(gid, self._movable_of(gid, busy))
+            settled = {queue.uid for queue in busy if queue.last_place or balance.is_at_home(queue)}
+        for gid in sources:
+            if counts[gid] > 1:
+                movable = (uid for uid in self._movable(gid) if uid not in settled)
+                yield gid, choose_moves(roster, gid, counts, movable)
+
+    def _busy_queues(self, gid: int) -> Iterator[BusyQueue]:
+        """A shard's load is divided among its queues by their messages."""
+        meter, machine = self._meters[gid], self._shards[gid]
+        if not meter.busy:
+            return
+        last = meter.windows[-1]
+        rates = {uid: sum(each.published.values()) for uid, each in last.items() if machine.has_queue(uid)}
+        load, total = self._membership.lifecycle.usage.load.get(gid, 0), sum(rates.values())
+        for uid in meter.busy:
+            if uid in rates:
+                place = self._pasts[uid].place if uid in self._pasts else None
+                yield BusyQueue(
+                    uid, gid, load * rates[uid] / total, [each[uid] for each in meter.windows], place
+                )
+
+    def _movable_of(self, gid: int, busy: list[BusyQueue]) -> Iterator[BusyQueue]:
+        for queue in self._examined([queue for queue in busy if queue.shard == gid], BUSY_EXAMINED_MAX):
+            has_given_up = queue.uid in self._pasts and self._pasts[queue.uid].aborts >= ABORTS_MAX
+            rate = self._meters[gid].delivered_per_s(queue.uid)
+            if not has_given_up and self._is_movable(self._shards[gid], queue.uid, rate):
+                yield queue
 
     def _movable(self, gid: int) -> Iterator[int]:
-        rates, own = self._rates[gid].by_uid, self._metadata.topology.uids_in(gid)
-        if rates is None:
+        meter, machine = self._meters[gid], self._shards[gid]
+        if meter.passes < STEADY_PASSES:
             return iter(())
-        start = self._passes * EXAMINED_MAX % len(own) if len(own) > EXAMINED_MAX else 0
-        examined = islice(own, start, start + EXAMINED_MAX)
-        return (uid for uid in examined if self._is_movable(self._shards[gid], uid, rates.get(uid, 0)))
+        examined = self._examined(self._metadata.topology.uids_in(gid), EXAMINED_MAX)
+        return (uid for uid in examined if self._is_movable(machine, uid, meter.delivered_per_s(uid)))
+
+    def _examined(self, queues: Collection[T], count_max: int) -> Iterator[T]:
+        """Those whose turn it is in this pass."""
+        start = self._passes * count_max % len(queues) if len(queues) > count_max else 0
+        return islice(queues, start, start + count_max)
 
     def _is_movable(self, machine: QueueMachine, uid: int, rate: float) -> bool:
         record = self._metadata.topology.queue_by_uid(uid)
@@ -177,7 +226,7 @@ class MovePolicy:
             record is None
             or uid > self._revisions[0]
             or self._metadata.subscribers.is_session_queue(uid)
-            or (uid in self._backoffs and not self._backoffs[uid].is_due(self._health.clock.now_ms))
+            or (uid in self._pasts and not self._pasts[uid].backoff.is_due(self._health.clock.now_ms))
         ):
             return False
         ready, unacked, consumers = machine.counts(uid)

@@ -1,0 +1,95 @@
+"""Whole nodes move busy queues to their clients, and apart, without disturbing a client."""
+
+import pytest
+
+from cluster.types import METADATA_GROUP
+from node.broker.metadata import changes
+from node.control.queue_moves import busy_queues, policy, traffic
+from tests.sim.cluster import SimCluster
+from tests.sim.scenarios.test_gateway_limits import placed
+from tests.sim.scenarios.test_partitions import client_of, wait
+from tests.sim.scenarios.test_queue_moves import Stream, record_of
+
+
+@pytest.fixture(autouse=True)
+def _scaled(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(traffic, "WINDOW_PASSES", 1)
+    monkeypatch.setattr(traffic, "WINDOWS", 2)
+    monkeypatch.setattr(traffic, "BUSY_PER_S", 3)
+    monkeypatch.setattr(policy, "STEADY_PASSES", 2)
+    monkeypatch.setattr(policy, "PAUSE_MS", 0)
+    monkeypatch.setattr(policy, "BACKOFF_MS_MIN", 100)
+
+
+def with_streams(*seats: tuple[int, int, int]) -> tuple[SimCluster, list[Stream]]:
+    """Four nodes. A seat has the nodes of a queue's leader, publisher and consumer."""
+    cluster, streams = placed(4, 4), []
+    shards = {place.leader: gid for gid, place in enumerate(cluster.roster.placements)}
+    for number, (leader, *nodes) in enumerate(seats):
+        flags = {"durable": True, "exclusive": False, "auto_delete": False}
+        declaration = changes.declare_queue(
+            0, "/", f"q{number}", arguments={}, group=shards[leader], session=0, **flags
+        )
+        cluster.cores[1].submit(METADATA_GROUP, declaration)
+        streams.append(Stream(*[client_of(cluster, node) for node in nodes], f"q{number}", period_ms=200))
+    for core in cluster.cores.values():
+        core.move_policy.is_enabled = True
+    return cluster, streams
+
+
+def leaders(cluster: SimCluster, streams: list[Stream]) -> list[int]:
+    return [cluster.roster.placements[record_of(cluster, each.queue).group].leader for each in streams]
+
+
+def outcomes(cluster: SimCluster) -> tuple[int, int]:
+    movers = [core.mover for core in cluster.cores.values()]
+    return sum(each.moved for each in movers), sum(each.aborted for each in movers)
+
+
+def test_queues_follow_their_publishers_and_the_numbers_do_not_undo_that() -> None:
+    cluster, streams = with_streams((1, 4, 4), (2, 4, 1), (3, 4, 2))
+    wait(cluster, 18_000)
+    assert leaders(cluster, streams) == [4, 4, 4] and outcomes(cluster) == (3, 0)
+    for stream in streams:
+        stream.check()
+
+
+def test_leaders_that_decide_at_once_do_not_overload_one_node(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(busy_queues, "MEAN_LOAD_MIN", 1)
+    cluster, streams = with_streams((1, 4, 4), (2, 4, 4), (3, 4, 4))
+    policies = [core.move_policy for core in cluster.cores.values()]
+    passes = [each.start_pass for each in policies]
+    for each in policies:
+        monkeypatch.setattr(each, "start_pass", lambda: None)
+    for _ in range(12):
+        wait(cluster, 1_000)
+        for start_pass in passes:
+            start_pass()
+    assert leaders(cluster, streams).count(4) == 1
+
+
+def test_busy_queues_of_one_shard_spread(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(busy_queues, "MEAN_LOAD_MIN", 1)
+    monkeypatch.setattr(policy, "choose_moves", lambda *_: {})
+    cluster, streams = with_streams((1, 1, 1), (1, 1, 1))
+    wait(cluster, 12_000)
+    assert len(set(leaders(cluster, streams))) == 2 and outcomes(cluster) == (1, 0)
+    for stream in streams:
+        stream.check()
+
+
+def test_queue_that_never_drains_is_given_up() -> None:
+    cluster, (stream,) = with_streams((1, 4, 4))
+    holder = client_of(cluster, 4)
+    holder.amqp.qos(1, 1)
+    holder.amqp.consume(1, stream.queue)
+    holder.flush()
+    wait(cluster, 22_000)
+    assert leaders(cluster, [stream]) == [1] and outcomes(cluster) == (0, policy.ABORTS_MAX)
+
+
+def test_nothing_follows_without_move_queues() -> None:
+    cluster, _ = with_streams((1, 4, 4))
+    cluster.cores[1].move_policy.is_enabled = False
+    wait(cluster, 6_000)
+    assert outcomes(cluster) == (0, 0)
