@@ -1,13 +1,15 @@
 """The part that moves the queues of all others between shards, with crashes at each step of a move."""
 
 import random
+from contextlib import AbstractContextManager
 from typing import Any
+from unittest import mock
 
 from cluster.types import METADATA_GROUP
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves.marks import MoveMarks
 from node.broker.version import Behaviour
-from node.control.queue_moves import coordinator
+from node.control.queue_moves import busy_queues, coordinator, policy, traffic
 from node.core import NodeCore
 from node.session.interfaces import QueueMoved
 from tests.sim.checks.history import Violation
@@ -17,6 +19,7 @@ from tests.sim.run import Run
 from tests.sim.world import SimNode
 
 BEGIN_MS_MAX = 30
+PASS_MS = 40
 MAY_CANCEL = ("slow", "brief")
 """The queues that cancel consumers by themselves."""
 MAY_REJECT = ("refuse", "online")
@@ -159,3 +162,60 @@ class Moves(Part):
             if name is not None and consumer.writer is not None and consumer.group != self.run.groups[name]:
                 return False
         return True
+
+
+class BusyMoves(Moves):
+    """The product's policy begins the moves, at a pace that fits into a run. All leaders decide in the same instant."""
+
+    def __init__(self, run: Run) -> None:
+        super().__init__(run)
+        choose = self._chance.choice
+        run.limits.constants += [
+            (traffic, "WINDOW_PASSES", choose((2, 4))),
+            (traffic, "WINDOWS", choose((1, 1, 2))),
+            (traffic, "BUSY_PER_S", 1),
+            (busy_queues, "GAIN_MIN", choose((0.05, 0.25))),
+            (busy_queues, "MEAN_LOAD_MIN", choose((1, 2_500))),
+            (busy_queues, "SETTLING_MS", choose((0, 100))),
+            (policy, "STEADY_PASSES", 2),
+            (policy, "PAUSE_MS", 0),
+            (policy, "BACKOFF_MS_MIN", 20),
+        ]
+        if self._chance.random() < 0.8:  # the moves that even out the numbers would take most of the time
+            run.limits.constants.append((policy, "choose_moves", lambda *_: {}))  # type: ignore[arg-type]  # no number
+
+    def patches(self) -> AbstractContextManager[object]:
+        """The checks follow only the run's own queues from shard to shard."""
+        is_movable = policy.MovePolicy._is_movable
+        return mock.patch.object(
+            policy.MovePolicy,
+            "_is_movable",
+            lambda own, machine, uid, rate: uid in self._names and is_movable(own, machine, uid, rate),
+        )
+
+    def _begin_move(self) -> None:
+        if not self._is_moving:
+            return
+        world = self.run.world
+        world.after(PASS_MS, self._begin_move)
+        with mock.patch.object(busy_queues.Balance, "choose_moves", self._counted()):
+            for node in self.run.cluster.running():
+                move_policy = self.run.cluster.cores[node].move_policy
+                move_policy.is_enabled = True
+                move_policy.start_pass()
+                world.wake(world.nodes[node])
+
+    def _counted(self) -> Any:
+        choose_moves = busy_queues.Balance.choose_moves
+
+        def counted(*arguments: Any) -> dict[int, int]:
+            chosen = choose_moves(*arguments)
+            self.run.changes["busy queues chosen"] += len(chosen)
+            return chosen
+
+        return counted
+
+    def settle(self) -> None:
+        for core in self.run.cluster.cores.values():
+            core.move_policy.is_enabled = False
+        super().settle()

@@ -22,7 +22,7 @@ from tests.sim.links.hops import (
     StreamShovel,
 )
 from tests.sim.links.part import Links
-from tests.sim.moves import Moves
+from tests.sim.moves import BusyMoves, Moves
 from tests.sim.mqtt.part import Mqtt
 from tests.sim.operators import Hollowing, Policies, RollingUpgrade
 from tests.sim.part import Part
@@ -35,6 +35,9 @@ from tests.sim.tracing import Tracing
 
 PLAY_MS = 900
 QUIET_MS = 200
+BUSY_NODES = 4
+BUSY_QUIET_MS = 800
+"""Busy queues move only among more nodes than replicas, and only while all are well."""
 ACTOR_MS = (10, 20)
 """For each part that has clients. So a large mix costs little more than a small one."""
 
@@ -105,6 +108,7 @@ FEATURES: dict[str, Row] = {
     "policies": Row(0.25, "policies for all queues"),
     "backups": Row(0.15, "restores"),
     "queue moves": Row(0.2, "queues moved"),
+    "moves to clients": Row(0.1, "busy queues chosen"),
     "hollowing": Row(0.25, "hollowed entries"),
     "upgrade": Row(0.2, "upgrades of a group"),
     "members": Row(0.2, "single changes", "joint changes"),
@@ -140,14 +144,15 @@ def staged(seed: int, names: Set[str]) -> Run:
     """The run of a seed with these features."""
     rng = random.Random(f"swarm of {seed}")
     mode = "liveness" if "lasting faults" in names else "safety"
-    run = Run(seed, mode, has_fixed_members="members" not in names, traits=names)
+    nodes, quiet_ms = (BUSY_NODES, BUSY_QUIET_MS) if "moves to clients" in names else (0, QUIET_MS)
+    run = Run(seed, mode, has_fixed_members="members" not in names, nodes=nodes, traits=names)
     run.drains_everywhere = False
     run.parts = list(_with_clients(run, rng, names))
     slowness = 1 if run.has_fixed_members else 2  # a change of members takes seconds
     run.limits.actor_ms = max(len(run.parts), 3) * rng.choice(ACTOR_MS) * slowness
     run.limits.fault_ms = rng.choice((40, 100, 200))
     run.parts += _of_operators(run, rng, names)
-    run.parts.append(Play(run, ms=PLAY_MS * slowness, quiet_ms=QUIET_MS))
+    run.parts.append(Play(run, ms=PLAY_MS * slowness, quiet_ms=quiet_ms))
     return run
 
 
@@ -187,7 +192,9 @@ def _of_operators(run: Run, rng: random.Random, names: Set[str]) -> Iterator[Par
     if "backups" in names:
         yield Relay(run, rng, "relay")
         yield Backups(run, restores=1, pause_ms_max=500)
-    if "queue moves" in names:
+    if "moves to clients" in names:
+        yield BusyMoves(run)
+    elif "queue moves" in names:
         yield Moves(run)
     if "tracing" in names:
         yield Tracing(run)
