@@ -70,8 +70,8 @@ class Bundler:
         The plan leads to at least one queue. The arguments are the fields of a `Part`.
         """
         self.size_bytes += size_bytes
-        is_local = plan.groups == self._publisher.session.context.local_transient
-        if is_local and not self.bundles and header_options is None and self._try_bypass(plan, count, packed):
+        may_bypass = not self.bundles and plan.groups == self._publisher.session.context.local_transient
+        if may_bypass and header_options is None and self._try_bypass(plan, count, packed):
             self._confirm_unstored(count, size_bytes)
             return
         packed_bytes, opened = len(packed), self.bundles.get(plan)

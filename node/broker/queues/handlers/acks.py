@@ -11,7 +11,8 @@ def settle(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None
     if (key := (meta.origin, number)) in engine.consumers.by_key:
         consumer, queue = engine.consumers.by_key[key]
         must_follow_up = queue.kind.settle(queue, engine, consumer, ranges)
-        serve_or_remove(engine, consumer, queue)
+        if not consumer.has_credit or consumer.read_ahead:  # or it is in its only rotation already
+            serve_or_remove(engine, consumer, queue)
         if must_follow_up:
             engine.follow_up(queue)
         engine.effects.late = None

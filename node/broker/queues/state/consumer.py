@@ -108,10 +108,13 @@ class Consumer:
             if number not in chunks:
                 continue
             held = chunks[number]
-            if first <= held[0][0] and held[-1][0] + held[-1][1][COUNT] <= last + 1:  # a client that keeps up
-                released += map(_run_of, held)
-                del chunks[number], held[:]
-            elif part := _cut(held, first, last):
+            stop = bisect_left(held, (last + 1, _NO_RUN))
+            if stop and first <= held[0][0] and held[stop - 1][0] + held[stop - 1][1][COUNT] <= last + 1:
+                released += map(_run_of, held[:stop])  # its oldest runs, whole: a client that acks in order
+                del held[:stop]
+                if not held:
+                    del chunks[number]
+            elif part := _cut(held, first, last, stop):
                 released += part
             else:
                 continue
@@ -159,12 +162,14 @@ def read_ahead_count(consumers: Iterable[Consumer]) -> int:
     return sum([min(consumer.unacked - consumer.window, consumer.read_ahead) for consumer in consumers])
 
 
-def _cut(held: list[Held], first: int, last: int) -> list[Run]:
-    """Remove the ids `first..last` from a chunk, and return their runs. Runs that are only partly in it are cut."""
+def _cut(held: list[Held], first: int, last: int, stop: int) -> list[Run]:
+    """Remove the ids `first..last` from a chunk, and return their runs. Runs that are only partly in it are cut.
+
+    The runs from index `stop` on begin after `last`. The chunk must keep something.
+    """
     start = bisect_left(held, (first, _NO_RUN))
     if start and held[start - 1][0] + held[start - 1][1][COUNT] > first:
         start -= 1
-    stop = bisect_left(held, (last + 1, _NO_RUN), start)
     if start >= stop:
         return []
     part = held[start:stop]
