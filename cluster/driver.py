@@ -3,12 +3,15 @@
 The loop schedules a turn once, at the end of the current pass of the event loop. So the node answers together what its
 sockets, its links and its disk brought in this pass: with one write to the disk and one envelope for each peer. No
 timer waits for more input. A busy node gathers more, because its turns take longer.
+
+A core at rest sleeps through its ticks (multiraft/rest.py), so its clock gets old. Each input sets the clock first.
 """
 
 import asyncio
 import logging
 import time
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from functools import partial
 from typing import Any, Protocol
 
@@ -49,7 +52,13 @@ class Core(Protocol):
     def adopt_roster(self, roster: Roster) -> None:
         """A peer has shown this committed roster."""
 
-    def tick(self, now_ms: int) -> None: ...
+    def tick(self, now_ms: int) -> bool:
+        """Returns whether the core rests. If not, its next tick is due after `TICK_MS`."""
+
+    def set_clock(self, now_ms: int) -> None: ...
+
+    def plan_tick(self, now_ms: int, *, may_sleep: bool) -> int:
+        """When the next tick is due. If that is more than `TICK_MS` away, ask again after each input and turn."""
 
     def broadcast_if_stalled(self, now_ms: int) -> bool:
         """Make sure that no commit waits for a slow peer. Returns whether to call this again after `LATE_S`."""
@@ -94,6 +103,13 @@ class ProcessClock:
     def peek_ms(self) -> int:
         """Like `now_ms` in half of the time, for statistics. It may be ahead of the next `now_ms` by a little."""
         return (self._now_ns + self._passed_ns() - self._read_ns) // 1_000_000
+
+
+@dataclass(slots=True)
+class _Chore:
+    period_ms: int
+    run: Callable[[], None]
+    due_ms: int = 0
 
 
 class Driver:
@@ -147,6 +163,9 @@ class Driver:
         self._tick_timer: asyncio.TimerHandle | None = None
         self._stall_timer: asyncio.TimerHandle | None = None
         self._stopped = False
+        self._is_asleep = False
+        self._tick_due_ms = 0
+        self._chores: list[_Chore] = []
         self.receive: Callable[[Envelope], None] = partial(self._input, core.receive)
         """An envelope of a peer arrived. Raises PeerProtocolError if the peer's link should end."""
         self.persisted: Callable[[int], None] = partial(self._input, core.persisted)
@@ -163,15 +182,27 @@ class Driver:
             if timer is not None:
                 timer.cancel()
 
+    def repeat(self, period_ms: int, run: Callable[[], None]) -> None:
+        """Have `run` called soon after a tick, once in each period or sleep. So it causes no wake-up of its own."""
+        self._chores.append(_Chore(period_ms, run))
+
+    def rouse(self) -> None:
+        """End a sleep: set the core's clock, and let it have its next tick. Call this before a client's input."""
+        if self._is_asleep:
+            self._input(partial(self._plan_tick, may_sleep=False))
+
     def notice(self) -> None:
         """Input has arrived. If it brings work, schedule a turn for the end of this pass of the event loop."""
-        # Half of what comes in only confirms what is known, or has to wait for what is in flight.
+        if self._is_asleep:
+            self.rouse()
         if not self._is_scheduled and not self._stopped and self._core.has_pending_work():
             self._is_scheduled = True
             self._loop.call_soon(self._turn)
 
     def wake(self) -> None:
         """Schedule a turn for the end of this pass of the event loop."""
+        if self._is_asleep:
+            self.rouse()
         if not self._is_scheduled:
             self._is_scheduled = True
             self._loop.call_soon(self._turn)
@@ -194,12 +225,32 @@ class Driver:
     def _tick(self) -> None:
         # Always a full period from now, also if this tick was late: a long pause is one tick, not many.
         self._tick_timer = self._loop.call_later(TICK_S, self._tick)
-        self.ticked_s = time.perf_counter()
+        self.ticked_s, self._is_asleep = time.perf_counter(), False
         self._input(self._tick_core)
 
     def _tick_core(self) -> None:
-        self._core.tick(self._clock.now_ms())
+        now_ms = self._clock.now_ms()
+        self._tick_due_ms = now_ms + TICK_MS
+        is_resting = self._core.tick(now_ms)
         self._on_tick()
+        for chore in self._chores:
+            if now_ms >= chore.due_ms:
+                chore.due_ms = now_ms + chore.period_ms - TICK_MS // 2
+                self._loop.call_soon(self._run_chore, chore)
+        self._is_asleep = is_resting  # until `_input` has asked the core
+
+    def _run_chore(self, chore: _Chore) -> None:
+        if not self._stopped:
+            chore.run()
+
+    def _plan_tick(self, *, may_sleep: bool = True) -> None:
+        now_ms = self._clock.now_ms()
+        due_ms = self._core.plan_tick(now_ms, may_sleep=may_sleep)
+        self._is_asleep = due_ms - now_ms > TICK_MS
+        if due_ms != self._tick_due_ms and self._tick_timer is not None and not self._stopped:
+            self._tick_timer.cancel()
+            self._tick_timer = self._loop.call_later(max(due_ms - now_ms, 0) / 1000, self._tick)
+            self._tick_due_ms = due_ms
 
     def _check_pending(self) -> None:
         self._stall_timer = None
@@ -219,22 +270,31 @@ class Driver:
                 self._execute(self._core.revoke_stale(outputs, self._clock.now_ms()))
             if not outputs or self._core.has_pending_work():
                 self._take_turn()
+            if self._is_asleep:
+                self._plan_tick()
         except Exception as error:  # noqa: BLE001 - the root of a task
             self._fail(error)
 
     def _input(self, call: Callable[..., None], *args: object) -> None:
-        """Give the core an input, and `notice` it."""
+        """Give the core an input. A sleep goes on if that changes nothing, as with the beats of idle peers."""
         if self._stopped:
             return
         try:
+            if self._is_asleep:
+                self._core.set_clock(self._clock.now_ms())
             call(*args)
+            if self._is_asleep:
+                self._plan_tick()
         except PeerProtocolError:  # the peer's fault: the core is intact
             self.notice()
             raise
         except Exception as error:  # noqa: BLE001 - the root of a task
             self._fail(error)
-        if not self._is_scheduled:
-            self.notice()
+            return
+        # Half of what comes in only confirms what is known, or has to wait for what is in flight.
+        if not self._is_scheduled and self._core.has_pending_work():
+            self._is_scheduled = True
+            self._loop.call_soon(self._turn)
 
     def _fail(self, error: Exception) -> None:
         if self._on_failure is None:

@@ -51,7 +51,7 @@ from node.runtime.default_user import DefaultUser
 from node.runtime.discovery import pause, stale_store_error
 from node.runtime.guest_warning import GuestWarning
 from node.runtime.housekeeping import Housekeeping
-from node.runtime.links import LinkRunner
+from node.runtime.links import LINK_TICKS, LinkRunner
 from node.runtime.load_definitions import begin_load
 from node.runtime.login_gate import LoginGate
 from node.runtime.monitor import ClusterMonitor
@@ -249,7 +249,6 @@ class Node:
             self._listener,
             self._monitor,
             self._status,
-            driver.wake,
         )
 
     def _build_clients(self) -> None:
@@ -261,7 +260,7 @@ class Node:
             self._check_login,
             config.connections_max,
             config.proxy_protocol_from,
-            check_lease=lambda: core.lease.check(self._clock.now_ms()),
+            check_lease=self._check_lease,
         )
         self._ports = ClientPorts(
             config, self._listener, self._resources.tls, partial(sessions_of, config, core)
@@ -351,9 +350,11 @@ class Node:
             amqp_options=amqp_options(config),
         )
         serve_queries(managed, self._driver.wake)
-        self._http_server = AdminServer(build(self._status, managed, trusts_loopback=config.trust_loopback))
+        self._http_server = AdminServer(
+            build(self._status, managed, trusts_loopback=config.trust_loopback), self._driver.rouse
+        )
         self._metrics_server = AdminServer(
-            build_metrics(self._status, managed, is_per_object=config.metrics_per_object)
+            build_metrics(self._status, managed, is_per_object=config.metrics_per_object), self._driver.rouse
         )
         self._default_user = DefaultUser(config, core, self._administration)
 
@@ -374,7 +375,8 @@ class Node:
             socket_of=self._listener.socket_stats,
             name_of=self._listener.name_of,
             wake=self._driver.wake,
-            describe=lambda: process.row() | self._status.attention(),
+            describe_process=process.row,
+            attention=lambda: self._status.attention(),  # noqa: PLW0108 - the status is built later
             lines=self._resources.lines,
         )
 
@@ -382,7 +384,7 @@ class Node:
         """Start the cluster port, then HTTP, then those for clients, and wait for the stop signal."""
         self._start_export()
         await self._start_network()
-        self._alarms.start()
+        self._alarms.start(self._driver)
         self._driver.start()
         resources = self._resources
         if self._bootstrap.is_new:
@@ -391,7 +393,7 @@ class Node:
             await asyncio.wait([self._creating_user])
         await self._http_server.start(resources.http, resources.https, resources.tls.for_http)
         await self._metrics_server.start(resources.metrics)
-        self._housekeeping.start()
+        self._housekeeping.start(self._driver)
         if self._siblings.is_supervised:
             self._participate()
         tune_gc()
@@ -528,9 +530,14 @@ class Node:
     def _execute_outputs(self, outputs: list[Output]) -> None:
         self._listener.execute(outputs)
 
+    def _check_lease(self) -> None:
+        self._driver.rouse()
+        self._core.lease.check(self._clock.now_ms())
+
     def _on_tick(self) -> None:
         self._listener.lease_checked(self._driver.ticked_s)
-        self._links.tick()
+        if self._core.clock.ticks % LINK_TICKS == 0:
+            self._links.tick()
 
     def _fail(self, error: Exception) -> None:
         """Nothing more can be made durable, so nothing more may be promised: the process ends."""
@@ -582,6 +589,7 @@ class Node:
 
     def _check_login(self, request: CheckLogin) -> None:
         def result(conn: int, answer: Identity | str) -> None:
+            self._driver.rouse()
             self._core.frontend.login_result(conn, answer)
             self._driver.wake()
 

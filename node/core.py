@@ -8,6 +8,7 @@ go from the sessions to the host's command pipelines, and the effects of applied
 import itertools
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
+from operator import attrgetter
 from typing import TypeVar
 
 from cluster.cluster_time import TICK_MS
@@ -56,6 +57,8 @@ QUOTA_CHECK_TICKS = 250 // TICK_MS
 
 S = TypeVar("S", bound=Service)
 
+_needs_ticks = attrgetter("needs_ticks")
+
 
 class NodeCore:
     """Implements `NodeInterface` for the sessions, and the interface that `cluster/driver.py` drives.
@@ -103,6 +106,8 @@ class NodeCore:
         self.receive, self.persisted = self.host.receive, self.host.persisted
         self.relayed, self.entry_nowait = self.host.replicas.gateways, self.host.directory.entry_nowait
         self.next_id = itertools.count(1).__next__
+        self.set_clock = self.host.set_clock
+        self._changed: dict[int, object] = {}  # the groups that have had a turn since the last full tick
         self.names: Mapping[int, str] = self.host.membership.names
         self.lease, self.clock = self.host.lease, self.host.clock
         self._answers = HeldAnswers(self.metadata, self.host.invalidations)
@@ -146,7 +151,9 @@ class NodeCore:
             host.health.detector,
         )
         self._quotas = StorageQuotas(directory, messenger, metadata, queues)
-        self._flows = QueueFlows(directory, messenger, metadata, queues, frontend.lag_control)
+        self._flows = QueueFlows(
+            directory, messenger, metadata, queues, frontend.lag_control, changed=self._changed
+        )
         self.usage_reports = UsageReports(
             directory, detector, messenger, usage=membership.lifecycle.usage, shards=shards, disk=disk
         )
@@ -156,7 +163,12 @@ class NodeCore:
         self._placement = QueuePlacement(host.handles, membership, metadata)
         self._reconciler = Reconciler(directory, metadata, queues, self.auditor)
         self.leader_tasks = LeaderTaskRunner(
-            directory, queues, self._reconciler, frontend.context, active=host.open.active
+            directory,
+            queues,
+            self._reconciler,
+            frontend.context,
+            active=host.open.active,
+            changed=self._changed,
         )
         self.mover = MoveCoordinator(directory, membership, metadata, shards, frontend)
         self.move_policy = MovePolicy(
@@ -336,30 +348,48 @@ class NodeCore:
     def adopt_roster(self, roster: Roster) -> None:
         self.host.adopt_roster(roster)
 
-    def tick(self, now_ms: int) -> None:
-        """Run the periodic work. Called every `TICK_MS`."""
+    def tick(self, now_ms: int) -> bool:
+        """Run the periodic work. Called every `TICK_MS`, unless it returns True and `plan_tick` says otherwise."""
         host = self.host
         host.tick(now_ms)
         if not host.is_resting:
-            self.frontend.set_cut_off(is_cut_off=host.health.availability.readiness.is_cut_off)
-            drain_clients(host.health, host.membership, host.handles, self.frontend)
-            propagate_alarms(host.health, host.membership, self.frontend)
-            self.relay.tick()
+            self._follow_health()
         self.frontend.tick()
-        self.sightings.tick()
+        if self.sightings.is_busy:
+            self.sightings.tick()
         for service in self._services:
             service.tick()
         if not host.is_resting:
             self._run_control_loops(host.clock.ticks)
+        return host.rest.is_on
+
+    def plan_tick(self, now_ms: int, *, may_sleep: bool) -> int:
+        """When the next tick is due; see cluster/multiraft/rest.py."""
+        self.set_clock(now_ms)
+        may_sleep = may_sleep and not (self.sightings.is_busy or any(map(_needs_ticks, self._services)))
+        return self.host.rest.plan_sleep(self.frontend.tick_due_ms() if may_sleep else 0)
+
+    def _follow_health(self) -> None:
+        host, frontend = self.host, self.frontend
+        has_news, host.health.has_news = host.health.has_news, False
+        if has_news:
+            frontend.set_cut_off(is_cut_off=host.health.availability.readiness.is_cut_off)
+        if host.membership.is_leaving or frontend.is_draining:
+            drain_clients(host.health, host.membership, host.handles, frontend)
+        if has_news:
+            propagate_alarms(host.health, host.membership, frontend)
+        if has_news or self.relay.is_busy:
+            self.relay.tick()
 
     def _run_control_loops(self, ticks: int) -> None:
         self._flows.tick()
         freed_bytes = self.hollower.freed_bytes
         self.hollower.tick()
         has_tasks = self.leader_tasks.tick() or self.hollower.freed_bytes > freed_bytes
+        self._changed.clear()
         if ticks % QUOTA_CHECK_TICKS == 0:
             self.frontend.set_full(self._quotas.check())
-        if ticks % RECONCILE_TICKS == 0:
+        if ticks % RECONCILE_TICKS == 0 and not self.host.rest.skips_passes:
             self._placement.recount()
             self.usage_reports.report()
             self._reconciler.start_pass()
@@ -409,6 +439,7 @@ class NodeCore:
             self._dispatch(turn)
             if not host.has_work():
                 break
+        self._changed |= host.open.active
         self.leader_tasks.run()
         if self.metadata.moves.active or frontend.moves.has_work or frontend.moves.ended.waits:
             self.move_policy.watch()

@@ -137,6 +137,11 @@ class BackupManager:
         backup.search = backup.records = self.running = None
         backup.failure = failure
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether `tick` is needed in each tick. If not, it only takes note of the disk."""
+        return bool(self.running is not None or self.served or self._freezer.requesters)
+
     def tick(self, *, is_low_on_disk: bool) -> None:
         self._replicas.is_low_on_disk = is_low_on_disk
         self._freezer.tick()
@@ -270,25 +275,25 @@ class Freezer:
         self._groups = groups
         self._clock = clock
         self._dispatch = dispatch
-        self._requesters: dict[int, None] = {}  # the nodes that wait for this freeze
+        self.requesters: dict[int, None] = {}  # the nodes that wait for this freeze
         self._until_ms = 0
 
     def receive(self, node: int, freeze: Freeze) -> None:
         """Begin or end the freeze for a node. A second request joins the first one, and does not prolong it."""
         if freeze.duration_ms:
-            if not self._requesters:
+            if not self.requesters:
                 self._until_ms = self._clock.now_ms + freeze.duration_ms
                 for group in self._groups.values():
                     group.intake.freeze()
-            self._requesters[node] = None
-        elif node in self._requesters:
-            del self._requesters[node]
-            if not self._requesters:
+            self.requesters[node] = None
+        elif node in self.requesters:
+            del self.requesters[node]
+            if not self.requesters:
                 self._thaw()
 
     def tick(self) -> None:
-        if self._requesters and self._clock.now_ms >= self._until_ms:
-            self._requesters.clear()
+        if self.requesters and self._clock.now_ms >= self._until_ms:
+            self.requesters.clear()
             self._thaw()
 
     def _thaw(self) -> None:

@@ -28,6 +28,8 @@ NEVER_MS = 1 << 62
 STUCK_GRACES = 2
 """A node whose write has taken so many grace periods is of no use, even if no other node is better."""
 
+_WELL = Health.LEASED  # operations on flags are slow, and nearly all reports have just this one
+
 
 class FailureDetector:
     """The links between all nodes, as one node sees them.
@@ -67,7 +69,10 @@ class FailureDetector:
         peer = self.peers[node]
         peer.report = report
         peer.contact_ms = max(peer.contact_ms, min(report.echo_ms, now_ms))
-        self.update(now_ms)
+        if node in self._reports and report.contacts == self._reached[node]:
+            self._reports[node], peer.alive_ms = report, now_ms
+        else:
+            self.update(now_ms)
 
     def update(self, now_ms: int) -> None:
         """Recompute the contacts and the broken links, because time has passed or a link has changed."""
@@ -122,23 +127,26 @@ class FailureDetector:
                 due.append((node, report))
         return due
 
+    def report_due_ms(self) -> int:
+        """When the next periodic report is due. Call this after `due_reports`."""
+        return min([self._reported[node][0] for node in self.peers], default=NEVER_MS) + self.report_ms
+
     def calm_until_ms(self) -> int:
-        """When the next report is due, or a contact may lapse. 0 unless all nodes are well and reach each other."""
-        if self.health != Health.LEASED or self._missing or len(self._reports) < len(self.peers):
+        """When a contact may lapse. 0 unless all nodes are well and reach each other."""
+        if self.health != _WELL or self._missing or len(self._reports) < len(self.peers):
             return 0
         until_ms = NEVER_MS
         for node, report in self._reports.items():
-            if report.health != Health.LEASED or report.write_ms:
+            if report.health != _WELL or report.write_ms:
                 return 0
-            lapse_ms = self.peers[node].contact_ms + self.grace_ms // CONTACTS_PER_GRACE
-            until_ms = min(until_ms, lapse_ms, self._reported[node][0] + self.report_ms)
+            until_ms = min(until_ms, self.peers[node].contact_ms + self.grace_ms // CONTACTS_PER_GRACE)
         return until_ms
 
     def _direct_shortages(self) -> list[tuple[int, Health]]:
         return [
             (node, report.health & Health.SHORTAGE)
             for node, report in self._reports.items()
-            if report.health & Health.SHORTAGE
+            if report.health is not _WELL and report.health & Health.SHORTAGE
         ]
 
     # -- what follows from them ------------------------------------------------------------------------

@@ -41,6 +41,7 @@ class MembershipManager:
 
     Attributes:
         profile_refusal: why the roster does not have this node's profile; empty if nothing is in the way.
+        is_leaving: this node leaves the cluster, or is removed.
         leaves_last: this node does not report itself drained yet, because an operator watches other drains through it.
     """
 
@@ -76,6 +77,7 @@ class MembershipManager:
 
     def follow(self, roster: Roster) -> None:
         self.roster = roster
+        self.is_leaving = self.member is None or self.member.departure is not None
         self.names.follow(roster)
         self.requests.follow(roster)
         self._idle_ticks = 0
@@ -105,7 +107,8 @@ class MembershipManager:
 
     def tick(self, now_ms: int) -> None:
         roster = self.roster
-        self.requests.tick(roster, now_ms)
+        if self.requests.pending:
+            self.requests.tick(roster, now_ms)
         self._idle_ticks -= 1
         if self._idle_ticks > 0 or not self.requests.is_enabled or self.member is None:
             return

@@ -111,6 +111,12 @@ class MetadataLease:
         if now_ms >= self.ends_ms:
             self.update()
 
+    def extend_beyond(self, time_ms: int) -> None:
+        """If the lease would end by then, use the newer promises now."""
+        if self.ends_ms <= time_ms:
+            self.ends_ms = 0
+            self.update()
+
     def update(self) -> None:
         """Decide anew whether the lease is valid: time has passed, or entries are applied."""
         applied, now_ms = self._group.applied, max(self._clock.now_ms, self._checked_ms)

@@ -12,6 +12,7 @@ another node ends it, so it does not flap.
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from operator import sub
 
 from cluster.backoff import Backoff
 from cluster.cluster_time import TICK_MS
@@ -129,7 +130,8 @@ class StallDetector:
 
     Attributes:
         waiting_ms: for how long a write has been in flight, without the pauses of this process.
-        ticked_ms: the time of the last `tick` or `rest`.
+        ticked_ms: the time of the last tick. Set it in place of a `tick` that is punctual and has nothing to time.
+        timed_turn: the one whose write is being timed; 0: none.
     """
 
     def __init__(
@@ -145,7 +147,7 @@ class StallDetector:
         self.loop = _Delay(Health.STARVED, grace_ms)
         self.health = Health(0)
         self.waiting_ms = self.ticked_ms = 0
-        self._sample = 0  # the turn whose write is being timed; 0: none
+        self.timed_turn = 0
         self._durable = 0
         self._took_ms = 0  # of the last write
         self._idle_ms = 0
@@ -159,22 +161,19 @@ class StallDetector:
         """
         ticked = (now_ms, *self._processor_ms())
         before, self._ticked = self._ticked or ticked, ticked
-        step_ms, used_ms, waited_ms = (new - old for new, old in zip(ticked, before, strict=True))
+        step_ms, used_ms, waited_ms = map(sub, ticked, before)
         rested_ms, self.ticked_ms = max(0, self.ticked_ms - before[0]), now_ms
         self._time_loop(step_ms, rested_ms, used_ms=used_ms, waited_ms=waited_ms, backlog_ms=backlog_ms)
         # During a pause, the end of a write goes unnoticed. That is not the fault of the disk.
         step_ms = rested_ms + min(step_ms - rested_ms, 2 * TICK_MS)
         self._time_write(step_ms, written=written, durable=durable)
         self.disk.observe(max(self.waiting_ms, self._took_ms), step_ms=step_ms, usual_ms=self._usual_ms)
-        self.health = self.disk.health | self.loop.health
-
-    def rest(self, now_ms: int) -> None:
-        """In place of `tick`, if that is punctual, no write is in flight and nothing is in doubt."""
-        self.ticked_ms = now_ms
+        if self.health or self.is_in_doubt:
+            self.health = self.disk.health | self.loop.health
 
     @property
     def is_in_doubt(self) -> bool:
-        return self.disk.is_in_doubt or self.loop.is_in_doubt or self._sample > 0
+        return self.disk.is_in_doubt or self.loop.is_in_doubt
 
     def _time_loop(
         self, step_ms: int, rested_ms: int, *, used_ms: int, waited_ms: int, backlog_ms: int
@@ -191,12 +190,12 @@ class StallDetector:
         self.loop.observe(delay_ms, step_ms=step_ms, usual_ms=self._usual_ms if may_yield else lambda: None)
 
     def _time_write(self, step_ms: int, *, written: int, durable: int) -> None:
-        if self._sample > durable:
+        if self.timed_turn > durable:
             self.waiting_ms += step_ms
         else:
             if durable > self._durable:
                 self._took_ms = self.waiting_ms
-            self._sample, self.waiting_ms = written if written > durable else 0, 0
+            self.timed_turn, self.waiting_ms = written if written > durable else 0, 0
         self._idle_ms = self._idle_ms + step_ms if written <= durable == self._durable else 0
         self._durable = durable
 

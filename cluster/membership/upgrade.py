@@ -5,11 +5,14 @@ still go back to the old program on every node while an upgrade is in flight.
 """
 
 from collections.abc import Mapping
+from operator import attrgetter
 
 from cluster.membership.peer import Peer
 from cluster.replication.group import Group
 from cluster.replication.version import is_dropped
 from cluster.types import METADATA_GROUP
+
+_version_of = attrgetter("machine.version")
 
 
 class Upgrade:
@@ -27,6 +30,8 @@ class Upgrade:
 
     def tick(self) -> None:
         """As a leader, bring each group to the newest version that every node knows."""
+        if min(map(_version_of, self._groups.values())) >= self._newest:
+            return
         common = self._newest
         for peer in self._peers.values():
             common = min(common, peer.version if peer.up else 0)

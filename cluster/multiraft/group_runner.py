@@ -72,7 +72,9 @@ class GroupRunner:
                 self.send(group, messages)
             if group.pipeline.pending and group.raft.leader:
                 self._resend_overdue(replicas.handles[group.id], group.raft.leader)
-        for gateway in replicas.gateways.values():
+
+    def tick_gateways(self) -> None:
+        for gateway in self._replicas.gateways.values():
             gateway.tick(self._clock.now_ms, STATUS_REPORTS * self._health.detector.report_ms)
             if gateway.pipeline.pending and gateway.leader:
                 self._resend_overdue(gateway, gateway.leader)

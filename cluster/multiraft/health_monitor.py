@@ -23,7 +23,10 @@ class HealthMonitor:
     shortage: what this node is low on.
     has_stalled: it stood still for so long that it may count as dead. This lasts until `forget_stall`.
     pause_ms_max: if turns and ticks are further apart, call `resume`.
-    calm_until_ms: if nothing new arrives, `update` has nothing to do before this time. 0: something is amiss.
+    calm_until_ms: if nothing new arrives, `update` finds nothing new before this time. 0: something is amiss.
+    report_due_ms: when the next health report is due.
+    late_ms: when a tick last came late.
+    has_news: `update` has run. Whoever follows the readiness and the shortages clears this.
     """
 
     def __init__(
@@ -50,7 +53,8 @@ class HealthMonitor:
         self.shortage = Health(0)
         self.has_stalled = self._is_drained = False
         self.pause_ms_max = min(PAUSE_MS_MAX, detector.grace_ms // 2)
-        self.calm_until_ms = 0
+        self.calm_until_ms = self.report_due_ms = self.late_ms = 0
+        self.has_news = True
         self.clock = clock
         self._store = store
         self._replicas = replicas
@@ -93,20 +97,37 @@ class HealthMonitor:
             proxy.progress_ms = now_ms
 
     def is_calm(self) -> bool:
-        """Whether this tick can do without `check_progress` and `update`. One that comes late cannot."""
-        now_ms, open_turn = self.clock.now_ms, self._open
-        is_punctual = now_ms - self.stalls.ticked_ms <= 2 * TICK_MS
-        is_written = open_turn.written <= open_turn.durable
-        return now_ms < self.calm_until_ms and is_punctual and is_written and not self.leases.lapsed
+        """Whether all nodes are well, as they were at the last `update`."""
+        is_leased = self.metadata_lease.is_valid and not self.leases.lapsed
+        return is_leased and self.clock.now_ms < self.calm_until_ms
 
-    def check_progress(self) -> None:
-        """Time this node's writes and pauses. Call this in each tick that is not calm."""
+    def check_progress(self, *, is_periodic: bool) -> None:
+        """Time this node's writes and pauses. Call this first in each tick."""
         stalls, detector, now_ms = self.stalls, self.detector, self.clock.now_ms
-        backlog_ms = detector.backlog_ms(now_ms)
-        stalls.tick(now_ms, written=self._open.written, durable=self._open.durable, backlog_ms=backlog_ms)
+        if now_ms - stalls.ticked_ms > 2 * TICK_MS and stalls.ticked_ms:
+            self.calm_until_ms, self.late_ms = 0, now_ms
+        written, durable = self._open.written, self._open.durable
+        if now_ms < self.calm_until_ms and written <= durable and not (is_periodic or stalls.timed_turn):
+            stalls.ticked_ms = now_ms
+            return
+        stalls.tick(now_ms, written=written, durable=durable, backlog_ms=detector.backlog_ms(now_ms))
         detector.write_ms, detector.pause_ms = stalls.disk.peak_ms, stalls.loop.peak_ms
+        if stalls.is_in_doubt:
+            self.calm_until_ms = 0
+        if self.calm_until_ms:
+            return
         if stalls.wants_probe(is_compared=detector.longest_write_ms >= LATE_MS and not self._store.is_full):
             self._open.turn.writes.append(GroupWrite(METADATA_GROUP))
+
+    def tick(self, *, is_pass: bool, are_reports_due: bool) -> None:
+        """Call this after the groups have had their tick. A pass makes an `update` even if all is calm."""
+        if are_reports_due:  # so that reports and beats stay in step
+            for node in self.detector.peers:
+                self.detector.reset_reported(node)
+        if is_pass or not (self.is_calm() and self.leases.are_valid()):
+            self.update()
+        elif are_reports_due or self.clock.now_ms >= self.report_due_ms:
+            self._report()
 
     def update(self) -> None:
         """Update the contacts, the leases and the readiness, and send the health reports that are due."""
@@ -117,10 +138,16 @@ class HealthMonitor:
         self.metadata_lease.update()
         detector.health |= self._health()
         self.availability.update(now_ms)
-        for node, report in detector.due_reports(now_ms, self._open.turn.envelopes):
+        self._report()
+        self._transients.reroute(detector)
+        self.has_news = True
+
+    def _report(self) -> None:
+        detector = self.detector
+        for node, report in detector.due_reports(self.clock.now_ms, self._open.turn.envelopes):
             self._messenger.send(node, self.metadata_lease.with_promise(node, report))
             self._relay.report_to(node)
-        self._transients.reroute(detector)
+        self.report_due_ms = detector.report_due_ms()
         is_serving = self.availability.readiness is Readiness.SERVING and self.metadata_lease.is_valid
         self.calm_until_ms = detector.calm_until_ms() if is_serving and not self.stalls.is_in_doubt else 0
 

@@ -203,6 +203,7 @@ class Host:
             self.health.detector,
             clock,
             messenger,
+            store=self._store,
             heartbeat_ticks=self.options.heartbeat_ticks,
             election_ticks=self.options.election_ticks,
         )
@@ -266,7 +267,13 @@ class Host:
             dispatch=self._runner.dispatch,
         )
         self.rest = Rest(
-            self.replicas, self.health, membership=self.membership, backups=self.backups, repair=self.repair
+            self.replicas,
+            self.health,
+            transients=self.transients,
+            membership=self.membership,
+            backups=self.backups,
+            repair=self.repair,
+            periods=(self.quiescence.period_ticks, TICK_TASKS),
         )
         self.is_resting = False
 
@@ -281,6 +288,7 @@ class Host:
         if roster.revision > self.roster.revision:
             self.membership.follow(roster)
             self.rest.note_activity()
+            self.health.calm_until_ms = 0
             self.open.turn.roster = roster
             self._update_peers(roster)
             for gid in self.replicas.follow(roster):
@@ -319,6 +327,7 @@ class Host:
         self.open.delete(group, self.replicas.delete(group, self.open.turn.number))
         for part in (self._runner, self.senders, self.receivers, self.repair, self.consistency_check):
             part.drop_group(group.id)
+        self.rest.note_activity()
 
     # -- commands, time and the disk -------------------------------------------------------------------
 
@@ -328,6 +337,8 @@ class Host:
 
     def set_clock(self, now_ms: int) -> None:
         """Take the present time. A tick or a turn does so, too."""
+        if self.rest.idle_ticks:
+            self.rest.count_slept(now_ms)
         pause_ms = now_ms - self.clock.now_ms
         # Even if no time has passed: the clocks that others have reported must count before this node can lead.
         self.clock.advance(now_ms if pause_ms > 0 else self.clock.now_ms)
@@ -337,51 +348,56 @@ class Host:
             self.health.resume(pause_ms)
 
     def tick(self, now_ms: int) -> None:
-        """About 50 ms have passed. After a pause it may be more, but it is still one tick."""
+        """About 50 ms have passed since the last tick that was run or slept through. A pause is still one tick."""
         self.set_clock(now_ms)
+        health, rest = self.health, self.rest
         self.clock.ticks = ticks = self.clock.ticks + 1
-        is_beat_due = ticks % self.quiescence.period_ticks == 0
-        is_periodic = is_beat_due or ticks % TICK_TASKS == 0
-        self.is_resting = not is_periodic and self.rest.is_possible()
-        if self.is_resting:
-            self.health.stalls.rest(self.clock.now_ms)
-            self.transients.tick(now_ms)
-            return
-        is_calm = not is_periodic and self.health.is_calm()
-        if is_calm:
-            self.health.stalls.rest(self.clock.now_ms)
-        else:
-            self.health.check_progress()
-        self._runner.tick()
+        is_beat_due, are_tasks_due = ticks % self.quiescence.period_ticks == 0, ticks % TICK_TASKS == 0
+        is_periodic = is_beat_due or are_tasks_due
+        health.check_progress(is_periodic=is_periodic)
+        rest.tick()
+        self.is_resting = rest.is_on and not is_periodic and self.clock.now_ms < health.report_due_ms
+        if not self.is_resting:
+            self._tick_groups(is_beat_due=is_beat_due)
+            health.tick(is_pass=is_periodic and not rest.skips_passes, are_reports_due=are_tasks_due)
+            self._tick_control_loops()
+            if are_tasks_due and not rest.skips_passes:
+                self._run_tasks()
+        self.transients.tick(now_ms)
+
+    def _tick_groups(self, *, is_beat_due: bool) -> None:
+        if not self.rest.skips_passes:
+            self._runner.tick()
+        if self.replicas.gateways:
+            self._runner.tick_gateways()
         if self.windows.waiting:
             self.windows.wake_next()
         if is_beat_due:
-            self.quiescence.sweep()
+            self.quiescence.beat(is_unchanged=self.rest.skips_passes)
         # Replies that wait leave together with the heartbeats. So in a quiet cluster one envelope has both.
-        if ticks % self.options.heartbeat_ticks == 0:
+        if self.clock.ticks % self.options.heartbeat_ticks == 0:
             self.open.send_replies()
-        if ticks % TICK_TASKS == 0:  # so that reports and beats stay in step
-            for node in self.peers:
-                self.health.detector.reset_reported(node)
-        if not (is_calm and self.health.leases.are_valid()):
-            self.health.update()
+
+    def _tick_control_loops(self) -> None:
         if self.invalidations.is_busy:
             self.invalidations.tick()
             self.rest.note_activity()
-        self.transients.tick(now_ms)
-        self.repair.tick(self.membership.roster)
-        is_low_on_disk = Health.LOW_ON_DISK in self.health.shortage
-        self.backups.tick(is_low_on_disk=is_low_on_disk or self._store.is_full)
-        self.upgrade.tick()
+        if not self.rest.skips_passes:
+            self.repair.tick(self.membership.roster)
+            if self.health.has_news or self.backups.is_busy:
+                is_low_on_disk = Health.LOW_ON_DISK in self.health.shortage
+                self.backups.tick(is_low_on_disk=is_low_on_disk or self._store.is_full)
+            self.upgrade.tick()
         self.membership.tick(self.clock.now_ms)
-        if ticks % TICK_TASKS == 0:
-            self._expire_sessions()
-            self._check_own_boot(self.newest_boot(self.node))
-            self.balancer.stand_aside()
-            self.balancer.avoid_broken_links(self.clock.now_ms)
-            self.balancer.rebalance(self.roster, self.clock.now_ms)
-            self.senders.drop_stalled(is_low_on_disk=is_low_on_disk)
-            self.consistency_check.tick()
+
+    def _run_tasks(self) -> None:
+        self._expire_sessions()
+        self._check_own_boot(self.newest_boot(self.node))
+        self.balancer.stand_aside()
+        self.balancer.avoid_broken_links(self.clock.now_ms)
+        self.balancer.rebalance(self.roster, self.clock.now_ms)
+        self.senders.drop_stalled(is_low_on_disk=Health.LOW_ON_DISK in self.health.shortage)
+        self.consistency_check.tick()
 
     def broadcast_if_stalled(self, now_ms: int) -> bool:
         """Make sure that no commit waits for a slow member. Returns whether to call this again in some milliseconds."""

@@ -14,6 +14,7 @@ direction, or a member that lags all end in ordinary Raft. So does an older rele
 from collections.abc import Collection
 
 from cluster.cluster_time import TICK_MS, Clock
+from cluster.interfaces import LogStore
 from cluster.membership.failure_detector import FailureDetector
 from cluster.multiraft.replica_set import ReplicaSet
 from cluster.raft.quiescence import skip_ticks
@@ -28,10 +29,11 @@ assert MISSED_BEATS + 1 < BEATS_PER_ELECTION
 
 Positions = dict[int, tuple[int, int]]
 """Term and last index, by group."""
+_EMPTY = Beat(())
 
 
 class Quiescence:
-    """Attributes: period_ticks: between two calls of `sweep`; at most the period of the health reports."""
+    """Attributes: period_ticks: between two calls of `beat`; at most the period of the health reports."""
 
     def __init__(
         self,
@@ -40,6 +42,7 @@ class Quiescence:
         clock: Clock,
         messenger: Messenger,
         *,
+        store: LogStore,
         heartbeat_ticks: int,
         election_ticks: int,
     ) -> None:
@@ -47,36 +50,45 @@ class Quiescence:
         self.period_ticks = max(1, min(detector.report_ms // TICK_MS, longest))
         self._heard_ticks_max = self.period_ticks + max(self.period_ticks, heartbeat_ticks)
         self._groups = replicas.groups
+        self._store = store
         self._detector = detector
         self._clock = clock
         self._messenger = messenger
         self._named: dict[int, Positions] = {}  # by peer: its last beat
         self._named_at: dict[int, int] = {}  # by peer: the tick of that beat
-        self._told: Collection[int] = ()  # the peers to which the last sweep has named a group
+        self._told: dict[int, Beat] = {}  # by peer: the last beat to it, if that named a group
+        self._heard: dict[int, Beat] = {}  # by peer: the beat that `_named` was read from
         messenger.on(Beat, self._receive)
 
-    def sweep(self) -> None:
-        """Decide anew which groups are quiescent, and send the beats."""
-        ticks = self._clock.ticks
+    def beat(self, *, is_unchanged: bool) -> None:
+        """Send the beats. `is_unchanged`: all groups have been quiescent since the last call."""
+        ticks, told = self._clock.ticks, self._told
         for node, named_at in list(self._named_at.items()):
             if ticks - named_at >= MISSED_BEATS * self.period_ticks:
                 del self._named[node], self._named_at[node]
-        is_fit = Health.DEGRADED not in self._detector.health  # else it must be free to ignore heartbeats
-        beats: dict[int, list[int]] = {}
+                is_unchanged = False
+        if not is_unchanged:
+            self._told = self._sweep()
+        for node in self._messenger.peers:
+            if node in self._told or node in told:
+                self._messenger.send(node, self._told.get(node, _EMPTY))
+
+    def _sweep(self) -> dict[int, Beat]:
+        """Decide anew which groups are quiescent. Returns the beats that name any, by peer."""
+        # A degraded node must be free to ignore heartbeats, and one with a full disk to throttle appends.
+        is_fit = Health.DEGRADED not in self._detector.health and not self._store.is_full
+        numbers: dict[int, list[int]] = {}
         for gid, group in self._groups.items():
             raft = group.raft
             if group.is_quiescent:
-                skip_ticks(raft, ticks)
+                skip_ticks(raft, self._clock.ticks)
             if not (is_fit and group.is_settled()):
                 group.wake()
                 continue
             position = (raft.term, raft.log.last_index)
             for node in self._decide(group, position):
-                beats.setdefault(node, []).extend((gid, *position))
-        for node in self._messenger.peers:
-            if node in beats or node in self._told:
-                self._messenger.send(node, Beat(tuple(beats.get(node, ()))))
-        self._told = beats.keys()
+                numbers.setdefault(node, []).extend((gid, *position))
+        return {node: Beat(tuple(each)) for node, each in numbers.items()}
 
     def _decide(self, group: Group, position: tuple[int, int]) -> Collection[int]:
         """Let a settled group be quiescent, or wake it. Returns the peers to name it to."""
@@ -91,15 +103,15 @@ class Quiescence:
         return others
 
     def _receive(self, node: int, beat: Beat) -> None:
-        numbers, ticks = beat.positions, self._clock.ticks
-        named = dict(zip(numbers[::3], zip(numbers[1::3], numbers[2::3], strict=True), strict=True))
-        before = self._named.get(node)
-        self._named[node], self._named_at[node] = named, ticks
-        if before is not None and before != named:
+        self._named_at[node] = ticks = self._clock.ticks
+        if node not in self._named or beat != self._heard[node]:
+            numbers, before = beat.positions, self._named.get(node, {})
+            named = dict(zip(numbers[::3], zip(numbers[1::3], numbers[2::3], strict=True), strict=True))
+            self._named[node], self._heard[node] = named, beat
             self._wake([gid for gid, position in before.items() if named.get(gid) != position])
-        for gid, (term, _) in named.items():
-            group = self._groups.get(gid)
-            if group is not None and (raft := group.raft).leader == node and raft.term == term:
+        groups = self._groups
+        for gid, (term, _) in self._named[node].items():
+            if gid in groups and (raft := groups[gid].raft).leader == node and raft.term == term:
                 raft.ticks, raft.election_elapsed = ticks, 0
 
     def drop_peer(self, node: int) -> None:

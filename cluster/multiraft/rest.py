@@ -1,16 +1,22 @@
-"""Rest: while a whole node has nothing to do, most of its ticks only move the clock.
+"""Rest: while a whole node has nothing to do, it sleeps from one beat (quiescence.py) to the next, twice a second.
 
-The detectors and the control loops then run together with the beats (quiescence.py), twice a second. So whatever this
-module fails to notice is late by that period at most, and never lost.
+The ticks between two beats are counted when the clock is next set, and are not run. The detectors and the control loops
+run with the beats. After a while the rest is deep: most beats then only repeat the last one, and the passes over all
+groups wait for the next review. So whatever this module fails to notice is late by a review at most, and never lost.
 """
 
 from operator import attrgetter
 
 from cluster.backup.manager import BackupManager
 from cluster.cluster_time import TICK_MS
+from cluster.membership.leader_balancer import SETTLED_MS
+from cluster.membership.lifecycle import REVIEW_MS
 from cluster.membership.manager import MembershipManager
+from cluster.membership.stall_detector import RECOVERY_MS
 from cluster.multiraft.health_monitor import HealthMonitor
 from cluster.multiraft.replica_set import ReplicaSet
+from cluster.multiraft.transients import Transients
+from cluster.raft.quiescence import skip_ticks
 from cluster.repair.entry_repair import EntryRepair
 from cluster.replication.envelope import (
     FREEZE_MS_MAX,
@@ -25,6 +31,11 @@ from cluster.replication.envelope import (
 IDLE_AFTER_MS = 2_000
 """After any work, all ticks are full ones for so long."""
 assert FREEZE_MS_MAX < IDLE_AFTER_MS, "a freeze ends on time"
+DEEP_AFTER_MS = 10_000
+"""A rest that has lasted so long is deep."""
+assert SETTLED_MS < DEEP_AFTER_MS, "a node that returns gets its leaderships on time"
+REVIEW_TICKS = 500 // TICK_MS
+"""A deep rest has a review in each `REVIEW_MS`: for so many ticks, all periodic work runs as usual."""
 ROUTINE = frozenset((Beat, HealthReport, MemoryReport, UsageReport, StoredBytes, RelayStatus))
 """The peer messages that idle nodes send. Any other one counts as activity."""
 
@@ -32,31 +43,57 @@ _is_quiescent = attrgetter("is_quiescent")
 
 
 class Rest:
-    """Attributes: active_at: the tick of the last `note_activity`. On the path of messages, set it directly."""
+    """Args: periods: the host has periodic work in the ticks whose numbers are multiples of one of these.
+
+    Attributes:
+        active_at: the tick of the last `note_activity`. On the path of messages, set it directly.
+        is_on, is_deep: the node rested at its last tick, and had done so for `DEEP_AFTER_MS`.
+        skips_passes: that tick was in a deep rest, and in no review.
+        idle_ticks: so many of the next ticks are slept through.
+    """
 
     def __init__(
         self,
         replicas: ReplicaSet,
         health: HealthMonitor,
         *,
+        transients: Transients,
         membership: MembershipManager,
         backups: BackupManager,
         repair: EntryRepair,
+        periods: tuple[int, ...],
     ) -> None:
         self._replicas = replicas
         self._health = health
         self._clock = health.clock
+        self._transients = transients
         self._requests = membership.requests
         self._backups = backups
         self._repair = repair
-        self.active_at = self._clock.ticks
+        self._periods = periods
+        self.active_at = self._began_at = self._clock.ticks
+        self.is_on = self.is_deep = self.skips_passes = False
+        self.idle_ticks = 0
+        self._awake_until_ms = 0
 
     def note_activity(self) -> None:
         """Something has happened that may leave work for the next ticks."""
         self.active_at = self._clock.ticks
 
+    def stay_awake(self, time_ms: int) -> None:
+        """Something beside the core needs every tick for so long. The node may rest meanwhile, but does not sleep."""
+        self._awake_until_ms = self._clock.now_ms + time_ms
+
+    def tick(self) -> None:
+        ticks = self._clock.ticks
+        self.idle_ticks, self.is_on = 0, self.is_possible()
+        if not self.is_on:
+            self._began_at = ticks
+        self.is_deep = (ticks - self._began_at) * TICK_MS > DEEP_AFTER_MS
+        self.skips_passes = self.is_deep and ticks % (REVIEW_MS // TICK_MS) >= REVIEW_TICKS
+
     def is_possible(self) -> bool:
-        """Whether the present tick has nothing to do, unless it is the turn of periodic work."""
+        """Whether a tick has nothing to do now, unless it is the turn of periodic work."""
         if self._clock.ticks - self.active_at <= IDLE_AFTER_MS // TICK_MS:
             return False
         if not all(map(_is_quiescent, self._replicas.groups.values())):
@@ -66,4 +103,38 @@ class Rest:
                 return False
         if self._requests.pending or self._repair.pending or self._backups.running or self._backups.served:
             return False
-        return self._health.is_calm()
+        return not self._health.stalls.timed_turn and self._health.is_calm()
+
+    # -- sleep -----------------------------------------------------------------------------------------
+
+    def plan_sleep(self, until_ms: int) -> int:
+        """Sleep as long as possible, but have a tick once it is `until_ms`. Returns the time of the next tick."""
+        health, ticked_ms = self._health, self._health.stalls.ticked_ms
+        self.idle_ticks = 0
+        if until_ms > ticked_ms + TICK_MS and self._may_sleep():
+            idle_ticks = min([(-self._clock.ticks - 1) % period for period in self._periods])
+            health.metadata_lease.extend_beyond(ticked_ms + idle_ticks * TICK_MS)
+            until_ms = min(
+                until_ms, health.calm_until_ms, health.report_due_ms, health.metadata_lease.ends_ms
+            )
+            self.idle_ticks = max(0, min(idle_ticks, (until_ms - ticked_ms - 1) // TICK_MS))
+        return ticked_ms + (self.idle_ticks + 1) * TICK_MS
+
+    def _may_sleep(self) -> bool:
+        """A sleep hides the part of a pause that falls into it. So after a late tick, the next pauses are measured."""
+        health, now_ms = self._health, self._clock.now_ms
+        if now_ms >= health.stalls.ticked_ms + TICK_MS or now_ms < health.late_ms + RECOVERY_MS:
+            return False
+        return now_ms >= self._awake_until_ms and self.is_possible() and not self._transients.is_busy
+
+    def count_slept(self, now_ms: int) -> None:
+        """Count the `idle_ticks` that have passed by now."""
+        stalls, clock = self._health.stalls, self._clock
+        count = min(self.idle_ticks, (now_ms - stalls.ticked_ms) // TICK_MS)
+        if count > 0:
+            self.idle_ticks -= count
+            clock.ticks += count
+            stalls.ticked_ms += count * TICK_MS
+            for group in self._replicas.groups.values():
+                if not group.is_quiescent:  # it has just been woken, by the old count
+                    skip_ticks(group.raft, clock.ticks)

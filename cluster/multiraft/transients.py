@@ -70,10 +70,19 @@ class Transients:
                     proxy.touch()
                 self._send(proxy, proxy.resend(self._clock.now_ms))
 
-    def tick(self, now_ms: int) -> None:
-        self.own.hurry()
+    @property
+    def is_busy(self) -> bool:
+        """Whether a command is not applied yet."""
         for proxy in self.proxies.values():
-            if proxy.overdue(now_ms):
+            if proxy.pipeline.pending:
+                return True
+        return self.own.applied != self.own.submitted
+
+    def tick(self, now_ms: int) -> None:
+        if self.own.applied != self.own.submitted:
+            self.own.hurry()
+        for proxy in self.proxies.values():
+            if proxy.pipeline.pending and proxy.overdue(now_ms):
                 self._send(proxy, proxy.resend(now_ms))
 
     def collect(self) -> None:

@@ -129,11 +129,13 @@ class EntryRepair:
         now_ms = self._clock.now_ms
         for gid, group in self._groups.items():
             log = group.raft.log
-            for index in list(log.damaged):
+            for index in list(log.damaged) if log.damaged else ():
                 if index < log.first_index:
                     del log.damaged[index]
                 else:
                     self._note_missing(gid, index)
+        if not self.pending:
+            return
         due = [key for key, repair in self.pending.items() if now_ms - repair.requested_ms >= RETRY_MS]
         for gid, index in islice(due, REQUESTS_MAX):
             # Put it at the end again: then an entry that nobody has does not delay the others.

@@ -180,7 +180,7 @@ class Group:
             or intake.deferred
         ):
             return False
-        if self.state is not SERVING or self.installing or self.id in self._touched or self._store.is_full:
+        if self.state is not SERVING or self.installing or self.id in self._touched:
             return False
         return quiescence.is_settled(self.raft)
 

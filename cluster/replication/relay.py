@@ -78,7 +78,8 @@ class Relay:
     def report_to(self, node: int) -> None:
         """Send a peer the status of each group that this node relays. Call this with each health report."""
         for group in self._groups.values():
-            if group.is_relayed and group.leads:
+            raft = group.raft
+            if raft.is_leader and node not in raft.configuration.voters and group.is_relayed and group.leads:
                 self._send_status(group, node)
 
     def drop_peer(self, node: int) -> None:

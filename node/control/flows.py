@@ -4,7 +4,7 @@ A leader tells the gateways that write to a shard about its queues with a backlo
 anyway. A gateway whose publishers wait for a queue subscribes to it, and then gets its flow without that delay.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from cluster.multiraft.directory import GroupDirectory
 from cluster.raft.membership import is_voter
@@ -34,7 +34,11 @@ class QueueFlows:
         metadata: MetadataMachine,
         queues: Mapping[int, QueueMachine],
         lag_control: LagControl,
+        *,
+        changed: Iterable[int],
     ) -> None:
+        """`changed`: the groups that have had a turn since the last `tick`."""
+        self._changed = changed
         self._directory = directory
         self._messenger = messenger
         self._topology = metadata.topology
@@ -60,9 +64,10 @@ class QueueFlows:
         if self._backlogs or self._subscribers or self._writers:
             self._expire(now_ms)
         self.report()
+        was_controlling = bool(lag_control.controlled_uids)
         lag_control.tick(now_ms)
         controlled = lag_control.controlled_uids
-        for machine in self._queues.values():
+        for machine in self._queues.values() if controlled or was_controlling else ():
             machine.has_throttled_publishers = any(map(machine.has_queue, controlled))
         if controlled and (controlled != self._subscribed[0] or now_ms - self._subscribed[1] >= RENEW_MS):
             self._subscribe(controlled, now_ms)
@@ -70,8 +75,8 @@ class QueueFlows:
 
     def report(self) -> None:
         """Pass on which queues have had acks, and how deep they are now."""
-        for shard, machine in self._queues.items():
-            if flows := machine.take_flows():
+        for shard in self._changed:
+            if shard in self._queues and (flows := self._queues[shard].take_flows()):
                 self._lag_control.observe(flows)
                 group = self._directory.groups.get(shard)
                 if group is not None and group.outboxes and group.leads:

@@ -35,13 +35,16 @@ class LeaderTaskRunner:
         context: SessionContext,
         *,
         active: Iterable[int],
+        changed: Iterable[int],
     ) -> None:
-        """`active`: the groups that had something to do in the open turn."""
+        """`active`, `changed`: the groups that had something to do in the open turn, and since the last tick."""
         self._directory = directory
         self._queues = queues
         self._reconciler = reconciler
         self._requests = context.requests
-        self._active = active
+        self._active, self._changed = active, changed
+        self._due_ts: dict[int, int] = {}  # `QueueMachine.due_ts` of the groups that have a timer
+        self._backfilling: dict[int, None] = {}  # the groups with a `backfill_pending`
         self._backfills = Jobs(BACKFILLS, context.requests, directory)
         self._jobs: list[Jobs] = []
         self._pending: dict[int, QueueMachine] = {}  # the groups that had tasks when they were last active
@@ -80,15 +83,27 @@ class LeaderTaskRunner:
         if self._pending:
             self.run()
             has_jobs = any(jobs.groups for jobs in self._jobs)
-        is_due_soon = self._fire_queue_timers()
-        backfilled = {
-            group: machine
-            for group, machine in self._queues.items()
-            if machine.backfill_pending and self._directory[group].leads
-        }
-        if backfilled or self._backfills.groups:
+        for group in self._changed:
+            self._follow(group)
+        is_due_soon = self._fire_queue_timers() if self._due_ts else False
+        if self._backfilling or self._backfills.groups:
+            backfilled = {group: self._queues[group] for group in self._backfilling if self._leads(group)}
             self._backfills.step(backfilled)
-        return is_due_soon or has_jobs or bool(backfilled)
+            has_jobs = has_jobs or bool(backfilled)
+        return is_due_soon or has_jobs
+
+    def _follow(self, group: int) -> None:
+        """Timers and backfills change only with the entries that a group applies."""
+        self._due_ts.pop(group, None)
+        self._backfilling.pop(group, None)
+        if (machine := self._queues.get(group)) is not None:
+            if due_ts := machine.due_ts:
+                self._due_ts[group] = due_ts
+            if machine.backfill_pending:
+                self._backfilling[group] = None
+
+    def _leads(self, group: int) -> bool:
+        return group in self._queues and self._directory[group].leads
 
     def _fire_queue_timers(self) -> bool:
         """A machine takes its time from the log, so a timer fires only with an entry. A busy stream has one anyway.
@@ -96,8 +111,8 @@ class LeaderTaskRunner:
         Returns whether one is due soon.
         """
         is_due_soon = False
-        for group, machine in self._queues.items():
-            if (due_ts := machine.due_ts) and self._directory[group].leads:
+        for group, due_ts in self._due_ts.items():
+            if self._leads(group):
                 left_ms = due_ts - self._directory.log_time(group)
                 is_due_soon = is_due_soon or left_ms <= IDLE_AFTER_MS
                 if left_ms <= 0 and not self._directory[group].pipeline.is_busy:

@@ -59,9 +59,11 @@ class MqttLeader(Service):
                     self._directory[gid].submit(mqtt_commands.drop_vhost(uid))
         if self._sweep is None:
             self._sweep, self._unused_before, self._unused = metadata.subscribers.queues(), self._unused, {}
+            self.needs_ticks = True
 
     def tick(self) -> None:
         if self._sweep is None:
+            self.needs_ticks = False  # only now, because the service takes the last suspects a tick later
             return
         queues = list(islice(self._sweep, SWEPT_MAX))
         if len(queues) < SWEPT_MAX:

@@ -74,6 +74,8 @@ class Reconciler:
 
     def sync_queues(self) -> bool:
         """Create the next few queues that their group lacks, or update their arguments. True: more are left."""
+        if not self._to_sync:
+            return False
         uids = self._to_sync[-SYNCED_MAX:]
         del self._to_sync[-SYNCED_MAX:]
         for uid in uids:

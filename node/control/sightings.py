@@ -36,15 +36,26 @@ class SightingReader:
         self._later_steps: list[Step] = []
         self._entry = (0, 0, b"")
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether `tick` has anything to do."""
+        sightings = self._sightings
+        return bool(
+            sightings.losses
+            or sightings.steps
+            or sightings.skipped
+            or self._later_losses
+            or self._later_steps
+        )
+
     def tick(self) -> None:
         sightings = self._sightings
         if self._later_losses or self._later_steps:
             sightings.losses.extendleft(reversed(self._later_losses))
             sightings.steps.extendleft(reversed(self._later_steps))
             self._later_losses, self._later_steps = [], []
-        if sightings.losses or sightings.steps or sightings.skipped:
-            self.read()
-            self.count_skipped()
+        self.read()
+        self.count_skipped()
 
     def read(self) -> bool:
         """Do a turn's share, before a transient group drops its dead entries. Returns whether there was any."""

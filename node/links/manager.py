@@ -79,6 +79,8 @@ class LinkManager:
     def tick(self) -> None:
         """Call this every `TICK_MS`, between turns. Afterwards the core may have pending work."""
         self._follow()
+        if self._catalog.links or self._instances or self._leftovers:
+            self._core.host.rest.stay_awake(2 * TICK_MS)
         if not (self._instances or self._waiting or self._leftovers):
             return
         now_ms = self._core.now_ms()

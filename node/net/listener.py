@@ -4,6 +4,7 @@ import logging
 import socket
 from collections.abc import Callable, Sequence
 from functools import partial
+from time import perf_counter
 from typing import assert_never
 
 from cluster.membership.metadata_lease import CLOCK_AGE_MS_MAX
@@ -67,7 +68,7 @@ class Listener:
             check_login: starts the check of a password.
             connections_max: further connections are refused.
             proxies: connections from these networks begin with a header of the PROXY protocol.
-            check_lease: lets the metadata lease lapse if the clock says so.
+            check_lease: ends a sleep of the node, and lets the metadata lease lapse if the clock says so.
         """
         self._check_lease = check_lease
         self._check_due_s = 0.0
@@ -123,6 +124,7 @@ class Listener:
             self.refuse(client, f"this node has {self._connections_max} connections: raise connections_max")
             return
         self._sockets[client.conn] = client
+        self.check_lease(perf_counter())
         self._frontend.connect(
             client.new_session,
             client.conn,
@@ -172,6 +174,7 @@ class Listener:
             client.pause_for(OVERFULL_PAUSE_S)
 
     def answer_ping(self, conn: int, data: bytes) -> bytes:
+        self.check_lease(perf_counter())  # a ping counts by the node's clock
         return self._frontend.answer_ping(conn, data)
 
     def unread(self, client: ClientSocket, size_bytes: int) -> None:

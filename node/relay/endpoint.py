@@ -71,6 +71,13 @@ class RelayEndpoint:
         self._fetches: dict[tuple[int, Span], tuple[int, Backoff]] = {}
         self._waiting: dict[_RequestKey, RecordsRequest] = {}
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether `tick` is needed in each tick. If not, it only takes note of the budget."""
+        return bool(
+            self.cache.size_bytes or self._answered_bytes or self._unsent or self._large or self._fetches
+        )
+
     def tick(self) -> None:
         now_ms = self._clock.now_ms
         self.cache.budget_bytes = self._budget_bytes()

@@ -1,9 +1,9 @@
 """The periodic tasks of a serving node."""
 
-import asyncio
-from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 
+from cluster.driver import Driver
 from node.core import NodeCore
 from node.management.status import CoreStatus
 from node.net.listener import Listener
@@ -14,7 +14,9 @@ from node.runtime.startup import Resources
 from node.system import logs
 from node.system.memory import HeapTrimmer, trim
 
-INTERVAL_S = 1.0
+INTERVAL_MS = 1_000
+RESTING_INTERVALS = 5
+"""A node in deep rest looks for alarms only in one of so many intervals. Most of them would end its rest."""
 
 
 @dataclass(slots=True)
@@ -26,16 +28,19 @@ class Housekeeping:
     listener: Listener
     monitor: ClusterMonitor
     status: CoreStatus
-    wake: Callable[[], None]
     _trimmer: HeapTrimmer = field(init=False, default_factory=lambda: HeapTrimmer(trim))
-    _timer: asyncio.TimerHandle | None = field(init=False, default=None)
+    _skipped: int = field(init=False, default=0)
+    _is_stopped: bool = field(init=False, default=False)
 
-    def start(self) -> None:
-        """Run all tasks now, and then every `INTERVAL_S`."""
-        tls, frontend = self.resources.tls, self.core.frontend
-        self.alarms.reclaim()
-        self.wake()
-        self.resync_task.poll()
+    def start(self, driver: Driver) -> None:
+        """Run all tasks now, and then every `INTERVAL_MS`."""
+        self._run(driver)
+        driver.repeat(INTERVAL_MS, partial(self._run, driver))
+
+    def _run(self, driver: Driver) -> None:
+        if self._is_stopped:
+            return
+        tls, frontend, rest = self.resources.tls, self.core.frontend, self.core.host.rest
         tls.reload()
         levels = self.core.metadata.parameters.get("", "", logs.PARAMETER)
         self.resources.levels.follow(levels.value if levels is not None else {})
@@ -43,9 +48,13 @@ class Housekeeping:
         self._trimmer.poll(
             frontend.partial_bytes + frontend.unread_bytes + frontend.pending_bytes + tls.held_bytes
         )
-        self.monitor.poll(self.status.alarms())
-        self._timer = asyncio.get_running_loop().call_later(INTERVAL_S, self.start)
+        self._skipped = (self._skipped + 1) % RESTING_INTERVALS if rest.is_deep else 0
+        if not self._skipped:
+            self.alarms.reclaim()
+            self.resync_task.poll()
+            self.monitor.poll(self.status.alarms())
+        if not rest.is_on:
+            driver.wake()
 
     def stop(self) -> None:
-        if self._timer is not None:
-            self._timer.cancel()
+        self._is_stopped = True

@@ -8,6 +8,7 @@ import contextlib
 import logging
 import time
 from collections.abc import Callable
+from itertools import count
 from typing import Final
 
 from cluster.cluster_time import TICK_MS as NODE_TICK_MS
@@ -28,6 +29,7 @@ HAND_OVER_S: Final = 3.0
 """At shutdown, the longest wait for the links' confirms. Docker kills a container 10 s after its signal."""
 HELD_BYTES_MAX: Final = 64 << 20
 """The `Budget` of all links, unless that is more than a sixteenth of the process's memory."""
+LINK_TICKS: Final = TICK_MS // NODE_TICK_MS
 ALARM_CHECK_MS: Final = 8 * TICK_MS
 LOG_PERIOD_S: Final = 60.0
 
@@ -53,7 +55,7 @@ class LinkRunner:
         self._warnings = RateLimitedLog(logger, "links", LOG_PERIOD_S)
         self._faults = RateLimitedLog(logger, "faults in links", LOG_PERIOD_S, level=logging.ERROR)
         self._is_running = False
-        self._ticked_ms = 0
+        self._alarm_ticks = count(step=TICK_MS)
         self.alarm: str | None = None
         self.manager = LinkManager(core, self._dialer, options, self._log)
 
@@ -62,11 +64,10 @@ class LinkRunner:
         self._is_running = True
 
     def tick(self) -> None:
-        """Call this after each tick of the core."""
-        self._ticked_ms += NODE_TICK_MS
-        if self._is_running and self._ticked_ms % TICK_MS == 0:
+        """Call this every `TICK_MS`, after a tick of the core. Only a node without links sleeps for longer."""
+        if self._is_running:
             self._guarded(self.manager.tick)
-            if self._ticked_ms % ALARM_CHECK_MS == 0:
+            if next(self._alarm_ticks) % ALARM_CHECK_MS == 0:
                 self._guarded(self._check_alarm)
 
     async def hand_over(self) -> None:

@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from heapq import nlargest
 from typing import Final
 
+from cluster.driver import Driver
 from cluster.replication.envelope import Health
 from cluster.replication.group import Group
 from node.broker.queues.mqtt.state import MqttState
@@ -20,10 +21,10 @@ from node.storage.quarantine import quarantined
 from node.storage.writer import Writer
 from node.system.memory import MemoryAlarm, usable_bytes
 
-POLL_S = 0.25
+POLL_MS = 250
 """At 200 MB/s, a fifth of the default minimum of free disk space is written between two polls."""
-RESTING_POLLS = 4
-"""A node at rest writes nothing, so it measures its disk only in one of so many polls."""
+RESTING_MS, DEEP_RESTING_MS = 1_000, 5_000
+"""A node at rest writes nothing, so it measures its disk only so often."""
 HOLDERS_POLLS = 20
 """What holds most memory is counted at most once in so many polls: that looks at every queue."""
 NAMED_MAX: Final = 3
@@ -60,7 +61,8 @@ class ResourceAlarms:
         self._environment = store.environment
         self._writer = writer
         self._memory_alarm = MemoryAlarm(config.memory_bytes_max or usable_bytes())
-        self._timer: asyncio.TimerHandle | None = None
+        self._driver: Driver | None = None  # while it runs
+        self._measured_ms = 0
         # Measuring fills the reserve up, and that waits for a disk that stalls.
         self._thread = ThreadPoolExecutor(1, "disk-space")
         self._measuring: asyncio.Future[str | None] | None = None
@@ -68,17 +70,22 @@ class ResourceAlarms:
         self.disk: str | None = None
         self.memory: str | None = None
 
-    def start(self) -> None:
-        """Measure now, and then every `POLL_S`."""
+    def start(self, driver: Driver) -> None:
+        """Measure now, and then every `POLL_MS`. A node that sleeps does so whenever it has a tick."""
+        self._driver = driver
         self.disk = disk_alarm(self._environment, self._free_bytes_min)
         self._poll()
+        driver.repeat(POLL_MS, self._poll)
 
     def _poll(self) -> None:
-        loop = asyncio.get_running_loop()
+        if self._driver is None:
+            return
         self._polls += 1
-        is_due = self._polls % RESTING_POLLS == 0 or not self._host.is_resting
-        if is_due and self._measuring is None:
-            self._measuring = loop.run_in_executor(
+        rest, now_ms = self._host.rest, self._host.clock.now_ms
+        pause_ms = DEEP_RESTING_MS if rest.is_deep else RESTING_MS if rest.is_on else 0
+        if now_ms - self._measured_ms > pause_ms - POLL_MS and self._measuring is None:
+            self._measured_ms = now_ms
+            self._measuring = asyncio.get_running_loop().run_in_executor(
                 self._thread, disk_alarm, self._environment, self._free_bytes_min
             )
             self._measuring.add_done_callback(self._on_measured)
@@ -89,7 +96,6 @@ class ResourceAlarms:
         self._report_shortage()
         if self._out_of_memory.poll(self._core.frontend.context.memory, shortage and self.recent_holders()):
             self._thread.submit(self._out_of_memory.write)
-        self._timer = loop.call_later(POLL_S, self._poll)
 
     def holders(self) -> str:
         """What holds most memory."""
@@ -108,11 +114,12 @@ class ResourceAlarms:
     def _report_shortage(self) -> None:
         shortage = Health.LOW_ON_DISK if self.disk else Health(0)
         self._host.health.set_shortage(shortage | Health.LOW_ON_MEMORY if self.memory else shortage)
+        if (self.disk or self.memory) and self._driver is not None:
+            self._driver.rouse()
 
     def stop(self) -> None:
         """Afterwards, the store may be closed."""
-        if self._timer is not None:
-            self._timer.cancel()
+        self._driver = None
         self._thread.shutdown()
 
     def reclaim(self) -> None:

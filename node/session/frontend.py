@@ -245,24 +245,40 @@ class Frontend:
 
     def tick(self) -> None:
         """Run timeouts, timers and batched work. Call this a few times a second."""
-        self._context.requests.expire()
+        context, now_ms = self._context, self._node.now_ms()
+        if context.requests.deadlines:
+            context.requests.expire()
         if self._held.waiting:
             self._held.release(is_leased=self._lease.is_valid)
-        self._context.memory.tick()
-        if self._context.consumers.fed or self.lag_control.unread.by_uid:
-            self.lag_control.watch(self._context.consumers.fed, self._node.clock.now_ms)
-        self._context.windows.tick()
-        self._context.consumers.tick()
-        self._context.locator.tick()
-        self._context.requests.readable.fire()
-        self._context.timers.tick()
+        context.memory.tick()
+        if context.consumers.fed or self.lag_control.unread.by_uid:
+            self.lag_control.watch(context.consumers.fed, now_ms)
+        context.windows.tick()
+        if context.consumers.is_busy:
+            context.consumers.tick()
+        context.locator.tick()
+        if context.requests.readable.waits:
+            context.requests.readable.fire()
+        if context.timers.due_ms <= now_ms:
+            context.timers.tick()
         self._revocation.tick()
-        self._context.events.tick()
-        if self._context.tracer.deleted:
-            self._context.tracer.expire_deleted()
-        if self._context.firehose.was_used:
-            self._context.firehose.tick()
-        self._context.counters.tick(self._node.now_ms(), self._node.metadata)
+        context.events.tick()
+        if context.tracer.deleted:
+            context.tracer.expire_deleted()
+        if context.firehose.was_used:
+            context.firehose.tick()
+        context.counters.tick(now_ms, self._node.metadata)
+
+    def tick_due_ms(self) -> int:
+        """When `tick` has work that somebody waits for. What it only cleans up or reports may wait for a later one."""
+        context = self._context
+        is_busy = (
+            context.requests.deadlines or context.requests.readable.waits or self._held.waiting
+            or context.memory.is_busy or context.windows.is_busy or context.consumers.is_busy
+            or self._revocation.is_busy or context.events.is_busy or context.firehose.is_busy
+            or context.counters.is_busy or self.lag_control.unread.by_uid
+        )  # fmt: skip
+        return 0 if is_busy else context.timers.due_ms
 
     def is_connected(self, conn: int) -> bool:
         """Whether the answer to a CheckLogin could still reach its client."""

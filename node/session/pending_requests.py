@@ -235,7 +235,7 @@ class PendingRequests:
         readable: a read that has raised `RepairPending` may succeed now. It fires with each tick, too.
     """
 
-    __slots__ = ("_deadlines", "_open", "node", "readable", "timeout_ms", "timers", "waits")
+    __slots__ = ("_open", "deadlines", "node", "readable", "timeout_ms", "timers", "waits")
 
     def __init__(self, node: NodeInterface, timers: Timers, timeout_ms: int) -> None:
         self.node = node
@@ -245,7 +245,7 @@ class PendingRequests:
         self.readable = Signal()
         self._open: dict[int, tuple[Waiter, int]] = {}
         # All requests have the same timeout, and the clock is monotonic. So this stays sorted.
-        self._deadlines: deque[tuple[int, int]] = deque()
+        self.deadlines: deque[tuple[int, int]] = deque()
 
     def __len__(self) -> int:
         return len(self._open) + sum(map(len, self.waits.values()))
@@ -276,7 +276,7 @@ class PendingRequests:
         request_id = self.node.next_id() | mark
         self._open[request_id] = (waiter, group)
         if has_deadline:
-            self._deadlines.append((self.node.now_ms() + self.timeout_ms, request_id))
+            self.deadlines.append((self.node.now_ms() + self.timeout_ms, request_id))
         return request_id
 
     def answer(self, request_id: int, value: object) -> None:
@@ -296,7 +296,7 @@ class PendingRequests:
 
     def expire(self) -> None:
         now_ms = self.node.now_ms()
-        deadlines = self._deadlines
+        deadlines = self.deadlines
         while deadlines and (deadlines[0][0] <= now_ms or deadlines[0][1] not in self._open):
             entry = self._open.pop(deadlines.popleft()[1], None)
             if entry is not None:

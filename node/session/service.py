@@ -7,9 +7,10 @@ class Service:
     Attributes:
         is_active: turns call `step` and `has_pending_work` only if this is set. So a protocol that nobody speaks costs
             a turn nothing.
+        needs_ticks: `tick` has work that must not wait while an idle node sleeps, for up to half a second.
     """
 
-    is_active = False
+    is_active = needs_ticks = False
 
     def step(self) -> None:
         """Once a turn, before the output is taken."""

@@ -1,6 +1,7 @@
 """The loop around a core: one turn for all that came in together, ticks without bursts, and an end on failure."""
 
 import asyncio
+from collections.abc import Callable
 
 import pytest
 
@@ -238,6 +239,55 @@ def test_missed_ticks_are_not_made_up_for() -> None:
         return counts
 
     assert asyncio.run(run()) == [1, 1, 2]
+
+
+class SleepingCore(RecordingCore):
+    """It sleeps for an hour after each tick, until an envelope comes from node 3."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.news, self.due_ms = False, 0
+
+    def tick(self, now_ms: int) -> bool:
+        self._record("tick")
+        self.due_ms = now_ms + 3_600_000
+        return True
+
+    def set_clock(self, now_ms: int) -> None:
+        self._record("clock")
+
+    def plan_tick(self, now_ms: int, *, may_sleep: bool) -> int:
+        return self.due_ms if may_sleep and "receive 3" not in self.calls[-1:] else now_ms
+
+
+@pytest.mark.parametrize(
+    ("give_input", "calls"),
+    [
+        (lambda driver: driver.receive(Envelope(2, 1, 1)), ["clock", "receive 2"]),
+        (lambda driver: driver.receive(Envelope(3, 1, 1)), ["clock", "receive 3", "tick"]),
+        (Driver.notice, ["clock", "tick"]),
+    ],
+    ids=["routine", "news", "client"],
+)
+def test_an_input_sets_the_clock_of_a_sleeping_core(give_input: Callable, calls: list[str]) -> None:
+    async def run() -> list[str]:
+        core, chores = SleepingCore(), []
+        loop, now_s = asyncio.get_running_loop(), 0.0
+        loop.time = lambda: now_s
+        driver = Shells(core).driver
+        driver.repeat(3_600_000, lambda: chores.append(now_s))
+        driver.start()
+        for step in range(12):
+            now_s += TICK_S
+            await asyncio.sleep(0)
+            if step == 6:
+                assert core.calls.count("tick") == 1
+                core.calls.clear()
+                give_input(driver)
+        assert len(chores) == 1
+        return core.calls
+
+    assert asyncio.run(run()) == calls
 
 
 @pytest.mark.parametrize("call", ["receive 2", "persisted 1", "tick", "flush"])

@@ -27,7 +27,7 @@ class Scene(Network):
         self.listener = SimpleNamespace(check_lease=lambda _read_s: None)
         self.runner = links.LinkRunner(Config(), self.a.core, self.listener, lambda: None)
         self.runner.start()
-        self.tickers += [self.runner] * (links.TICK_MS // links.NODE_TICK_MS)
+        self.tickers += [self.runner]
         self.changes = LinkChanges(self.a.core, None)
         value = {"src-uri": "amqp://", "src-queue": "in", "dest-uri": "amqp://b", "dest-queue": "out"}
         for name in names:

@@ -441,6 +441,7 @@ class SimCluster:
         assert sim.process is not None
         self.clients[(client.node, self._conns)] = client
         core = self.cores[client.node]
+        self.world.rouse(sim)
         core.frontend.connect(client.session_type(core), self._conns, "sim", loopback=True, kind=client.kind)
         self.world.wake(sim)
         return self._conns

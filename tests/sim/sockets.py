@@ -56,6 +56,7 @@ class SimSocket(ABC):
         world.note(f"n{self.node}", "client says", self.conn, len(data), "bytes")
         world.touched[self.node] = sim
         core = self.cluster.cores[self.node]
+        world.rouse(sim)
         core.lease.check(world.now_ms + sim.clock_ms)
         core.frontend.receive(self.conn, data)
         world.wake(sim)

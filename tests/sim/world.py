@@ -29,7 +29,12 @@ class Process(Protocol):
     """A running node, as the world drives it."""
 
     def receive(self, envelope: Envelope) -> None: ...
-    def tick(self, now_ms: int) -> None: ...
+    def tick(self, now_ms: int) -> bool | None:
+        """True: it rests. Only such a process needs the next three methods."""
+
+    def set_clock(self, now_ms: int) -> None: ...
+    def plan_tick(self, now_ms: int, *, may_sleep: bool) -> int: ...
+    def has_pending_work(self) -> bool: ...
     def broadcast_if_stalled(self, now_ms: int) -> bool: ...
     def flush(self, now_ms: int) -> Any: ...
     def persisted(self, number: int) -> None: ...
@@ -77,6 +82,8 @@ class SimNode:
     doom: int | None = (
         None  # the process ends in its next turn, after so many of its writes, sends and outputs
     )
+    tick_due_ms: int = 0  # by the clock of the process: it has no tick before
+    is_asleep: bool = False
     flush_planned: bool = False
     syncing: bool = False
     inbox: list[Callable[[], None]] = field(default_factory=list)  # what came while it stood still
@@ -134,6 +141,7 @@ class World:
     def run(self, *, steps: int | None = None, until_ms: int | None = None) -> None:
         """Run that many actions, or up to a time."""
         done = 0
+        self._look_at_sleepers()
         heap, checks, touched = self._heap, self.on_step, self.touched
         while heap and (steps is None or done < steps):
             if until_ms is not None and heap[0][0] > until_ms:
@@ -148,6 +156,15 @@ class World:
             touched.clear()
         if until_ms is not None:
             self.now_ms = max(self.now_ms, until_ms)
+            self._look_at_sleepers()
+
+    def _look_at_sleepers(self) -> None:
+        """Between two runs, a test reads and changes processes directly. It finds their clocks set."""
+        for sim in self.nodes.values():
+            if sim.is_asleep and sim.process is not None and not sim.paused:
+                self._plan_tick(sim)
+                if sim.process.has_pending_work():
+                    self.wake(sim)
 
     def _draw(self, low: int, high: int) -> int:
         """The number that `randint` would give, without its layers of calls: each envelope needs three."""
@@ -183,7 +200,7 @@ class World:
         sim.boot = self.next_boot(sim)
         sim.clock_ms = sim.wall_ms
         sim.paused = sim.flush_planned = sim.syncing = sim.sync_fails = False
-        sim.doom = None
+        sim.doom, sim.tick_due_ms, sim.is_asleep = None, 0, False
         sim.inbox.clear()
         sim.links_up.clear()
         self.touched[node] = sim
@@ -240,6 +257,7 @@ class World:
                 gone = refused and self.machines[peer].process is None and self.machines[peer].boot == lost
                 self.note(f"n{sim.id}", "link down", f"n{peer}", "refused" if gone else "")
                 self.touched[sim.id] = sim
+                self.rouse(sim)
                 sim.process.peer_down(peer, refused=gone)
                 self.wake(sim)
 
@@ -268,6 +286,7 @@ class World:
         self._arrivals.pop((node, peer), None)  # what an earlier connection left behind may come later
         self.note(f"n{node}", "link up", f"n{peer}")
         self.touched[node] = sim
+        self.rouse(sim)
         sim.process.peer_up(peer, other.boot, other.version)
         self.wake(sim)
 
@@ -294,22 +313,42 @@ class World:
     def _tick(self, sim: SimNode, boot: int) -> None:
         if sim.process is None or sim.boot != boot:
             return
-        if not sim.paused:
+        if not sim.paused and sim.clock_ms != sim.wall_ms:
+            sim.clock_ms += max(-SLEW_MS, min(sim.wall_ms - sim.clock_ms, SLEW_MS))
+        now_ms = self.now_ms + sim.clock_ms
+        if not sim.paused and now_ms >= sim.tick_due_ms - TICK_MS // 2:
             self.touched[sim.id] = sim
-            if sim.clock_ms != sim.wall_ms:
-                sim.clock_ms += max(-SLEW_MS, min(sim.wall_ms - sim.clock_ms, SLEW_MS))
+            sim.tick_due_ms, sim.is_asleep = 0, False
             try:
-                sim.process.tick(self.now_ms + sim.clock_ms)
+                is_resting = sim.process.tick(now_ms)
             except DamagedRow:
                 self.note(f"n{sim.id}", "needs a row that no other has")
                 self.on_damage(sim)
                 return
-            sim.process.broadcast_if_stalled(self.now_ms + sim.clock_ms)
-            self.wake(sim)
+            sim.process.broadcast_if_stalled(now_ms)
+            self._plan_flush(sim)
+            if is_resting:
+                self._plan_tick(sim)
         self.after(TICK_MS, partial(self._tick, sim, boot))
+
+    def _plan_tick(self, sim: SimNode, *, may_sleep: bool = True) -> None:
+        assert sim.process is not None
+        now_ms = self.now_ms + sim.clock_ms
+        sim.tick_due_ms = sim.process.plan_tick(now_ms, may_sleep=may_sleep)
+        sim.is_asleep = sim.tick_due_ms - now_ms > TICK_MS
+
+    def rouse(self, sim: SimNode) -> None:
+        """See `Driver.rouse`."""
+        if sim.is_asleep and sim.process is not None and not sim.paused:
+            self._plan_tick(sim, may_sleep=False)
 
     def wake(self, sim: SimNode) -> None:
         """The node has something to do: a turn soon."""
+        if sim.is_asleep:
+            self.rouse(sim)
+        self._plan_flush(sim)
+
+    def _plan_flush(self, sim: SimNode) -> None:
         if not sim.flush_planned and sim.process is not None:
             sim.flush_planned = True
             self.after(0, partial(self._flush, sim, sim.boot))
@@ -334,6 +373,8 @@ class World:
         self.carry_out(sim, turn)
         if turn.more and sim.process is not None:
             self.wake(sim)
+        if sim.is_asleep and sim.process is not None:
+            self._plan_tick(sim)
 
     def carry_out(self, sim: SimNode, turn: Any) -> None:
         """Do what a turn says, as a node's shell does; a doomed process gets only so far."""
@@ -452,8 +493,10 @@ class World:
         self.touched[target] = sim
         for hook in self.on_receive:
             hook(sim, envelope)
+        if sim.is_asleep:
+            sim.process.set_clock(self.now_ms + sim.clock_ms)
         sim.process.receive(envelope)
-        self.wake(sim)
+        self._plan_flush(sim)
 
     def cut(self, source: int, target: int) -> None:
         """Nothing passes from source to target; both notice only by silence."""
@@ -494,6 +537,7 @@ class World:
             sim.links_up.discard(target)
             self.note(f"n{source}", "link down", f"n{target}", "rejected")
             self.touched[source] = sim
+            self.rouse(sim)
             sim.process.peer_down(target, refused=True)
             self.wake(sim)
 

@@ -421,7 +421,7 @@ class QueueMachine:
         """When the leader should propose `commands.tick()`. It may be too early. 0: no timer is set."""
         due_ts = self._engine.timers.next_ts
         for part in self._parts:
-            if part.due_ts < due_ts:  # noqa: PLR1730 - each tick asks each shard, and `min` is a call
+            if part.due_ts < due_ts:  # noqa: PLR1730 - each tick asks each busy shard, and `min` is a call
                 due_ts = part.due_ts
         return due_ts if due_ts < TIME_MAX else 0
 

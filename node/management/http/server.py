@@ -46,7 +46,9 @@ BODY_BYTES_MAX: Final = 32 << 20
 class AdminServer:
     """Serves an application from `build` or `build_metrics` on sockets that are already listening."""
 
-    def __init__(self, app: web.Application) -> None:
+    def __init__(self, app: web.Application, on_input: Callable[[], None] = lambda: None) -> None:
+        """`on_input` is called before anything that a client has sent is handled."""
+        self._on_input = on_input
         app[UNTIMED] = self._lift_time_limit
         # Never decompress a body, not even to discard it: a megabyte can inflate to a gigabyte, and stall clients.
         self._runner = web.AppRunner(
@@ -82,7 +84,6 @@ class AdminServer:
         if protect is not None:
             accept = partial(self._accept, protect(self._serve))
             self._servers += [await loop.create_server(accept, sock=each) for each in protected]
-        self._sweep()
 
     async def close(self) -> None:
         for server in self._servers:
@@ -99,12 +100,12 @@ class AdminServer:
             reason = f"it is the oldest of {limit}, and a new one needs its file descriptor"
             self._rejections.log(f"the HTTP connection of {oldest.peer}", reason)
             oldest.abort()
-        return _Socket(make(), self._connections)
+        return _Socket(make(), self._connections, self._plan_sweep)
 
     def _serve(self) -> asyncio.Protocol:
         server = self._runner.server
         assert server is not None, "it is made by setup"
-        return _Connection(server())
+        return _Connection(server(), self._on_input)
 
     def _lift_time_limit(self, request: web.Request) -> None:
         peer = str(Address(*request.get_extra_info("peername", ("", 0))[:2]))
@@ -112,18 +113,25 @@ class AdminServer:
             if connection.peer == peer:
                 self._connections[connection] = math.inf
 
+    def _plan_sweep(self) -> None:
+        if self._connections and self._sweeping is None:
+            self._sweeping = asyncio.get_running_loop().call_later(SWEEP_S, self._sweep)
+
     def _sweep(self) -> None:
-        loop = asyncio.get_running_loop()
+        loop, self._sweeping = asyncio.get_running_loop(), None
         for connection, since_s in list(self._connections.items()):
             if loop.time() - since_s >= CONNECTION_S_MAX:
                 connection.abort()
-        self._sweeping = loop.call_later(SWEEP_S, self._sweep)
+        self._plan_sweep()
 
 
 class _Socket(asyncio.Protocol):
     """One socket, from before its TLS handshake. While it is open, it is in `opened`, which has the oldest first."""
 
-    def __init__(self, inner: asyncio.Protocol, opened: "dict[_Socket, float]") -> None:
+    def __init__(
+        self, inner: asyncio.Protocol, opened: "dict[_Socket, float]", on_open: Callable[[], None]
+    ) -> None:
+        self._on_open = on_open
         self._inner = inner
         self._opened = opened
         self._transport: asyncio.Transport | None = None
@@ -137,6 +145,7 @@ class _Socket(asyncio.Protocol):
         self._transport = cast("asyncio.Transport", transport)  # uvloop's do not derive from asyncio's
         self.peer = str(Address(*(transport.get_extra_info("peername") or ("", 0))[:2]))
         self._opened[self] = asyncio.get_running_loop().time()
+        self._on_open()
         self._inner.connection_made(transport)
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -157,8 +166,9 @@ class _Connection(asyncio.Protocol):
     Such an error would keep the request and its answer in memory. This class prevents that; see `drop_traceback`.
     """
 
-    def __init__(self, handler: web.RequestHandler) -> None:
+    def __init__(self, handler: web.RequestHandler, on_input: Callable[[], None]) -> None:
         self._handler = handler
+        self._on_input = on_input
         self.eof_received = handler.eof_received  # type: ignore[method-assign]  # aiohttp gets these directly
         self.pause_writing = handler.pause_writing  # type: ignore[method-assign]
         self.resume_writing = handler.resume_writing  # type: ignore[method-assign]
@@ -167,6 +177,7 @@ class _Connection(asyncio.Protocol):
         self._handler.connection_made(transport)
 
     def data_received(self, data: bytes) -> None:
+        self._on_input()
         self._handler.data_received(data)
         # If a request is not valid HTTP, aiohttp keeps an error in a private list. No public function returns it.
         for request, _ in self._handler._messages:

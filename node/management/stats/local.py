@@ -121,7 +121,8 @@ class LocalStats:
         socket_of: the socket statistics of a connection; None if it is closed.
         name_of: only its name, which takes much less time.
         wake: makes the driver process what was submitted.
-        describe: the statistics of the process and its machine.
+        describe_process: the statistics of the process and its machine.
+        attention: its alarms, partitions and lagging replicas, which take longer to find.
         history: of the cluster's totals.
         samples: the time series of what it counts itself.
         sampled_groups: those that it had at the last round of sampling.
@@ -132,8 +133,9 @@ class LocalStats:
     socket_of: Callable[[int], Row | None]
     name_of: Callable[[int], str]
     wake: Callable[[], None]
-    describe: Callable[[], Row]
+    describe_process: Callable[[], Row]
     lines: LogBuffer
+    attention: Callable[[], Row] = dict
     history: History = field(default_factory=History)
     samples: Samples = field(default_factory=Samples)
     sampled_groups: list[int] = field(default_factory=list)
@@ -143,6 +145,10 @@ class LocalStats:
         """Where a client is."""
         node = node_name_of(self.name)
         return {"node": node} if node == self.name else {"node": node, "process": self.name}
+
+    def describe(self) -> Row:
+        """This node's row in `/api/nodes`."""
+        return self.describe_process() | self.attention()
 
     def serve(self, queries: Queries) -> None:
         queries.serve(Clients, self._clients)

@@ -6,7 +6,6 @@ import resource
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Final
 
 from cluster.replication.envelope import Health
@@ -14,9 +13,8 @@ from node import RABBITMQ_VERSION, __version__
 from node.config.rabbitmq_plugins import PLUGINS_BUILT_IN
 from node.core import NodeCore
 from node.session.clients.client import Row
+from node.system.procfs import read_fields
 
-_PROC: Final = Path("/proc/self")
-_THREADS_MAX: Final = Path("/proc/sys/kernel/threads-max")
 _PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 
 
@@ -44,7 +42,7 @@ class ProcessStats:
             "uptime": int((time.monotonic() - self.started_s) * 1000),
             "os_pid": str(os.getpid()),
             "fd_total": resource.getrlimit(resource.RLIMIT_NOFILE)[0],
-            "fd_used": len(os.listdir(_PROC / "fd")),
+            "fd_used": len(os.listdir("/proc/self/fd")),
             "sockets_total": self.sockets_max,
             "sockets_used": frontend.connection_count,
             "mem_limit": self.memory_bytes_max,
@@ -54,7 +52,7 @@ class ProcessStats:
             "disk_free": disk_free_bytes,
             "disk_free_alarm": Health.LOW_ON_DISK in shortage,
             "proc_total": threads_max(resource.getrlimit(resource.RLIMIT_NPROC)[0]),
-            "proc_used": sum(1 for _ in (_PROC / "task").iterdir()),
+            "proc_used": len(os.listdir("/proc/self/task")),
             "processors": os.cpu_count() or 1,
             "cpu_ms": int(time.process_time() * 1000),
             "run_queue": 0,
@@ -76,11 +74,11 @@ class ProcessStats:
 
 def threads_max(limit: int) -> int:
     """The user's thread limit, or the kernel's if that is unlimited."""
-    return limit if limit != resource.RLIM_INFINITY else int(_THREADS_MAX.read_text())
+    return limit if limit != resource.RLIM_INFINITY else int(read_fields("/proc/sys/kernel/threads-max")[0])
 
 
 def resident_bytes() -> int:
-    return int((_PROC / "statm").read_text().split()[1]) * _PAGE_BYTES
+    return int(read_fields("/proc/self/statm")[1]) * _PAGE_BYTES
 
 
 def absent(name: str) -> Row:

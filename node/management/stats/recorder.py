@@ -76,7 +76,7 @@ async def sample(core: NodeCore, local: LocalStats, now_s: int) -> None:
     samples, counters = local.samples, core.frontend.counters
     samples.begin(now_s)
     with suppress(OSError):  # no descriptor is left to read /proc with; the node's series restarts
-        process, churn = local.describe(), counters.churn.read(counters.churn)
+        process, churn = local.describe_process(), counters.churn.read(counters.churn)
         samples.record(("node", process["name"]), (*[process[name] for name in PROCESS], *churn))
     counters.collect()
 

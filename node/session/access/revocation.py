@@ -79,6 +79,11 @@ class Revocation:
         self.has_news = False
         _end([self._stopped.popleft() for _ in range(min(len(self._stopped), ENDS_AT_ONCE_MAX))])
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether `tick` has anything to do."""
+        return bool(self._stopped or self._context.readers.unconfirmed)
+
     def tick(self) -> None:
         self.has_news = bool(self._stopped)
         unconfirmed = self._context.readers.unconfirmed

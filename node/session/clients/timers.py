@@ -70,6 +70,11 @@ class Timers:
         self._buckets = {due_ms: bucket for due_ms, bucket in self._buckets.items() if bucket}
         self._times[:], self._dropped = sorted(self._buckets), 0
 
+    @property
+    def due_ms(self) -> int:
+        """When `tick` has work. It may be too early."""
+        return self._times[0] if self._times else NEVER_MS
+
     def tick(self) -> None:
         now_ms, times = self._node.now_ms(), self._times
         due: list[TimerTarget] = []

@@ -12,19 +12,19 @@ from node.session.tracing.deliveries import DeliveryNotes
 class AckBatcher:
     """The unsubmitted acks of a node, as ranges of delivery ids, by group and holder."""
 
-    __slots__ = ("_by_group", "_notes")
+    __slots__ = ("_notes", "by_group")
 
     def __init__(self, notes: DeliveryNotes) -> None:
         self._notes = notes
-        self._by_group: dict[int, dict[int, list[commands.Range]]] = {}
+        self.by_group: dict[int, dict[int, list[commands.Range]]] = {}
 
     def add(self, group: int, holder: int, first_id: int, last_id: int) -> None:
         """Add settled deliveries. `holder` is the id of the consumer or getter that holds them."""
         if holder in self._notes.by_holder:
             self._notes.acked(holder, first_id, last_id)
-        holders = self._by_group.get(group)
+        holders = self.by_group.get(group)
         if holders is None:
-            holders = self._by_group[group] = {}
+            holders = self.by_group[group] = {}
         ranges = holders.get(holder)
         if ranges is None:
             holders[holder] = [(first_id, last_id)]
@@ -36,10 +36,10 @@ class AckBatcher:
     def take(self, group: int) -> commands.Parts:
         """Remove the acks for a group, and return them as commands. There may be none."""
         parts: list[bytes] = []
-        if group in self._by_group:
-            for holder, ranges in self._by_group.pop(group).items():
+        if group in self.by_group:
+            for holder, ranges in self.by_group.pop(group).items():
                 parts += commands.settle(holder, ranges)
         return tuple(parts)
 
     def groups(self) -> list[int]:
-        return list(self._by_group)
+        return list(self.by_group)

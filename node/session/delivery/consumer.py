@@ -156,6 +156,11 @@ class Consumers:
         self.getters: dict[int, ReadingAhead] = {}
         self.waiting: dict[ClientConsumer, None] = {}
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether `tick` has anything to do."""
+        return bool(self.waiting or self.getters or self.awaiting or self.ack_batcher.by_group)
+
     def tick(self) -> None:
         """Return the read-ahead of slow clients, submit batched acks, and retry entries that could not be read."""
         now_ms = self.node.now_ms()

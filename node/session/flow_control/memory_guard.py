@@ -197,6 +197,14 @@ class MemoryGuard:
         for account in self._accounts:
             account.room, account.nodes = (least, len(rooms)) if account.is_shared else (own, 1)
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether `tick` has anything to do."""
+        for account in self._accounts:  # noqa: SIM110 - a generator is a call for each
+            if not account.is_settled or account.measured.waits:
+                return True
+        return False
+
     def tick(self) -> None:
         for account in self._accounts:
             if not account.is_settled or account.measured.waits:

@@ -78,6 +78,11 @@ class Windows:
         getter.peak += 1
         self._guard.spend(ASSIGNED_RUN)
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether a cap may have to change with the next tick."""
+        return bool(self._capped or self._consumers.fed)
+
     def tick(self) -> None:
         """Submit the caps that must change. Call this a few times a second."""
         consumers = self._consumers

@@ -171,6 +171,11 @@ class NodeCounters:
         for uid in uids:
             self.queue(uid).publish += count
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether a round of samples is under way."""
+        return bool(self._unsampled)
+
     def tick(self, now_ms: int, metadata: MetadataMachine) -> None:
         """Sample some counters. Every SAMPLE_MS, start over, and drop those of deleted queues and exchanges."""
         self._now_ms = now_ms

@@ -106,6 +106,11 @@ class EventPublisher:
             yield from self._metadata_sync.await_current(runner)
             self.publish(event, time_ms)
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether events wait for a tick."""
+        return bool(self._held or self._backlog)
+
     def tick(self) -> None:
         """Continue with the backlog, and report dropped events."""
         while self._held and (plan := self._sender.plan(EVENT_VHOST, *self._held[0])) is not None:

@@ -91,6 +91,11 @@ class Firehose:
             else:
                 self.sender.dropped += 1
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether copies wait for a tick."""
+        return bool(self._backlog)
+
     def tick(self) -> None:
         """Make the next copies. Neighbours that go the same way are one command."""
         sender, backlog = self.sender, self._backlog

@@ -118,7 +118,7 @@ class ApiDriver:
             socket_of=self._socket_of,
             name_of=self._name_of,
             wake=self.alone.turn,
-            describe=process.row,
+            describe_process=process.row,
             lines=self.lines,
         )
         queries = Queries(1, dict(enumerate(["n1", *unreachable], start=1)), send or _no_answer)

@@ -2,15 +2,22 @@
 
 from collections import Counter
 from collections.abc import Callable
+from typing import Any
 
 import pytest
 
 from cluster.cluster_time import TICK_MS
 from cluster.membership.leader_balancer import SETTLED_MS
 from cluster.membership.roster_changes import set_replicas
+from cluster.multiraft.health_monitor import HealthMonitor
+from cluster.multiraft.quiescence import Quiescence
 from cluster.replication.envelope import Beat, Envelope, Health
 from cluster.replication.group import Group
 from cluster.timeouts import ELECTION_TIMEOUT_MS, FAILOVER_MS_MAX
+from node.broker.queues.machine import QueueMachine
+from node.control.reconciler import Reconciler
+from node.core import NodeCore
+from node.session.pending_requests import Runner, Script
 from tests.amqp_client import Received
 from tests.sim.cluster import SimCluster
 from tests.sim.limits import Limits
@@ -68,36 +75,101 @@ def test_idle_nodes_send_each_other_two_envelopes_a_second_and_no_heartbeat(node
     assert terms(cluster) == before
 
 
+def count_calls(monkeypatch: pytest.MonkeyPatch, *methods: tuple[type, str]) -> Counter[str]:
+    calls: Counter[str] = Counter()
+
+    def counting(method: Callable[..., Any]) -> Callable[..., Any]:
+        return lambda *args, **flags: calls.update([method.__name__]) or method(*args, **flags)
+
+    for owner, name in methods:
+        monkeypatch.setattr(owner, name, counting(getattr(owner, name)))
+    return calls
+
+
+def fall_asleep(cluster: SimCluster, node: int) -> None:
+    """Until just after a beat."""
+    host = cluster.cores[node].host
+    until(cluster, lambda: host.rest.idle_ticks == host.quiescence.period_ticks - 1, 10_000)
+
+
 @pytest.mark.parametrize("nodes", [1, 3, 5])
-def test_an_idle_node_rests_in_nine_of_ten_ticks(nodes: int) -> None:
+def test_an_idle_node_has_two_ticks_a_second_and_a_pass_in_five_seconds(
+    nodes: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     cluster = idle_cluster(nodes)
-    wait(cluster, 5_000)
-    rested: Counter[int] = Counter()
-    for _ in range(100):
-        wait(cluster, TICK_MS)
-        rested.update(node for node, core in cluster.cores.items() if core.host.is_resting)
-    assert rested == dict.fromkeys(cluster.cores, 90)
-    assert not any(core.host.health.detector.pause_ms for core in cluster.cores.values())
+    client = client_of(cluster, 1)
+    until(cluster, lambda: all(core.host.rest.is_deep for core in cluster.cores.values()), 30_000)
+    calls = count_calls(monkeypatch, (NodeCore, "tick"), (Reconciler, "start_pass"), (Quiescence, "_sweep"))
+    ticks = cluster.cores[1].clock.ticks
+    wait(cluster, 10_000)
+    assert calls.pop("tick") - 20 * nodes in (0, 1), "the client's timer may have one"
+    assert calls == {"start_pass": 2 * nodes, "_sweep": 2 * nodes}
+    assert cluster.cores[1].clock.ticks - ticks == 10_000 // TICK_MS
+    assert client.is_open and not any(core.host.health.detector.pause_ms for core in cluster.cores.values())
 
 
-def test_a_resting_node_measures_a_pause_and_reports_a_shortage_at_once() -> None:
+def test_a_tick_of_a_busy_node_asks_only_the_machines_that_have_changed(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    cluster = idle_cluster(1)
+    client = client_of(cluster, 1)
+    declare(cluster, client, "q", durable=True)
+    wait(cluster, 1_000)
+    calls = count_calls(monkeypatch, (QueueMachine, "take_flows"), (HealthMonitor, "update"))
+    for _ in range(20):
+        assert publish(cluster, client, "q", ms=TICK_MS) == [True]
+    assert calls["take_flows"] <= 20 and calls["update"] == 2
+
+
+@pytest.mark.parametrize("time_ms", [0, 130, 1_270])
+def test_a_timer_that_is_set_during_a_sleep_fires_on_time(time_ms: int) -> None:
+    cluster, woke_ms = idle_cluster(), []
+    core, world = cluster.cores[1], cluster.world
+
+    def sleep(runner: Runner) -> Script:
+        yield from runner.sleep(time_ms)
+        woke_ms.append(world.now_ms)
+
+    def begin() -> None:
+        world.rouse(world.nodes[1])
+        core.frontend.context.requests.run(sleep)
+
+    fall_asleep(cluster, 1)
+    due_ms = world.now_ms + 210 + time_ms
+    world.after(210, begin)
+    wait(cluster, 2_000)
+    assert 0 <= woke_ms[0] - due_ms <= 2 * TICK_MS
+
+
+def test_a_sleeping_node_measures_each_pause_after_the_first_and_reports_a_shortage_at_once() -> None:
     cluster = idle_cluster()
     hosts = [core.host for core in cluster.cores.values()]
-    until(cluster, lambda: all(host.is_resting for host in hosts), 5_000)
-    cluster.world.pause(1)
-    wait(cluster, 300)
-    cluster.world.resume(1)
-    wait(cluster, TICK_MS)
+    fall_asleep(cluster, 1)
+    for pause_ms in (600, 300):
+        cluster.world.pause(1)
+        wait(cluster, pause_ms)
+        cluster.world.resume(1)
+        wait(cluster, 2 * TICK_MS)
     assert 250 <= hosts[0].health.detector.pause_ms <= 350
-    until(cluster, lambda: all(host.is_resting for host in hosts), 5_000)
+    fall_asleep(cluster, 1)
     hosts[0].health.set_shortage(Health.LOW_ON_MEMORY)
-    until(cluster, lambda: hosts[1].health.detector.shortages() and not hosts[1].is_resting, 2 * TICK_MS + 20)
+    until(cluster, lambda: hosts[1].health.detector.shortages() and not hosts[1].rest.is_on, 2 * TICK_MS + 20)
+
+
+def test_a_node_in_deep_rest_replaces_a_silent_leader_in_time() -> None:
+    cluster = idle_cluster()
+    until(cluster, lambda: all(core.host.rest.skips_passes for core in cluster.cores.values()), 30_000)
+    cluster.world.isolate(1)
+    wait(cluster, FAILOVER_MS_MAX)
+    assert all(group.leader != 1 for group in replicas(cluster, without=1))
+    assert len(cluster.cores[1].host.health.leases.lapsed) == SHARDS + 1
+    assert not cluster.cores[1].lease.is_valid
 
 
 def test_a_lease_lapses_with_the_next_tick_although_all_nodes_are_well() -> None:
     cluster = idle_cluster()
     host = cluster.cores[1].host
-    until(cluster, lambda: host.is_resting and host.clock.ticks % host.quiescence.period_ticks == 1, 5_000)
+    fall_asleep(cluster, 1)
     group = next(group for group in host.groups.values() if not group.leads)
     group.wake()
     group.raft.campaign()
