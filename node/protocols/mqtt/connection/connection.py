@@ -41,6 +41,7 @@ COPIED_BYTES_MAX: Final = 4096
 """A larger message is not joined with its packet id, so that its subscribers share its bytes."""
 _REFUSALS_OF_3: Final = (Reason.UNSUPPORTED_PROTOCOL_VERSION, Reason.CLIENT_IDENTIFIER_NOT_VALID)
 """The faults of a packet for which 3.x has a return code. After any other, the server just closes."""
+_new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
 
 class Connection(ProtocolConnection):
@@ -53,7 +54,7 @@ class Connection(ProtocolConnection):
         is_bridge: the client is another broker.
         keep_alive_s, receive_maximum: the client's.
         new_alias_bytes: by how much the topics of the client's aliases have grown. The session resets it.
-        wall_ms: since 1970, for the expiry of messages. The session sets it before `receive_data`.
+        wall_ms: since 1970, for the expiry of messages. In version 5, the session sets it before `receive_data`.
     """
 
     __slots__ = (
@@ -253,7 +254,8 @@ class Connection(ProtocolConnection):
 
     def _read_publishes(self, data: bytes, first: int, start: int, end: int, events: Events) -> int:
         topic, properties, header, alias = read_head(data, first, start, end, self.version)
-        if first & 6 and not (data[start + len(topic) + 1] or data[start + len(topic)]):
+        id_at = start + len(topic)
+        if first & 6 and not (data[id_at + 1] or data[id_at]):
             raise protocol_error("the packet id is 0")
         if alias:
             if self._topics is None:
@@ -265,7 +267,7 @@ class Connection(ProtocolConnection):
             header = Header(*header[:5], self.wall_ms)
         event = events[-1] if events else None
         if type(event) is not Publish or event.header != header:
-            event = Publish(header, [], [])
+            event = _new(Publish, (header, [], []))
             events.append(event)
         bytes_max = self._options.packet_bytes_max
         return read_payloads(

@@ -169,8 +169,9 @@ class MqttSession(MqttClient):
         self.received_bytes += len(data)
         self.read_count += 1
         mqtt = self.mqtt
-        mqtt.wall_ms = self.node.cluster_ms()
-        events = mqtt.receive_data(data, self.node.now_ms())
+        if mqtt.version == 5:  # only its messages can expire
+            mqtt.wall_ms = self.node.cluster_ms()
+        events = mqtt.receive_data(data, self.node.clock.now_ms)
         if mqtt.partial_bytes != self.partial_bytes and not self.ended:
             self.context.input_budget.reserve(self, mqtt.partial_bytes)
             if (
@@ -184,11 +185,11 @@ class MqttSession(MqttClient):
             mqtt.new_alias_bytes = 0
         if events:
             self.handle(events)
-        if mqtt.has_output:
+        if self.conn not in self.context.dirty and mqtt.has_output:
             self.context.dirty[self.conn] = self
 
     def answer_ping(self, data: bytes) -> bytes:
-        return self.mqtt.answer_ping(data, self.node.now_ms())
+        return self.mqtt.answer_ping(data, self.node.clock.now_ms)
 
     def handle(self, received: Iterable[object]) -> None:
         batch: Batch | None = None
@@ -196,7 +197,9 @@ class MqttSession(MqttClient):
             if self.ended:
                 return
             if type(event) is Publish:
-                if batch or self.script.is_busy or not self.publishing.deliver_at_once(event):
+                # The first message needs a batch anyway, and that makes `_publishing`.
+                publishing = self._publishing
+                if batch or not publishing or self.script.is_busy or not publishing.deliver_at_once(event):
                     batch = batch or Batch()
                     batch.add(event)
                     if event.header.qos == EXACTLY_ONCE:
@@ -210,7 +213,8 @@ class MqttSession(MqttClient):
                 self._submit(batch)
                 batch = None
                 self._control(event)
-        self._submit(batch)
+        if batch:
+            self._submit(batch)
 
     def _submit(self, batch: Batch | None) -> None:
         if batch is None or self.ended:

@@ -100,6 +100,8 @@ def acks(kind: PacketType, packet_ids: Sequence[int], reason: int) -> bytes:
     first = FIRST_BYTES[kind]
     if reason:
         return b"".join([_ACK_WITH_REASON(first, 3, packet_id, reason) for packet_id in packet_ids])
+    if len(packet_ids) == 1:
+        return _SHORT_ACK(first, 2, packet_ids[0])
     return b"".join([_SHORT_ACK(first, 2, packet_id) for packet_id in packet_ids])
 
 

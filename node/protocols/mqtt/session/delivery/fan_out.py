@@ -82,11 +82,13 @@ class FanOut:
         matched = self._context.topics.local_matches(vhost, header.topic)
         if not matched:
             return False
-        count = len(matched[0]) if len(matched) == 1 else sum(map(len, matched))
+        of_one_filter = matched[0].items() if len(matched) == 1 else None
+        count = sum(map(len, matched)) if of_one_filter is None else len(of_one_filter)
         if not self.pending and count <= STEP_SUBSCRIBERS and self._has_time():
             self.sent += count
-            subscribers = matched[0] if len(matched) == 1 else _one_copy_each(matched, sender)
-            _send(subscribers.items(), header, payloads, size_bytes, sender)
+            _send(
+                of_one_filter or _one_copy_each(matched, sender).items(), header, payloads, size_bytes, sender
+            )
         elif sender is None and not header.qos and self._pending_bytes > PENDING_BYTES_MAX:
             self._counters.dropped += len(payloads) * count
         else:

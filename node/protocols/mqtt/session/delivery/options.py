@@ -39,6 +39,6 @@ def identifiers(identifier: int | tuple[int, ...]) -> tuple[int, ...]:
 
 def size_of(header: Header, payloads: list[bytes]) -> int:
     """The topic counts for each message: an alias makes it short only on its way in."""
-    return sum(map(len, payloads)) + len(payloads) * (
-        MESSAGE_BYTES + len(header.topic) + len(header.properties)
-    )
+    count = len(payloads)
+    payload_bytes = len(payloads[0]) if count == 1 else sum(map(len, payloads))
+    return payload_bytes + count * (MESSAGE_BYTES + len(header.topic) + len(header.properties))

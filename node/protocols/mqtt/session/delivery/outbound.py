@@ -75,11 +75,13 @@ class Outbound:
 
     def new_ids(self, count: int) -> list[int]:
         """Free packet ids. There must be as much credit."""
-        last, stages, ids = self._last_id, self.stages, list[int]()
-        while len(ids) < count:
+        last, stages = self._last_id, self.stages
+        ids: list[int] = []
+        while count > 0:
             last = last + 1 if last < PACKET_ID_MAX else DERIVED_IDS + 1 if self.session.is_kept else 1
             if last not in stages:
                 ids.append(last)
+                count -= 1
         self._last_id = last
         return ids
 
@@ -96,7 +98,7 @@ class Outbound:
         """Send messages. They have packet ids unless they go at QoS 0. A clean session's come from no `queue`."""
         session, identifier = self.session, options.identifier
         context = session.context
-        qos = min(header.qos, options.qos)
+        qos = header.qos if header.qos < options.qos else options.qos
         size_bytes, skipped = session.mqtt.send_publishes(
             header,
             payloads,

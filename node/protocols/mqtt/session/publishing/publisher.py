@@ -26,6 +26,7 @@ from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import EXCHANGE, amqp_properties_of, pack_records
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.delivery.options import size_of
+from node.protocols.mqtt.session.delivery.outbound import FAILURE
 from node.protocols.mqtt.session.permissions import publish_error, refusal_of
 from node.protocols.mqtt.session.publishing.batch import EXACTLY_ONCE, ROUTED, UNNUMBERED, Batch, Run
 from node.protocols.mqtt.session.publishing.low_watermark import LowWatermark
@@ -46,6 +47,11 @@ NUMBERS_REMEMBERED_MAX: Final = 65_536
 """A packet id that is never released keeps the targets remembering at most so many later numbers."""
 SUBMITTED_BYTES_MAX: Final = 8 << 20
 """After so many bytes, a batch waits for the groups. With topic aliases, one read can be gigabytes of records."""
+_SUCCESS, _PUBACK, _PUBREC = (
+    Reason.SUCCESS,
+    PacketType.PUBACK,
+    PacketType.PUBREC,
+)  # enum attribute access is slow
 QUEUE_FULL: Final = "a queue is full and refuses messages, or the node of a subscriber is out of reach"
 RETAINED_FULL: Final = "the vhost has as many retained messages as it may: delete some, or raise the limit"
 
@@ -76,7 +82,7 @@ class Publishing:
         self.free_rate: TokenBucket | None = None
         # Only an inbox deduplicates numbers, so a kept session reaches this node's subscribers through it too.
         self._plans = TopicPlans(session.context.router, session.vhost, is_local=session.is_kept)
-        self._acks: AnswerOrder[int, Reason] | None = None
+        self._acks: AnswerOrder[int, Reason] | None = None  # from the first ack that waits for a group on
         self._bundler: Bundler | None = None
         self._groups: Collection[int] = ()  # of all that is in flight, and perhaps more
         self.is_superseded = self._is_storing = False
@@ -136,7 +142,7 @@ class Publishing:
         entry.count += count
         self._count(header, payloads, entry.plan, count, size_bytes)
         if header.qos:
-            self._ack_order.answer(header.qos, packet_ids, Reason.SUCCESS)
+            (self._acks.answer if self._acks else self._send_acks)(header.qos, packet_ids, _SUCCESS)
         return True
 
     def publish(self, batch: Batch) -> Script:
@@ -373,7 +379,7 @@ class Publishing:
         return None
 
     def _bundle(self, run: Run, plan: RoutePlan, low: int) -> None:
-        header, acks = run.header, self._ack_order
+        header = run.header
         if self._bundler is not None and bool(self._bundler.next_seq) != bool(header.qos):
             self._submit()
         if self._bundler is None and not self.in_flight:
@@ -382,7 +388,7 @@ class Publishing:
             self._groups = {*self._groups, *plan.groups}
         bundler = self._bundler = self._bundler or Bundler(self, 0)
         if header.qos:
-            bundler.next_seq = acks.expect(header.qos, run.packet_ids)
+            bundler.next_seq = self._ack_order.expect(header.qos, run.packet_ids)
         elif not self.session.service.options.queues_qos0:
             plan = self._without_absent_sessions(plan)
         if run.number != UNNUMBERED:
@@ -409,15 +415,14 @@ class Publishing:
         self, header: Header, payloads: list[bytes], plan: RoutePlan, count: int, size_bytes: int
     ) -> None:
         session = self.session
-        session.context.counters.sizes.add(size_bytes / count, count)
+        context = session.context
+        context.counters.sizes.add(size_bytes / count, count)
         if header.qos:
             self.traffic.publish_confirm += count
-        if session.context.taps.open:
-            show_to(session.context.taps, session.vhost, header, payloads)
-        if session.vhost in session.context.firehose.vhosts:
-            session.context.firehose.published(
-                traced_client(session), EXCHANGE, plan, pack_records(header, payloads)
-            )
+        if context.taps.open:
+            show_to(context.taps, session.vhost, header, payloads)
+        if session.vhost in context.firehose.vhosts:
+            context.firehose.published(traced_client(session), EXCHANGE, plan, pack_records(header, payloads))
 
     # Acknowledgements
 
@@ -429,7 +434,7 @@ class Publishing:
 
     def _answer(self, run: Run, reason: Reason) -> None:
         if run.header.qos:
-            self._ack_order.answer(run.header.qos, run.packet_ids, reason)
+            (self._acks.answer if self._acks else self._send_acks)(run.header.qos, run.packet_ids, reason)
 
     def confirm(self, ranges: list[tuple[int, int]], *, ok: bool = True) -> None:
         if not ok and self._watermark is not None:
@@ -442,21 +447,17 @@ class Publishing:
     def _send_acks(self, qos: int, packet_ids: list[int], reason: Reason) -> None:
         """3.1.1 cannot refuse a message. Nor can a kept session's number be given up, which other queues may have."""
         session = self.session
-        is_refused = reason is Reason.IMPLEMENTATION_SPECIFIC_ERROR
-        is_numbered = qos == EXACTLY_ONCE and session.is_kept
-        if (reason >= Reason.UNSPECIFIED_ERROR and not session.mqtt.has_reason_codes) or (
-            is_refused and is_numbered
-        ):
-            session.leave(Refusal(Reason.QUOTA_EXCEEDED, QUEUE_FULL if is_refused else RETAINED_FULL))
-            return
-        if is_refused:
-            self._forget(qos, packet_ids)
-        elif reason < Reason.UNSPECIFIED_ERROR:
+        if reason < FAILURE:
             self.traffic.confirm += len(packet_ids)
-        session.mqtt.send_acks(
-            PacketType.PUBREC if qos == EXACTLY_ONCE else PacketType.PUBACK, packet_ids, reason
-        )
-        session.touch()
+        else:
+            is_refused = reason is Reason.IMPLEMENTATION_SPECIFIC_ERROR
+            if not session.mqtt.has_reason_codes or (is_refused and qos == EXACTLY_ONCE and session.is_kept):
+                session.leave(Refusal(Reason.QUOTA_EXCEEDED, QUEUE_FULL if is_refused else RETAINED_FULL))
+                return
+            if is_refused:
+                self._forget(qos, packet_ids)
+        session.mqtt.send_acks(_PUBREC if qos == EXACTLY_ONCE else _PUBACK, packet_ids, reason)
+        session.context.dirty[session.conn] = session
 
     def _forget(self, qos: int, packet_ids: list[int]) -> None:
         for packet_id in packet_ids if qos == EXACTLY_ONCE else ():
