@@ -1,7 +1,7 @@
 """Converts between envelopes and protobuf frames. It checks only their shape, and does no IO.
 
 Sender, boot, source and target are not encoded: they follow from the stream. The frames of a round of consensus take
-a shortcut through `_round_codec.pyx`, if that was built.
+a shortcut through `_codec.pyx`, if that was built.
 """
 
 from collections import Counter
@@ -48,7 +48,7 @@ from cluster.types import Configuration, Entry, SnapshotMeta
 from cluster.wire import peer_pb2 as pb
 
 try:
-    from cluster.transport import _round_codec
+    from cluster.transport import _codec
 
     COMPILED = True
 except ImportError:  # installed without a compiler
@@ -60,12 +60,12 @@ _HEALTH_BITS = sum(Health)
 
 
 def to_bytes(envelope: Envelope) -> bytes:
-    return (COMPILED and _round_codec.encode(envelope)) or serialize(envelope)
+    return (COMPILED and _codec.encode(envelope)) or serialize(envelope)
 
 
 def from_bytes(raw: bytes, *, sender: int, boot: int, receiver: int) -> Envelope:
     """The envelope in a frame from a process of `sender`. Raises ValueError if the bytes are no such frame."""
-    return (COMPILED and _round_codec.decode(raw, sender, boot, receiver)) or parse(
+    return (COMPILED and _codec.decode(raw, sender, boot, receiver)) or parse(
         raw, sender, boot, receiver
     )
 

@@ -39,7 +39,7 @@ RUN update-ca-certificates \
 WORKDIR /opt/warren/src
 COPY pyproject.toml LICENSE ./
 COPY node/__init__.py node/
-COPY cluster/transport/_round_codec.pyx cluster/transport/
+COPY cluster/transport/_codec.pyx cluster/transport/
 COPY node/message/_codec.pyx node/message/_stored_form.pxi node/message/
 COPY node/protocols/amqp091/wire/_codec.pyx node/protocols/amqp091/wire/
 COPY node/protocols/amqp10/wire/_codec.pyx node/protocols/amqp10/wire/*.pxi node/protocols/amqp10/wire/
@@ -52,7 +52,7 @@ RUN touch README.md cluster/__init__.py cluster/transport/__init__.py node/messa
         node/protocols/amqp10/__init__.py node/protocols/amqp10/wire/__init__.py node/session/__init__.py node/session/publishing/__init__.py node/storage/__init__.py node/storage/journal/__init__.py \
     && /opt/warren/bin/pip install --quiet --no-deps --no-build-isolation --editable . \
     && /opt/warren/bin/pip uninstall --quiet --yes cython pip setuptools \
-    && rm -rf README.md pyproject.toml ./*.egg-info cluster/transport/_round_codec.c node/message/_codec.c node/protocols/*/wire/_codec.c node/session/publishing/_sorter.c node/storage/journal/_*.c \
+    && rm -rf README.md pyproject.toml ./*.egg-info cluster/transport/_codec.c node/message/_codec.c node/protocols/*/wire/_codec.c node/session/publishing/_sorter.c node/storage/journal/_*.c \
     && find /opt/warren -name '*.so*' -type f -exec strip --strip-unneeded {} + \
     && find /opt/warren -name __pycache__ -prune -exec rm -rf {} + \
     && find /opt/warren/lib/*/site-packages/botocore/data -mindepth 1 -maxdepth 1 -type d \

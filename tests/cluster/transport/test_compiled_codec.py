@@ -12,7 +12,7 @@ from cluster.transport.codec import parse, serialize
 from cluster.types import Entry
 from tests.cluster.transport.test_codec import MESSAGES, full_envelope
 
-compiled = pytest.importorskip("cluster.transport._round_codec")
+compiled = pytest.importorskip("cluster.transport._codec")
 
 U64 = st.one_of(st.just(0), st.integers(0, 64).flatmap(lambda bits: st.integers(0, (1 << bits) - 1)))
 U32 = U64.map(lambda number: number & 0xFFFF_FFFF)
