@@ -11,7 +11,7 @@ from cluster.interfaces import GroupWrite
 from cluster.membership.placement import first_configuration
 from cluster.types import Entry, EntryKind, HardState
 from node.storage.environment import Environment
-from node.storage.journal import record
+from node.storage.journal import codec
 from node.storage.journal.journal import SEGMENT_BYTES
 from node.storage.log_store import LmdbStore
 
@@ -32,7 +32,7 @@ def turns(store: LmdbStore, groups: int, entries: int, size_bytes: int) -> Itera
         if journal.unflushed_bytes + groups * entries * (size_bytes + 8192) > SEGMENT_BYTES:
             journal.begin(journal.sequence)
         began = time.perf_counter()
-        journal.append(record.encode(writes))
+        journal.append(codec.encode(writes))
         journal.wait()
         journal.advance(writes)
         yield (time.perf_counter() - began) * 1000

@@ -44,7 +44,7 @@ COPY node/message/_codec.pyx node/message/_stored_form.pxi node/message/
 COPY node/protocols/amqp091/wire/_codec.pyx node/protocols/amqp091/wire/
 COPY node/protocols/amqp10/wire/_codec.pyx node/protocols/amqp10/wire/*.pxi node/protocols/amqp10/wire/
 COPY node/session/publishing/_sorter.pyx node/session/publishing/
-COPY node/storage/journal/_blocks.pyx node/storage/journal/_write_loop.pyx node/storage/journal/
+COPY node/storage/journal/_blocks.pyx node/storage/journal/_record.pyx node/storage/journal/_write_loop.pyx node/storage/journal/
 # Strip the debug symbols from the wheels, and remove the build tools. Only backups in S3 use botocore and what it
 # imports: these get no bytecode, and botocore keeps only the models of S3 and of the services that give credentials.
 # Of websockets, a node imports only the sans-IO layer, and of ldap3 none of the servers' schemas.

@@ -76,6 +76,7 @@ class GroupLog:
         self._rows: dict[bytes, tuple[int, bytes | None]] = {}
         self._unflushed: Overlay = {}
         self._live: Overlay = {}  # the same for rows beside the log
+        self._journal_bytes: int | None = 0  # None: locations have gone since they were counted
         if first is None:
             self._load()
         else:
@@ -271,6 +272,8 @@ class GroupLog:
             self._last = entry.index
             self._unflushed[entry.index] = number, entry
             self._cache.put(self._group, entry, number)
+        if self._live or write.live_rows or write.trims or write.replaced:
+            self._journal_bytes = None
         if self._live:
             # An unfinished snapshot may have left entries that a recovery has replaced.
             for entry in write.entries:
@@ -296,10 +299,13 @@ class GroupLog:
                 # The entry may have been overwritten or trimmed meanwhile.
                 if location.index in table and table[location.index][0] == number:
                     table[location.index] = number, location
+                    if self._journal_bytes is not None:
+                        self._journal_bytes += location.length
         self._snapshot = journaled.write.checkpoint or journaled.write.install or self._snapshot
 
     def flushed(self, number: int) -> None:
         """LMDB has all writes up to this one, and shows their effect."""
+        self._journal_bytes = None
         self._unflushed = _later(self._unflushed, number)
         self._live = _later(self._live, number)
         self._rows = _later(self._rows, number)
@@ -321,8 +327,10 @@ class GroupLog:
 
     def journal_bytes(self) -> int:
         """Bytes of entries that are in the journal and not in LMDB."""
-        kept = (*self._unflushed.values(), *self._live.values())
-        return sum(item.length for _, item in kept if isinstance(item, RowLocation))
+        if self._journal_bytes is None:
+            kept = (*self._unflushed.values(), *self._live.values())
+            self._journal_bytes = sum([item.length for _, item in kept if isinstance(item, RowLocation)])
+        return self._journal_bytes
 
     def _note_install(self, number: int, write: GroupWrite, meta: SnapshotMeta) -> None:
         # Applied rows stay here and in LMDB. They are the same on all members, so the live ones were not sent again.
@@ -336,6 +344,7 @@ class GroupLog:
         self._rows = {key: (number, value) for key, value in write.install_rows}
 
     def _truncate(self, number: int, start: int) -> None:
+        self._journal_bytes = None
         for index in range(start, self._last + 1):
             self._cache.drop(self._group, index)
             self._warm.drop(self._group, index)

@@ -16,7 +16,7 @@ from cluster.replication.histogram import LATENCIES_MS, Histogram
 from node.storage.delta import Delta
 from node.storage.errors import described, lacks_space
 from node.storage.flusher import RETRY_S, Flusher
-from node.storage.journal import record
+from node.storage.journal import codec
 from node.storage.journal.record import Body
 from node.storage.log_store import LmdbStore
 
@@ -118,18 +118,26 @@ class Writer:
         if not (self._prepared or self._waiting):
             return
         try:
-            _, _, body = self._prepared = self._prepared or self._prepare()
-            if not self._journal.reserve(body.length):
-                return
-            if not self._journal.allocate(body.length):
-                self._wait_for_space()
-                return
-            self._begun_s = self._loop.time()
-            self._journal.append(body)
-            self._space.stalled.discard("writer")
-            self._space.update()
+            if self._prepared is None:
+                number, writes = self._waiting.popleft() if len(self._waiting) == 1 else self._join_turns()
+                self._prepared = number, writes, codec.encode(writes)
+            body = self._prepared[2]
+            if body.length <= self._journal.room_bytes or self._make_room(body.length):
+                self._begun_s = self._loop.time()
+                self._journal.append(body)
+                self._space.update()
         except Exception as error:  # noqa: BLE001 - whatever failed, nothing may be promised any more
             self._fail(error)
+
+    def _make_room(self, length: int) -> bool:
+        """False: the record waits for a free segment, or for space on the disk."""
+        if not self._journal.reserve(length):
+            return False
+        if not self._journal.allocate(length):
+            self._wait_for_space()
+            return False
+        self._space.resume("writer")
+        return True
 
     def _wait_for_space(self) -> None:
         self._space.stall("writer")
@@ -144,13 +152,13 @@ class Writer:
                 self._fail(error)
         self._begin()
 
-    def _prepare(self) -> _NextRecord:
+    def _join_turns(self) -> tuple[int, Sequence[GroupWrite]]:
         number, turn = self._waiting.popleft()
         writes, size = list(turn), 0
         while self._waiting and (size := size + sum(map(_bytes, turn))) < RECORD_BYTES_MAX:
             number, turn = self._waiting.popleft()
             writes += turn
-        return number, writes, record.encode(writes)
+        return number, writes
 
     def _advance(self) -> None:
         """Called when the IO of the record in flight has completed."""

@@ -300,6 +300,22 @@ def test_mark_covers_all_that_was_reported_durable_and_never_falls(harness: Harn
     harness.close()
 
 
+def test_bytes_in_the_journal_are_kept_up_to_date(harness: Harness) -> None:
+    writes = [
+        GroupWrite(1, entries=entries(1, 4)),
+        GroupWrite(1, entries=entries(4, 6)),
+        GroupWrite(1, truncate_from=4, entries=entries(4, 5, term=2)),
+        GroupWrite(1, compact_to=2, compact_term=1, trims=[1, 2]),
+        GroupWrite(1, live_rows=[entry(1)]),
+        GroupWrite(1, live_rows=[entry(1)]),
+    ]
+    counted = []
+    for write in writes:
+        harness.write(write)
+        counted.append(harness.store.view(1).journal_bytes())
+    assert counted == [rows * counted[0] // 3 for rows in (3, 5, 4, 2, 3, 3)] and counted[0]
+
+
 def test_new_journal_begins_at_the_mark_that_it_is_given(tmp_path: Path) -> None:
     def opened() -> LmdbStore:
         return LmdbStore(Environment(tmp_path, cluster="c", node="n1", sync=False, map_bytes=MAP_BYTES))

@@ -8,7 +8,7 @@ import pytest
 
 from cluster.interfaces import GroupWrite
 from node.storage.errors import DamagedStore, UnknownVersion
-from node.storage.journal import record
+from node.storage.journal import codec, record
 from node.storage.journal.journal import SEGMENTS
 from node.storage.lmdb import schema
 from tests.storage.conftest import FIRST, MAP_BYTES, SEGMENT_BYTES, Harness, entries
@@ -55,6 +55,7 @@ def test_legacy_directory_is_migrated(
     with monkeypatch.context() as before:
         if stored_format != "5":
             before.setattr(schema, "checksum", crc32)
+            before.setattr(codec, "encode", record.encode)
         written(tmp_path)
     convert_to_legacy(tmp_path, stored_format)
     harness = Harness(tmp_path)

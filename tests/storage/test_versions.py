@@ -10,7 +10,7 @@ import pytest
 
 from cluster.interfaces import GroupWrite
 from node.storage.errors import DamagedStore, UnknownVersion
-from node.storage.journal import record
+from node.storage.journal import codec, record
 from tests.storage.conftest import FIRST, Harness, entries
 
 WRITTEN = entries(1, 9, b"x" * 70_000)
@@ -74,11 +74,13 @@ def test_meta_pages_of_different_versions_are_damage(tmp_path: Path, page: int) 
 def test_unknown_version_of_the_journal_is_refused_and_left_alone(tmp_path: Path) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(record, "MAGIC", b"wjr2")
+        patch.setattr(codec, "header", record.header)
         killed(tmp_path)
     with pytest.raises(UnknownVersion, match="records of version 'wjr2'"):
         Harness(tmp_path)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(record, "MAGIC", b"wjr2")
+        patch.setattr(codec, "header", record.header)
         assert_intact(tmp_path)
 
 

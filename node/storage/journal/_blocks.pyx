@@ -1,9 +1,14 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""Lays a record into stamped blocks, in one pass over its bytes. `fill` in blocks.py specifies it."""
+"""Lays a record into stamped blocks, in one pass over its bytes. `fill_reference` in blocks.py specifies it."""
 
 from cpython.buffer cimport PyBUF_SIMPLE, PyBUF_WRITABLE, PyBuffer_Release, PyObject_GetBuffer
-from libc.stdint cimport uint64_t
+from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport memcpy, memset
+
+from xxhash import xxh3_64_intdigest
+
+cdef object xxh3 = xxh3_64_intdigest
+cdef uint64_t FIRST = 0x55555555, LAST = 0xAAAAAAAA
 
 cdef enum:
     BLOCK_BYTES = 4096
@@ -12,7 +17,11 @@ cdef enum:
     STAMP_BYTES = 8
 
 
-def fill(blocks, parts, uint64_t first, uint64_t inner, uint64_t last):
+def fill_stamped(blocks, parts, seed, uint64_t sequence, bint is_first, bint is_last):
+    cdef uint64_t check = xxh3((<char *>&sequence)[:sizeof(sequence)], <uint32_t>(<uint64_t>xxh3(seed, 0)))
+    cdef uint64_t inner = <uint32_t>sequence | check << 32
+    cdef uint64_t first = inner ^ FIRST << 32 if is_first else inner
+    cdef uint64_t last = inner ^ LAST << 32 if is_last else inner
     cdef Py_buffer view
     PyObject_GetBuffer(blocks, &view, PyBUF_WRITABLE)
     try:

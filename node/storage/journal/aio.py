@@ -23,8 +23,8 @@ _write.argtypes, _write.restype = (ctypes.c_int, ctypes.c_char_p, ctypes.c_size_
 
 def serve(requests: int, results: int) -> None:
     """Carry out the requests from one pipe until it is closed, and put the result of each into the other."""
-    while request := os.read(requests, _REQUEST.size):
-        fd, address, length, offset = _REQUEST.unpack(request)
+    while order := os.read(requests, _REQUEST.size):
+        fd, address, length, offset = _REQUEST.unpack(order)
         try:
             result = os.pwrite(fd, (ctypes.c_char * length).from_address(address), offset)
         except OSError as error:
@@ -32,10 +32,23 @@ def serve(requests: int, results: int) -> None:
         os.write(results, _RESULT.pack(result))
 
 
+def request(requests: int, fd: int, address: int, length: int, offset: int) -> None:
+    """Have `serve` write. Raises OSError."""
+    if _write(requests, _REQUEST.pack(fd, address, length, offset), _REQUEST.size) != _REQUEST.size:
+        raise _os_error(ctypes.get_errno())
+
+
+def take_result(results: int) -> int:
+    """The next result of `serve`. Raises OSError if there is none yet."""
+    return int(_RESULT.unpack(os.read(results, _RESULT.size))[0])
+
+
 try:
+    from node.storage.journal._write_loop import request as _request
     from node.storage.journal._write_loop import serve as _serve
+    from node.storage.journal._write_loop import take_result as _take_result
 except ImportError:  # installed without a compiler
-    _serve = serve
+    _serve, _request, _take_result = serve, request, take_result
 
 
 class PageMemory:
@@ -89,9 +102,7 @@ class AsyncWrite:
             OSError: the write could not begin.
         """
         self._memory = memory  # the thread has only its address
-        request = _REQUEST.pack(fd, memory.address + start, end - start, offset)
-        if _write(self._requests, request, _REQUEST.size) != _REQUEST.size:
-            raise _os_error(ctypes.get_errno())
+        _request(self._requests, fd, memory.address + start, end - start, offset)
 
     def wait(self) -> None:
         """Wait until `fileno` is readable."""
@@ -105,11 +116,11 @@ class AsyncWrite:
         Raises:
             OSError: the write failed.
         """
-        (result,) = _RESULT.unpack(os.read(self._results, _RESULT.size))
+        result: int = _take_result(self._results)
         del self._memory
         if result < 0:
             raise _os_error(-result)
-        return int(result)
+        return result
 
 
 def _os_error(number: int) -> OSError:

@@ -86,8 +86,16 @@ def cut(parts: Iterable[Buffer], start: int, size: int) -> list[memoryview]:
     return views
 
 
-def fill(blocks: memoryview, parts: Sequence[Buffer], first: int, inner: int, last: int) -> None:
-    """Put the parts into blocks, one behind the other and then zeros, and give each sector one of three stamps."""
+def fill_reference(  # noqa: PLR0917 - keywords would cost the compiled one time
+    blocks: memoryview, parts: Sequence[Buffer], seed: bytes, sequence: int, is_first: bool, is_last: bool
+) -> None:
+    """Put the parts of a record into blocks, one behind the other and then zeros, and stamp all their sectors.
+
+    `is_first`, `is_last`: the record has no more blocks before these, or behind them.
+    """
+    stamp = sequence % _HALF | _check(seed, sequence) << 32
+    places = _FIRST if is_first else _INNER, _INNER, _LAST if is_last else _INNER
+    first, inner, last = (stamp ^ place << 32 for place in places)
     rest = bytes(len(blocks) // BLOCK_BYTES * DATA_BYTES - sum(map(len, parts)))
     _spread((*parts, rest), blocks)
     words = blocks.cast("Q")
@@ -98,9 +106,15 @@ def fill(blocks: memoryview, parts: Sequence[Buffer], first: int, inner: int, la
 
 
 try:
-    from node.storage.journal._blocks import fill as _fill
+    from node.storage.journal._blocks import fill_stamped
+
+    fill = fill_stamped
 except ImportError:  # installed without a compiler
-    _fill = fill
+    fill = fill_reference
+
+
+def _check(seed: bytes, sequence: int) -> int:
+    return checksum(seed, _WORD.pack(sequence))
 
 
 def _spread(parts: Iterable[Buffer], blocks: memoryview) -> None:
@@ -140,25 +154,11 @@ def read(fd: int, first: int, count: int) -> memoryview:
 
 
 class Stamps:
-    """The stamps of one data directory. Each directory has its own `seed`, so the stamps of others are invalid here."""
+    """Reads the stamps of one data directory. Each has its own `seed`, so the stamps of others are invalid here."""
 
     def __init__(self, seed: bytes) -> None:
         self._seed = seed
-        self._last = BLANK, self._check(BLANK)  # the sequence that was read last, and its checksum
-
-    def put(
-        self,
-        blocks: memoryview,
-        parts: Sequence[Buffer],
-        sequence: int,
-        *,
-        is_first: bool = True,
-        is_last: bool = True,
-    ) -> None:
-        """Fill the blocks with the parts of a record, and stamp all their sectors. It may have more blocks around."""
-        stamp = sequence % _HALF | self._check(sequence) << 32
-        first, last = _FIRST if is_first else _INNER, _LAST if is_last else _INNER
-        _fill(blocks, parts, stamp ^ first << 32, stamp ^ _INNER << 32, stamp ^ last << 32)
+        self._last = BLANK, _check(seed, BLANK)  # the sequence that was read last, and its checksum
 
     def written(self, blocks: bytearray, above: int) -> list[Written]:
         """What records with a sequence above `above` have written into these blocks, in the order of the blocks.
@@ -188,14 +188,11 @@ class Stamps:
         newest -= (newest - low) % _HALF
         blank = (BLANK,) if low == BLANK else ()
         for sequence in chain(blank, range(newest, max(0, newest - _HALVES_MAX * _HALF), -_HALF)):
-            expected = self._check(sequence)
+            expected = _check(self._seed, sequence)
             if check ^ expected in _PLACES:
                 self._last = sequence, expected
                 return sequence, check ^ expected
         return 0, None
-
-    def _check(self, sequence: int) -> int:
-        return checksum(self._seed, _WORD.pack(sequence))
 
 
 def _written(sequence: int, runs: list[_Run], end: int) -> Written:

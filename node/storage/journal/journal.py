@@ -24,9 +24,9 @@ from cluster.interfaces import GroupWrite
 from node.storage.checksum import Buffer
 from node.storage.errors import DamagedStore, StoreError, damaged, described, lacks_space
 from node.storage.fsync import sync_directory
-from node.storage.journal import blocks, record
+from node.storage.journal import blocks, codec, record
 from node.storage.journal.aio import AsyncWrite, PageMemory
-from node.storage.journal.blocks import BLOCK_BYTES, DATA_BYTES, Stamps
+from node.storage.journal.blocks import BLOCK_BYTES, DATA_BYTES
 from node.storage.journal.record import Body, Journaled, RowLocation
 from node.storage.journal.replay import ReplayedRecord, Scan
 
@@ -66,6 +66,7 @@ class Journal:
         segment: that of the last record.
         unflushed_bytes: bytes of records that are not flushed into LMDB yet.
         is_appending: a record is in flight.
+        room_bytes: while none is, a record up to this length needs neither `reserve` nor `allocate`.
 
     Raises:
         DamagedStore: a file is missing or too short.
@@ -85,7 +86,6 @@ class Journal:
     ) -> None:
         self._directory = directory
         self._seed = seed
-        self._stamps = Stamps(seed)
         self._flushed = self.sequence = self.mark = flushed
         self._promised = promised
         self._segment_bytes = segment_bytes
@@ -94,7 +94,7 @@ class Journal:
         self._buffer = PageMemory(BUFFER_BYTES)
         self._in_flight: _PendingAppend | None = None
         self.is_appending = False
-        self.unflushed_bytes = 0
+        self.unflushed_bytes = self.room_bytes = 0
         self._written = 0  # how much of the record in flight is written
         self._disk = AsyncWrite()
         self.segment = 0
@@ -174,7 +174,7 @@ class Journal:
         if offset + length > self._sizes[segment]:
             self._lengthen(segment, offset + length)
         self.sequence += 1
-        head = record.header(self.sequence, body, self._seed)
+        head = codec.header(self.sequence, body, self._seed)
         rows_at = offset // BLOCK_BYTES * DATA_BYTES + record.HEADER_BYTES + len(body.meta)
         self._in_flight = segment, (head, body.meta, *body.rows), length, offset, rows_at
         self.is_appending = True
@@ -199,7 +199,7 @@ class Journal:
             size = min(size, BUFFER_BYTES)
             parts = blocks.cut(parts, start, size)
         # Whole blocks, so that the kernel need not read the old content of the last one.
-        self._stamps.put(self._buffer.view[:size], parts, self.sequence, is_first=not start, is_last=is_last)
+        blocks.fill(self._buffer.view[:size], parts, self._seed, self.sequence, not start, is_last)
         self._disk.begin(self._fds[segment], self._buffer, done - start, size, offset + done)
 
     def fileno(self) -> int:
@@ -217,19 +217,20 @@ class Journal:
         """
         in_flight = self._in_flight
         assert in_flight is not None
-        segment, _, length, _, rows_at = in_flight
+        segment, _, length, offset, rows_at = in_flight
         self._written += self._disk.end()
         if self._written < length:  # a large record, or a short write; on a full disk the next call fails
             self._write_rest()
             return None
         self._in_flight, self.is_appending, self._written = None, False, 0
         self.mark = self.sequence
-        located = record.locate(writes, segment, rows_at)
         for write in writes:
             self._entries += len(write.entries) + len(write.live_rows)
             if write.trims:  # each takes a tenth of the memory
                 self._entries += len(write.trims) // 10
-        return located
+        room = self._segment_bytes - offset - length if self._entries < SEGMENT_ENTRIES_MAX else 0
+        self.room_bytes = room // BLOCK_BYTES * DATA_BYTES
+        return codec.locate(writes, segment, rows_at)
 
     def release(self, segment: int) -> None:
         """A segment may be written again: LMDB has its content, and nobody has a location in it any more."""
@@ -329,7 +330,7 @@ class Journal:
         if self._sizes[segment] >= size:
             return
         memory = PageMemory(FILL_BYTES)
-        self._stamps.put(memory.view, (), blocks.BLANK)
+        blocks.fill(memory.view, (), self._seed, blocks.BLANK, True, True)
         while (offset := self._sizes[segment]) < size:  # a short write; on a full disk the next call fails
             part = memory.view[: min(size - offset, FILL_BYTES)]
             self._sizes[segment] += os.pwrite(self._fds[segment], part, offset)

@@ -83,7 +83,7 @@ def encode(writes: Iterable[GroupWrite]) -> Body:
     rows: list[bytes] = []
     rows_bytes = 0
     for write in writes:
-        rows_bytes += _encode_write(write, meta, rows)
+        rows_bytes += encode_write(write, meta, rows)
     joined = b"".join(meta)
     return Body(joined, rows, HEADER_BYTES + len(joined) + rows_bytes)
 
@@ -151,8 +151,8 @@ def decode(data: memoryview, at: int, meta_bytes: int, segment: int) -> list[Jou
 # -- one write -----------------------------------------------------------------------------------------
 
 
-def _encode_write(write: GroupWrite, meta: list[bytes], rows: list[bytes]) -> int:
-    """Returns the length of the rows that it has added."""
+def encode_write(write: GroupWrite, meta: list[bytes], rows: list[bytes]) -> int:
+    """Add a write to the parts of a record. Returns the length of the rows that it has added."""
     group, fields, rows_bytes = write.group, 0, 0
     begin = len(meta)
     meta.append(b"")  # replaced below, when the fields are known

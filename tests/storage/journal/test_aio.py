@@ -14,7 +14,8 @@ PAGE = 4096
 @pytest.fixture(params=["as installed", "in Python"])
 def write(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> AsyncWrite:
     if request.param == "in Python":
-        monkeypatch.setattr(aio, "_serve", aio.serve)
+        for name in ("serve", "request", "take_result"):
+            monkeypatch.setattr(aio, f"_{name}", getattr(aio, name))
     return AsyncWrite()
 
 

@@ -1,13 +1,13 @@
 """A record of the journal says exactly what was submitted, and nothing else is taken for one."""
 
-from dataclasses import replace
+from dataclasses import fields, replace
 
 from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster.interfaces import GroupWrite
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
-from node.storage.journal import record
+from node.storage.journal import codec, record
 from node.storage.journal.record import Journaled
 from node.storage.lmdb import schema
 
@@ -40,7 +40,7 @@ def writes(draw: st.DrawFn) -> GroupWrite:
     first = draw(st.integers(0, 2**63))
     data = draw(st.lists(payload, max_size=3))
     write.entries = [Entry(index, draw(u64), 1, draw(u64), one) for index, one in enumerate(data, first)]
-    write.hard_state = draw(st.none() | st.builds(HardState, u64, u32, u64))
+    write.hard_state = draw(st.none() | st.builds(HardState, u64, u32, u64, st.booleans()))
     indexes = st.lists(st.integers(0, record.REPLACED - 1), max_size=5)
     write.trims, write.replaced = draw(indexes), tuple(draw(indexes))
     write.live_rows = draw(st.lists(live_entries, max_size=3))
@@ -90,6 +90,37 @@ def test_what_was_written_is_decoded(group_writes: list[GroupWrite], sequence: i
         for one in found
     ]
     assert restored == group_writes
+
+
+def plain(write: GroupWrite) -> GroupWrite:
+    return GroupWrite(write.group, entries=write.entries, hard_state=write.hard_state)
+
+
+@given(st.lists(writes() | writes().map(plain), max_size=3), u64)
+def test_the_compiled_codec_agrees_with_its_reference(group_writes: list[GroupWrite], sequence: int) -> None:
+    body = record.encode(group_writes)
+    assert codec.encode(group_writes) == body
+    assert codec.header(sequence, body, SEED) == record.header(sequence, body, SEED)
+    assert codec.locate(group_writes, 3, 77) == record.locate(group_writes, 3, 77)
+
+
+def test_the_compiled_codec_overlooks_no_field() -> None:
+    """Each alone; a field that is added to a write must be added here."""
+    position, rows = SnapshotMeta(1, 2, 3, Configuration((1,)), 4), [Entry(5, 1, 1, 9, b"data")]
+    alone = [
+        {"install": position, "install_rows": [(b"k", b"v")], "install_applied": 1},
+        {"truncate_from": 0},
+        {"entries": rows},
+        {"hard_state": HardState(0, 0, 0)},
+        {"checkpoint": position, "checkpoint_rows": [(b"k", None)]},
+        {"compact_to": 0, "compact_term": 1},
+        {"trims": [1]},
+        {"live_rows": rows},
+        {"replaced": (1,)},
+    ]
+    assert {"group"}.union(*alone) == {field.name for field in fields(GroupWrite)}
+    group_writes = [GroupWrite(1, **changes) for changes in alone]
+    assert codec.encode(group_writes) == record.encode(group_writes)
 
 
 def is_taken(data: bytes, seed: bytes = SEED) -> bool:
