@@ -521,8 +521,7 @@ class Node:
         self._writer.submit(number, writes)
 
     def _send(self, envelopes: Mapping[int, Envelope]) -> None:
-        for peer, envelope in envelopes.items():
-            self._network.send(peer, envelope)
+        self._network.send(envelopes)
 
     async def _query_peer(self, node: int, request: bytes) -> list[bytes] | None:
         return await self._network.query(node, request)

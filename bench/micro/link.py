@@ -56,7 +56,7 @@ class Leader:
         self._answered.clear()
         for index in range(count):
             append = AppendEntries(HERE, THERE, 3, index, 3, index, (Entry(index + 1, 3, 1, 1 << 40, data),))
-            assert self.network.send(THERE, Envelope(HERE, 1, 1, [(5, append)]))
+            assert self.network.send({THERE: Envelope(HERE, 1, 1, [(5, append)])})
         await self._answered.wait()
 
 
@@ -72,7 +72,7 @@ async def follow(leader_port: int) -> None:
             for group, append in envelope.messages
             if isinstance(append, AppendEntries)
         ]
-        network.send(HERE, Envelope(THERE, 1, 1, list(replies)))
+        network.send({HERE: Envelope(THERE, 1, 1, list(replies))})
 
     up = asyncio.Event()
     events = ConnectionEvents(lambda _node, _boot, _version: up.set(), lambda _node, _refused: None)

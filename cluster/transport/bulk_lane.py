@@ -14,7 +14,7 @@ from cluster.transport.dialer import CONNECTION_ERRORS
 from cluster.transport.handshake import Call
 from cluster.transport.pieces import WHOLE_BYTES_MAX, to_frames
 from cluster.transport.polled import PolledCall
-from cluster.transport.send_queue import SendQueue, answer_bytes
+from cluster.transport.send_queue import PIGGYBACK_BYTES_MAX, SendQueue, answer_bytes
 from cluster.wire import peer_pb2 as pb
 
 SMALL_BYTES_MAX = 64 << 10
@@ -35,17 +35,22 @@ class BulkLane:
         self._call = call if isinstance(call, PolledCall) else _TaskWriter(call)
         self._congested_until_s = self._backlog_until_s = 0.0
         self._error: Exception | None = None
+        if isinstance(call, PolledCall):
+            call.on_end = self._fail
 
-    def is_idle(self) -> bool:
-        """Whether the next envelope would be written at once, and would not wait behind pieces."""
-        if self._backlog_until_s:
-            if time.monotonic() < self._backlog_until_s:
-                return False
-            self._backlog_until_s = 0.0
-        return not (self.queue.bytes or self._frames) and self._error is None and self._call.is_writable()
-
-    def is_congested(self) -> bool:
-        return time.monotonic() < self._congested_until_s
+    def write_whole(self, envelope: Envelope, size: int) -> bool:
+        """Write an envelope with its control messages, unless they might be held up here. `size`: see `bulk_bytes`."""
+        if self.queue.bytes or self._frames or self._error is not None or size > PIGGYBACK_BYTES_MAX:
+            return False
+        now_s = time.monotonic()
+        if now_s < self._backlog_until_s or (not size and now_s < self._congested_until_s):
+            return False
+        if self._call.is_writing and not self._call.is_writable():
+            return False
+        if size > SMALL_BYTES_MAX:
+            self._congested_until_s = now_s + CONGESTED_S
+        self._write(envelope, size)
+        return True
 
     def answer_bytes(self) -> int:
         """Of the answers to fetches that gRPC has not taken yet."""
@@ -98,8 +103,11 @@ class BulkLane:
         try:
             self._call.begin_write(to_bytes(envelope))
         except Exception as error:  # noqa: BLE001 - it is raised in the connection's task, not in the turn
-            self._error = error
-            self.queue.filled.set()
+            self._fail(error)
+
+    def _fail(self, error: Exception) -> None:
+        self._error = error
+        self.queue.filled.set()
 
 
 class _TaskWriter:
@@ -108,6 +116,7 @@ class _TaskWriter:
     def __init__(self, call: grpc.aio.StreamStreamCall[bytes, pb.HelloReply]) -> None:
         self._call = call
         self._writing: asyncio.Task[None] | None = None
+        self.is_writing = True  # only `is_writable` knows better
 
     def is_writable(self) -> bool:
         return self._writing is None or self._writing.done()

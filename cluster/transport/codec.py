@@ -1,12 +1,14 @@
 """Converts between envelopes and protobuf frames. It checks only their shape, and does no IO.
 
-Sender, boot, source and target are not encoded: they follow from the stream. The frames of a round of consensus take
-a shortcut through `_codec.pyx`, if that was built.
+Sender, boot, source and target are not encoded: they follow from the stream. Nearly all frames take a shortcut through
+`_codec.pyx`, if that was built.
 """
 
 from collections import Counter
 from collections.abc import Callable, Iterable
-from typing import Any
+from dataclasses import fields
+from functools import lru_cache
+from typing import Any, get_args
 
 from cluster.raft import rpc
 from cluster.replication.checksums import ChecksumReport
@@ -44,11 +46,12 @@ from cluster.replication.envelope import (
 )
 from cluster.transport.frames import join, split
 from cluster.transport.legacy import notes
+from cluster.transport.shapes import Field, Kind, Shape, Shapes
 from cluster.types import Configuration, Entry, SnapshotMeta
 from cluster.wire import peer_pb2 as pb
 
 try:
-    from cluster.transport import _codec
+    from cluster.transport._codec import Codec
 
     COMPILED = True
 except ImportError:  # installed without a compiler
@@ -59,19 +62,8 @@ NextPayload = Callable[[], bytes]
 _HEALTH_BITS = sum(Health)
 
 
-def to_bytes(envelope: Envelope) -> bytes:
-    return (COMPILED and _codec.encode(envelope)) or serialize(envelope)
-
-
-def from_bytes(raw: bytes, *, sender: int, boot: int, receiver: int) -> Envelope:
-    """The envelope in a frame from a process of `sender`. Raises ValueError if the bytes are no such frame."""
-    return (COMPILED and _codec.decode(raw, sender, boot, receiver)) or parse(
-        raw, sender, boot, receiver
-    )
-
-
 def serialize(envelope: Envelope) -> bytes:
-    """`to_bytes`, through the generated classes."""
+    """The frame of an envelope, through the generated classes."""
     return join(*to_frame(envelope))
 
 
@@ -103,7 +95,7 @@ def to_frame(envelope: Envelope) -> tuple[pb.Frame, list[bytes]]:
 
 
 def parse(raw: bytes, sender: int, boot: int, receiver: int) -> Envelope:
-    """`from_bytes`, through the generated classes."""
+    """The envelope in a frame from a process of `sender`, through the generated classes. Raises ValueError."""
     return from_frame(*split(raw), sender, boot, receiver)
 
 
@@ -170,6 +162,7 @@ def _read_report(m: pb.HealthReport) -> HealthReport:
     )
 
 
+@lru_cache(maxsize=_HEALTH_BITS)
 def _health(bits: int) -> Health:
     """Bits of a newer release are ignored."""
     return Health(bits & _HEALTH_BITS)
@@ -210,8 +203,8 @@ _TYPES: dict[str, Any] = {name: kind for kind, name in _NAMES.items()}
 
 def _write_peer_message(out: pb.PeerMessage, message: PeerMessage, data: list[bytes]) -> None:
     if message.__class__ in notes.NUMBERS:
-        out.relay_note.group = getattr(message, "group", 0)
-        data.append(notes.encode(message))
+        out.relay_note.group, note = notes.encode(message)
+        data.append(note)
         return
     proto = getattr(out, _NAMES[message.__class__])
     proto.SetInParent()  # all of its values may be 0
@@ -400,3 +393,35 @@ _READERS: dict[str, Callable[[Any, int, int, int], rpc.RaftMessage]] = {
     "read_index_reply": lambda m, s, t, term: rpc.ReadIndexReply(s, t, term, m.token, m.index),
     "install_snapshot": lambda m, s, t, term: rpc.InstallSnapshot(s, t, term, _read_meta(m.meta)),
 }
+
+
+# -- the shortcut ---------------------------------------------------------------------------------------------
+
+
+def compiled_codec() -> "Codec":
+    shapes = Shapes({"entries": Entry, "replies": tuple, "shortages": tuple}, {"health": _health})
+    rpcs, others, own = (each.DESCRIPTOR.fields_by_name for each in (pb.Rpc, pb.PeerMessage, pb.Envelope))
+    note = Field("group", pb.RelayNote.GROUP_FIELD_NUMBER, Kind.UINT32), Field("payload", 0, Kind.PAYLOAD)
+    lists = {"batches": Batch, "expects": Expect, "reports": HealthReport, "beats": Beat}
+    return Codec(
+        rpcs=[
+            # The first three fields are source, target and term.
+            shapes.of(kind, rpcs[kind.KIND.name.lower()], [field.name for field in fields(kind)[3:]])
+            for kind in get_args(rpc.RaftMessage)
+        ],
+        peer_messages=[
+            Shape(kind, others["relay_note"].number, note, notes.encode, notes.decode)
+            if kind in notes.NUMBERS
+            else shapes.of(kind, others[name])
+            for kind, name in _NAMES.items()
+        ],
+        lists=[shapes.of(kind, own[name]) for name, kind in lists.items()],
+        serialize=serialize,
+        parse=parse,
+    )
+
+
+to_bytes, from_bytes = serialize, parse
+if COMPILED:
+    _compiled = compiled_codec()
+    to_bytes, from_bytes = _compiled.to_bytes, _compiled.from_bytes

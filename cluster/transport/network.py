@@ -1,7 +1,7 @@
 """All connections of a node to its peers: one to each peer, and the server that the peers call."""
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 
 from cluster.replication.envelope import Envelope
@@ -11,6 +11,7 @@ from cluster.transport.peer_connection import ConnectionEvents, PeerConnection
 from cluster.transport.pieces import Admission
 from cluster.transport.query import QueryHandler, ignore_query
 from cluster.transport.server import Endpoint, PeerServer
+from cluster.transport.servicer import Receive
 
 
 class Network:
@@ -21,7 +22,7 @@ class Network:
         identity: PeerIdentity,
         listen: Endpoint,
         peers: Mapping[int, Endpoint],
-        receive: Callable[[Envelope], None],
+        receive: Receive,
         events: ConnectionEvents,
         *,
         on_query: QueryHandler = ignore_query,
@@ -79,10 +80,14 @@ class Network:
                 dialer.move(host, port)
                 self.connections[node].retry_now()
 
-    def send(self, node: int, envelope: Envelope) -> bool:
-        """Send to a peer without waiting. False: the envelope is lost, or a part of it."""
-        connection = self.connections.get(node)
-        return connection is not None and connection.send(envelope)
+    def send(self, envelopes: Mapping[int, Envelope]) -> bool:
+        """Send each envelope to its peer, without waiting. False: one is lost, or a part of it."""
+        is_sent = True
+        for node, envelope in envelopes.items():
+            connection = self.connections.get(node)
+            if connection is None or not connection.send(envelope):
+                is_sent = False
+        return is_sent
 
     def answer_bytes(self) -> int:
         """Of the answers to the fetches of gateways that wait to be sent."""

@@ -25,7 +25,7 @@ from cluster.transport.handshake import Call, Channel, OnHint, RefusedError, han
 from cluster.transport.hello import BULK, CONTROL, PeerIdentity
 from cluster.transport.probe import CONNECT_TIMEOUT_MS, ProbeResult
 from cluster.transport.query import query
-from cluster.transport.send_queue import PIGGYBACK_BYTES_MAX, SendQueue, bulk_bytes, split_by_lane
+from cluster.transport.send_queue import SendQueue, bulk_bytes, split_by_lane
 from cluster.wire import peer_pb2 as pb
 
 _logger = logging.getLogger(__name__)
@@ -129,8 +129,8 @@ class PeerConnection:
         if streams is None:
             return False
         bulk, size = streams.bulk, bulk_bytes(envelope)
-        if size <= PIGGYBACK_BYTES_MAX and bulk.is_idle() and (size or not bulk.is_congested()):
-            return bulk.put(envelope, size)
+        if bulk.write_whole(envelope, size):
+            return True
         split = split_by_lane(envelope)
         is_sent = True
         if split.bulk is not None and not bulk.put(split.bulk, size):

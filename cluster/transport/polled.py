@@ -36,7 +36,12 @@ Headers = Sequence[tuple[str, str | bytes]]
 
 
 class PolledCall(Generic[Reply]):
-    """A bidirectional stream of bytes out and replies in. Its coroutines are those of `grpc.aio.StreamStreamCall`."""
+    """A bidirectional stream of bytes out and replies in. Its coroutines are those of `grpc.aio.StreamStreamCall`.
+
+    Attributes:
+        is_writing: as of the last poll, gRPC had not taken the last message.
+        on_end: called once, by the poll that finds that the call has ended.
+    """
 
     def __init__(self, channel: Any, method: str, parse: Callable[[bytes], Reply], metadata: Headers) -> None:
         self._parse = parse
@@ -48,24 +53,27 @@ class PolledCall(Generic[Reply]):
         self._call = channel.segregated_call(0, method.encode(), None, None, None, None, batches)
         self._in_flight = {tag for _, tag in batches}
         self._results: dict[int, Any] = {}
-
-    @property
-    def has_ended(self) -> bool:
-        """As of the last poll."""
-        return _STATUS not in self._in_flight
+        self._loop = asyncio.get_running_loop()
+        self.is_writing = False
+        self.on_end: Callable[[ConnectionError], None] | None = None
 
     def is_writable(self) -> bool:
         """Whether gRPC has taken the last message."""
-        if _WRITE in self._in_flight:
+        if self.is_writing:
             self._poll()
-        return _WRITE not in self._in_flight
+        return not self.is_writing
 
     def begin_write(self, message: bytes) -> None:
-        """Send a message from this thread. The call must be writable. Raises ConnectionError if it has ended."""
-        self._begin(_cygrpc.SendMessageOperation(message, 0), _WRITE)
-        self._poll()
-        if self.has_ended:
-            raise ConnectionResetError(f"the stream has ended: {self._results[_STATUS].details()}")
+        """Send a message from this thread. The call must be writable. Raises ConnectionError if it has ended.
+
+        The completion is collected when the caller's turn is over, so that its disk and its clients do not wait.
+        """
+        if _STATUS in self._results:
+            raise self._end_error()
+        self._call.operate((_cygrpc.SendMessageOperation(message, 0),), _WRITE)
+        self._in_flight.add(_WRITE)
+        self.is_writing = True
+        self._loop.call_soon(self._poll)
 
     async def writable(self) -> None:
         await self._result(_WRITE)
@@ -113,14 +121,23 @@ class PolledCall(Generic[Reply]):
         self._results.pop(tag, None)
         if self._call.operate((operation,), tag):  # False: the call is over
             self._in_flight.add(tag)
+        self.is_writing = _WRITE in self._in_flight
 
     def _poll(self) -> None:
         """Take all completions. `next_event` has no timeout, but an empty batch completes at once, and behind them."""
         if self._call.operate((), _MARKER):
             while (event := self._call.next_event()).tag != _MARKER:
                 self._in_flight.remove(event.tag)
-                if event.tag != _WRITE:  # its operation holds the message
+                if event.tag == _WRITE:  # its operation holds the message, and is not kept
+                    self.is_writing = False
+                else:
                     self._results[event.tag] = event.batch_operations[0]
+            if _STATUS in self._results and self.on_end is not None:
+                on_end, self.on_end = self.on_end, None
+                on_end(self._end_error())
+
+    def _end_error(self) -> ConnectionError:
+        return ConnectionResetError(f"the stream has ended: {self._results[_STATUS].details()}")
 
     async def _result(self, tag: int) -> Any:
         waited_s = 0.0

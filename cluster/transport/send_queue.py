@@ -8,6 +8,7 @@ because its writes are cheaper (bulk_lane.py).
 
 import asyncio
 from collections import deque
+from operator import length_hint
 from typing import NamedTuple
 
 from cluster.raft.rpc import AppendEntries
@@ -95,10 +96,12 @@ def merge(target: Envelope, more: Envelope) -> None:
 
 
 def _size_bytes(message: PeerMessage) -> int:
-    if isinstance(message, RelayFrame | RecordsReply | BackupReply):
+    if isinstance(message, (RelayFrame, RecordsReply, BackupReply)):
         return ITEM_BYTES + len(message.payload)
-    if not isinstance(message, SnapshotPart | RepairReply):
-        return ITEM_BYTES + len(notes.encode(message))
+    if not isinstance(
+        message, (SnapshotPart, RepairReply)
+    ):  # a note, which ends with its rows if it has some
+        return ITEM_BYTES * (1 + length_hint(message[-1]))
     size = ITEM_BYTES + sum([len(entry.data) + ITEM_BYTES for entry in message.entries])
     if isinstance(message, SnapshotPart):
         size += sum([len(key) + len(value) + ITEM_BYTES for key, value in message.rows])

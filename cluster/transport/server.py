@@ -7,13 +7,12 @@ from collections.abc import Callable, Container
 
 import grpc
 
-from cluster.replication.envelope import Envelope
 from cluster.transport.channels import open_port
 from cluster.transport.hello import EXCHANGE, QUERY_METHOD, SERVER_OPTIONS, SERVICE, PeerIdentity
 from cluster.transport.join import Admit, admit_nobody
 from cluster.transport.pieces import Admission
 from cluster.transport.query import QueryHandler, ignore_query
-from cluster.transport.servicer import PeerServicer
+from cluster.transport.servicer import PeerServicer, Receive
 from cluster.wire import peer_pb2 as pb
 
 Endpoint = tuple[str, int]
@@ -45,7 +44,7 @@ class PeerServer:
         self,
         identity: PeerIdentity,
         peers: Container[int],
-        receive: Callable[[Envelope], None],
+        receive: Receive,
         on_peer_activity: Callable[[int, str], None],
         *,
         on_query: QueryHandler = ignore_query,

@@ -6,8 +6,9 @@ Anybody can reach the port. A caller that does not know the secret of the cluste
 
 import asyncio
 import logging
-from collections.abc import Callable, Container
-from contextlib import closing
+from collections.abc import AsyncIterator, Callable, Container
+from contextlib import asynccontextmanager, closing
+from typing import Any
 from urllib.parse import unquote
 
 import grpc
@@ -47,7 +48,21 @@ WARNING_PERIOD_S = 600.0
 CHALLENGE_TIMEOUT_S = 5.0
 """A caller that has not answered the challenge by then is logged as unauthenticated. A peer needs one round trip."""
 
+LONE_BYTES_MAX = 8 << 10
+"""After a frame up to this size, the turn that it has made due goes before the next read, which takes time to begin.
+A larger frame is a sign of load: then gRPC gets the next one ready during the turn."""
+
 Context = grpc.aio.ServicerContext[bytes, pb.HelloReply]
+Receive = Callable[[Envelope], bool | None]
+
+
+class _NextPass:
+    """Like `asyncio.sleep(0)`, without its four calls."""
+
+    __await__ = (None,).__iter__
+
+
+_AFTER_TURN: Any = _NextPass()
 
 
 class PeerServicer:
@@ -55,8 +70,8 @@ class PeerServicer:
 
     Args:
         peers: the ids of the other members. It may change; the streams of a node that leaves it end.
-        receive: takes each envelope, and must not block. It raises a ValueError if no correct peer would send the
-            envelope.
+        receive: takes each envelope, and must not block. It returns whether a turn is due now, and raises a ValueError
+            if no correct peer would send the envelope.
         on_peer_activity: gets the number and the IP address of a peer that has just sent a hello, even if it is
             refused. It also gets the number of a peer whose last stream has ended, with an empty address.
     """
@@ -65,7 +80,7 @@ class PeerServicer:
         self,
         identity: PeerIdentity,
         peers: Container[int],
-        receive: Callable[[Envelope], None],
+        receive: Receive,
         on_peer_activity: Callable[[int, str], None],
         *,
         on_query: QueryHandler,
@@ -92,13 +107,42 @@ class PeerServicer:
         self._authenticator.withdraw_challenges()
 
     async def exchange(self, _requests: object, context: Context) -> None:
-        """Serve one call: authenticate the caller, then receive its stream from the hello to the end."""
+        """Serve one call: authenticate the caller, then receive its stream from the hello to the end.
+
+        Each frame resumes this coroutine and all that it awaits, so the loop stands here.
+        """
+        hello = await self._read_hello(context)
+        if hello is None:
+            return
+        if hello.lane == JOIN:
+            await self._serve_join(hello, context)
+            return
+        raw: Any
+        sender, boot, receiver = hello.node, hello.boot, self._identity.node
+        async with self._greeted(hello, context) as is_accepted:
+            while is_accepted and isinstance(raw := await context.read(), bytes):
+                if sender not in self._peers or self._boots[sender] != boot:
+                    return  # it was removed or replaced, and the reply to its next hello tells it so
+                try:
+                    if raw[:1] == PIECE_TAG:
+                        if not await self._receive_in_pieces(raw, hello, context):
+                            return
+                    elif (
+                        self._receive(from_bytes(raw, sender, boot, receiver)) and len(raw) <= LONE_BYTES_MAX
+                    ):
+                        await _AFTER_TURN
+                except ValueError as error:
+                    self._warn(f"ended a stream of node {sender} at {context.peer()}", str(error))
+                    return
+
+    async def _read_hello(self, context: Context) -> pb.Hello | None:
+        """The hello of a caller that has proved to know the secret. None: the call is over."""
         claim = await self._authenticate(context)
         if claim is None:
-            return
+            return None
         raw: object = await context.read()  # at the end of the stream it is EOF, which the types leave out
         if not isinstance(raw, bytes):
-            return
+            return None
         try:
             hello = split(raw)[0].hello
             if (hello.node, hello.target, hello.lane) != claim[:3]:
@@ -106,11 +150,8 @@ class PeerServicer:
             adopt_roster_in(self._identity, hello)
         except ValueError as error:
             self._warn(f"ended a stream at {context.peer()}", str(error))
-            return
-        if hello.lane == JOIN:
-            await self._serve_join(hello, context)
-        else:
-            await self._serve_peer(hello, context)
+            return None
+        return hello
 
     async def _serve_join(self, hello: pb.Hello, context: Context) -> None:
         reply = await reply_to_join(self._identity, hello, self._admit)
@@ -119,18 +160,21 @@ class PeerServicer:
             name = f"node {hello.profile.name!r}" if hello.HasField("profile") else "a node"
             self._warn(f"did not admit {name} at {_ip_address(context.peer())}", reply.rejection)
 
-    async def _serve_peer(self, hello: pb.Hello, context: Context) -> None:
+    @asynccontextmanager
+    async def _greeted(self, hello: pb.Hello, context: Context) -> AsyncIterator[bool]:
+        """Reply to the hello of a peer. Gives whether it is accepted; then its stream counts as open meanwhile."""
         if hello.node not in self._peers and is_of_own_cluster(self._identity, hello):
             # The caller may be a member whose address is unknown.
             self._identity.on_address(hello.node, hello.address)
         reply = reply_to_hello(self._identity, self._peers, hello)
         if reply.rejection or hello.lane == DISCOVERY or not reply.cluster_id:
             self._on_peer_activity(hello.node, _ip_address(context.peer()))
-            if hello.lane != DISCOVERY and not reply.cluster_id:
-                return  # this node has not found its cluster yet; the caller will try again
-            await context.write(reply)
-            if reply.rejection and not self._is_removed(hello):
-                self._warn(f"refused node {hello.node} at {context.peer()}", reply.rejection)
+            # A node that has not found its cluster yet answers only discovery. Other callers will try again.
+            if hello.lane == DISCOVERY or reply.cluster_id:
+                await context.write(reply)
+                if reply.rejection and not self._is_removed(hello):
+                    self._warn(f"refused node {hello.node} at {context.peer()}", reply.rejection)
+            yield False
             return
         self._identity.on_address(hello.node, hello.address)
         self._boots[hello.node] = hello.boot
@@ -140,7 +184,7 @@ class PeerServicer:
             await context.write(reply)
             if hello.lane == pb.LANE_CONTROL:
                 self._on_peer_activity(hello.node, _ip_address(context.peer()))
-            await self._receive_envelopes(hello, context)
+            yield True
         finally:
             self._authenticated.pop(context.peer(), None)
             self._streams[hello.node] -= 1
@@ -170,21 +214,6 @@ class PeerServicer:
         """Whether this peer has a stream open to this node. Then it lives, even if its address refuses connections."""
         return self._streams.get(node, 0) > 0
 
-    async def _receive_envelopes(self, hello: pb.Hello, context: Context) -> None:
-        raw: object
-        sender, boot, receiver = hello.node, hello.boot, self._identity.node
-        while isinstance(raw := await context.read(), bytes):
-            if sender not in self._peers or self._boots[sender] != boot:
-                return  # it was removed or replaced, and the reply to its next hello tells it so
-            try:
-                if raw[:1] != PIECE_TAG:
-                    self._receive(from_bytes(raw, sender=sender, boot=boot, receiver=receiver))
-                elif not await self._receive_in_pieces(raw, hello, context):
-                    return
-            except ValueError as error:
-                self._warn(f"ended a stream of node {hello.node} at {context.peer()}", str(error))
-                return
-
     async def _receive_in_pieces(self, first: bytes, hello: pb.Hello, context: Context) -> bool:
         """Receive an envelope with large payloads. False: the stream is over."""
         raw: object = first
@@ -196,7 +225,7 @@ class PeerServicer:
             if not isinstance(raw, bytes) or sender not in self._peers or self._boots[sender] != boot:
                 return False
             self._receive(assembly.envelope(raw, sender=sender, boot=boot, receiver=self._identity.node))
-            await asyncio.sleep(0)  # the turn hands it to the disk, which counts it from then on
+            await _AFTER_TURN  # the turn hands it to the disk, which counts it from then on
         return True
 
     async def _authenticate(self, context: Context) -> Claim | None:

@@ -94,7 +94,7 @@ def _peer_message(message: PeerMessage) -> str:
             end = "over" if message.is_over else len(message.payload)
             return f"g{message.group}:frame(e{message.epoch & 0xFFFF} {message.after}-{message.upto} {end})"
         case _ if type(message) in notes.NUMBERS:
-            return f"g{getattr(message, 'group', 0)}:note({len(notes.encode(message))})"
+            return f"g{getattr(message, 'group', 0)}:note({len(notes.encode(message)[1])})"
         case RelayRequest():
             return f"g{message.group}:request(e{message.epoch & 0xFFFF} {message.cursor})"
         case RelayStatus():

@@ -46,10 +46,13 @@ _READERS: dict[int, Callable[[int, tuple[int, ...], memoryview], PeerMessage]] =
 }
 
 
-def encode(message: PeerMessage) -> bytes:
+def encode(message: PeerMessage) -> tuple[int, bytes]:
+    """The group and the note."""
     numbers = [*NUMBERS[message.__class__](message)]
     packed = struct.pack(f">I{len(numbers)}Q", len(numbers), *numbers)
-    return packed + memoryview(message.payload)[_COUNT.size :] if type(message) is RecordsReply else packed
+    if type(message) is RecordsReply:
+        packed += memoryview(message.payload)[_COUNT.size :]
+    return getattr(message, "group", 0), packed
 
 
 def decode(group: int, note: bytes) -> PeerMessage | None:

@@ -40,7 +40,7 @@ from cluster.replication.envelope import (
     StoredBytes,
     UsageReport,
 )
-from cluster.transport.codec import from_bytes, to_bytes
+from cluster.transport.codec import from_bytes, serialize, to_bytes
 from cluster.transport.legacy import notes
 from cluster.transport.send_queue import BULKY, merge, split_by_lane
 from cluster.types import Configuration, Entry, SnapshotMeta
@@ -162,9 +162,9 @@ def test_replacements_of_the_notes_are_read(monkeypatch) -> None:
     envelope = Envelope(1, 77, 78, peer_messages=sent)
     as_notes = to_bytes(envelope)
     monkeypatch.setattr(notes, "NUMBERS", {})
-    assert to_bytes(envelope) != as_notes
-    assert from_bytes(to_bytes(envelope), sender=1, boot=77, receiver=2).peer_messages == sent
+    assert serialize(envelope) != as_notes
+    assert from_bytes(serialize(envelope), sender=1, boot=77, receiver=2).peer_messages == sent
     with pytest.raises(ValueError, match="a malformed row of flows"):
         from_bytes(
-            to_bytes(Envelope(1, 77, 78, peer_messages=[Flows(4, ((5,),))])), sender=1, boot=77, receiver=2
+            serialize(Envelope(1, 77, 78, peer_messages=[Flows(4, ((5,),))])), sender=1, boot=77, receiver=2
         )

@@ -80,7 +80,7 @@ def test_store_that_is_older_than_its_peer_remembers_gets_no_link() -> None:
         try:
             await until(lambda: bool(refusals))
             assert refusals[0] == (1, 77)
-            assert not older.send(1, Envelope(2, 12, 11))
+            assert not older.send({1: Envelope(2, 12, 11)})
             assert received == []
         finally:
             await member.close()

@@ -102,7 +102,7 @@ def test_data_is_in_the_order_of_the_envelope() -> None:
         b"frame",
         b"",
         b"frame",
-        *[notes.encode(each) for each in PEER_MESSAGES if type(each) in notes.NUMBERS],
+        *[notes.encode(each)[1] for each in PEER_MESSAGES if type(each) in notes.NUMBERS],
         b"\x00" * 1000,
         b"",
         b"\x00" * 1000,

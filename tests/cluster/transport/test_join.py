@@ -180,10 +180,12 @@ def test_member_learns_of_a_new_node_from_its_hello_and_that_node_of_its_removal
         ports = free_ports(2)
         one, two = Member(1, FIRST_ROSTER, ports), Member(2, GROWN, ports)
         async with running(one, two):
-            await until(lambda: one.network.send(2, Envelope(1, 11, 12)) and two.network.connections[1].is_up)
+            await until(
+                lambda: one.network.send({2: Envelope(1, 11, 12)}) and two.network.connections[1].is_up
+            )
             assert one.roster == GROWN
             one.follow(SHRUNK)
-            await until(lambda: not two.network.send(1, Envelope(2, 12, 11)))
+            await until(lambda: not two.network.send({1: Envelope(2, 12, 11)}))
             await until(lambda: two.roster == SHRUNK)
             assert (one.received, one.network.connections, two.network.connections) == ([], {}, {})
 
@@ -214,6 +216,6 @@ def test_link_follows_a_peer_to_the_address_that_it_announces(had_address: bool)
         if not had_address:
             one.network.set_peers({})
         async with running(one, Member(2, GROWN, [here, new], address=f"{HOST}:{new}")):
-            await until(lambda: one.network.send(2, Envelope(1, 11, 12)))
+            await until(lambda: one.network.send({2: Envelope(1, 11, 12)}))
 
     asyncio.run(run())

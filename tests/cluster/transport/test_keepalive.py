@@ -56,7 +56,7 @@ async def _be_peer(node: int, port: int, other_port: int) -> None:
     await signalled.wait()
     await until(lambda: bool(end.ups))
     ctypes.PyDLL(None).sleep(BUSY_S)
-    end.network.send(1, Envelope(node, node, 11, [(0, Heartbeat(node, 1, 1, 1))]))
+    end.network.send({1: Envelope(node, node, 11, [(0, Heartbeat(node, 1, 1, 1))])})
     await asyncio.sleep(60)
 
 

@@ -109,13 +109,13 @@ def test_links_come_up_and_carry_envelopes_in_order() -> None:
                 envelope = Envelope(
                     1, 11, 22, [(0, Heartbeat(1, 2, 1, number))], [Batch(1, b"%d" % number * 5000)]
                 )
-                assert one.network.send(2, envelope)
+                assert one.network.send({2: envelope})
             await until(lambda: sum(len(e.batches) for e in two.received) == 200)
             await until(lambda: sum(len(e.messages) for e in two.received) == 200)
             assert [b.data for e in two.received for b in e.batches] == [b"%d" % n * 5000 for n in range(200)]
             assert {(e.sender, e.boot, e.to_boot) for e in two.received} == {(1, 11, 22)}
             big = Envelope(1, 11, 22, batches=[Batch(1, b"x" * 50_000_000)])
-            assert one.network.send(2, big)
+            assert one.network.send({2: big})
             await until(
                 lambda: (
                     len(two.received[-1].batches[-1:]) == 1 and len(two.received[-1].batches[-1].data) > 1e7
@@ -133,8 +133,8 @@ def test_control_overtakes_bulk() -> None:
         async with pair() as (one, two):
             await until(lambda: bool(one.ups))
             for _ in range(20):
-                one.network.send(2, Envelope(1, 11, 22, batches=[Batch(1, b"x" * 2_000_000)]))
-            one.network.send(2, Envelope(1, 11, 22, [(0, Heartbeat(1, 2, 1, 5))]))
+                one.network.send({2: Envelope(1, 11, 22, batches=[Batch(1, b"x" * 2_000_000)])})
+            one.network.send({2: Envelope(1, 11, 22, [(0, Heartbeat(1, 2, 1, 5))])})
             await until(lambda: any(e.messages for e in two.received))
             assert sum(len(e.batches) for e in two.received) < 20
             await until(lambda: sum(len(e.batches) for e in two.received) == 20)
@@ -149,7 +149,7 @@ def test_an_envelope_leaves_without_a_pass_of_the_loop() -> None:
         async with pair() as (one, two):
             await until(lambda: bool(one.ups))
             envelope = Envelope(1, 11, 22, [(0, Heartbeat(1, 2, 1, 5))])
-            assert one.network.send(2, envelope)
+            assert one.network.send({2: envelope})
             envelope.messages.clear()
             await until(lambda: bool(two.received))
             assert two.received[0].messages == [(0, Heartbeat(1, 2, 1, 5))]
@@ -203,7 +203,7 @@ def test_mismatch_is_refused_with_one_line(caplog: pytest.LogCaptureFixture) -> 
             await until(lambda: len(logged()) >= 4)
             await asyncio.sleep(0.4)
             assert not one.ups and not two.ups
-            assert not one.network.send(2, Envelope(1, 11, 22))
+            assert not one.network.send({2: Envelope(1, 11, 22)})
 
     with caplog.at_level(logging.WARNING):
         asyncio.run(run())

@@ -106,8 +106,8 @@ def test_a_commit_index_does_not_overtake_the_entries_before_it() -> None:
             data = b"x" * (4 << 20)
             for index in range(1, 9):
                 append = AppendEntries(1, 2, 1, index - 1, 1, 0, (Entry(index, 1, 1, 0, data),))
-                assert one.network.send(2, Envelope(1, 11, 22, [(1, append)]))
-            assert one.network.send(2, Envelope(1, 11, 22, [(1, AppendEntries(1, 2, 1, 8, 1, 8))]))
+                assert one.network.send({2: Envelope(1, 11, 22, [(1, append)])})
+            assert one.network.send({2: Envelope(1, 11, 22, [(1, AppendEntries(1, 2, 1, 8, 1, 8))])})
             await until(lambda: sum(len(envelope.messages) for envelope in two.received) == 9)
             appends = [message for envelope in two.received for _, message in envelope.messages]
             assert [message.prev_log_index for message in appends] == list(range(9))  # type: ignore[union-attr]
@@ -120,7 +120,7 @@ def test_a_link_that_closes_during_a_write_leaves_no_task() -> None:
         async with pair() as (one, _):
             await until(lambda: bool(one.ups))
             append = AppendEntries(1, 2, 1, 0, 1, 0, (Entry(1, 1, 1, 0, bytes(16 << 20)),))
-            assert one.network.send(2, Envelope(1, 11, 22, [(1, append)]))
+            assert one.network.send({2: Envelope(1, 11, 22, [(1, append)])})
             await asyncio.sleep(0)
         await until(lambda: len(asyncio.all_tasks()) == 1)
 

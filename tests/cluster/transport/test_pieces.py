@@ -53,7 +53,7 @@ async def _carry(envelopes: list[Envelope], version: int, received: list[Envelop
     await two.start()
     try:
         await until(lambda: one.connections[2].is_up)
-        assert all(one.send(2, envelope) for envelope in envelopes)
+        assert all(one.send({2: envelope}) for envelope in envelopes)
         await until(lambda: len(received) == len(envelopes))
     finally:
         await one.close()

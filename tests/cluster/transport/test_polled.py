@@ -103,8 +103,25 @@ def test_close_ends_a_call_whose_write_is_stuck() -> None:
     async def run() -> None:
         async with connected() as (reader, channel, call):
             await fill_window(call)
+            ends: list[ConnectionError] = []
+            call.on_end = ends.append
             await channel.close()
-            await until(lambda: reader.has_ended and call.has_ended and call.is_writable())
+            await until(lambda: reader.has_ended and len(ends) == 1 and call.is_writable())
+
+    asyncio.run(run())
+
+
+@if_used
+def test_a_write_is_collected_after_the_turn_by_one_poll(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def run() -> None:
+        async with connected() as (reader, _, call):
+            reader.may_read.set()
+            poll, polls = call._poll, []
+            monkeypatch.setattr(call, "_poll", lambda: polls.append(poll()))
+            call.begin_write(b"one")
+            assert (len(polls), call.is_writing) == (0, True)
+            await until(lambda: reader.received == [b"one"])
+            assert len(polls) == 1
 
     asyncio.run(run())
 

@@ -241,7 +241,7 @@ def test_a_peer_that_breaks_the_protocol_is_disconnected_and_backs_off(
         try:
             await until(lambda: bool(ups) and bool(one.ups))  # whoever hears of a peer tries it at once
             while len(times) < 2:
-                one.network.send(2, Envelope(1, 11, 22))
+                one.network.send({2: Envelope(1, 11, 22)})
                 await asyncio.sleep(0.001)
         finally:
             await one.network.close()
