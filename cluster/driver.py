@@ -119,9 +119,6 @@ class Driver:
         self,
         core: Core,
         clock: ProcessClock,
-        write: Callable[[int, Sequence[GroupWrite]], None],
-        send: Callable[[Mapping[int, Envelope]], None],
-        execute: Callable[[list[Any]], None],
         *,
         on_failure: Callable[[Exception], None] | None = None,
         on_divergence: Callable[[Divergence], None] = lambda _: None,
@@ -131,12 +128,9 @@ class Driver:
         on_later_boot: Callable[[int], None] = lambda _: None,
         on_tick: Callable[[], None] = lambda: None,
     ) -> None:
-        """Take over a core.
+        """Take over a core. `attach` must follow before any input.
 
         Args:
-            write: hands a turn's writes to the writer.
-            send: hands envelopes to the links.
-            execute: does what the core wants done with client sockets.
             on_failure: called when the core broke one of its own rules. Its state is then worth nothing, so the process
                 must end, and no turn follows. The event loop alone would only log the error. None: the error is raised.
             on_divergence: called when replicas turned out to differ.
@@ -148,9 +142,6 @@ class Driver:
         """
         self._core = core
         self._clock = clock
-        self._write = write
-        self._send = send
-        self._execute = execute
         self._on_failure = on_failure
         self._on_divergence = on_divergence
         self._resync = resync
@@ -166,11 +157,26 @@ class Driver:
         self._is_asleep = False
         self._tick_due_ms = 0
         self._chores: list[_Chore] = []
-        self.receive: Callable[[Envelope], None] = partial(self._input, core.receive)
-        """An envelope of a peer arrived. Raises PeerProtocolError if the peer's link should end."""
-        self.persisted: Callable[[int], None] = partial(self._input, core.persisted)
+        self.receive: Callable[[Envelope], bool] = partial(self._input, core.receive)
+        """Takes an envelope, and returns whether a turn is due. Raises PeerProtocolError if the link should end."""
+        self.persisted: Callable[[int], object] = partial(self._input, core.persisted)
         self.ticked_s = 0.0
         """`time.perf_counter` just before the core was last told the time by a tick."""
+
+    def attach(
+        self,
+        write: Callable[[int, Sequence[GroupWrite]], None],
+        send: Callable[[Mapping[int, Envelope]], object],
+        execute: Callable[[list[Any]], None],
+    ) -> None:
+        """Name the shells that carry out a turn. They are made after the driver, because they bring its input.
+
+        Args:
+            write: hands a turn's writes to the writer.
+            send: hands envelopes to the links.
+            execute: does what the core wants done with client sockets.
+        """
+        self._write, self._send, self._execute = write, send, execute
 
     def start(self) -> None:
         self._tick_timer = self._loop.call_later(TICK_S, self._tick)
@@ -275,10 +281,13 @@ class Driver:
         except Exception as error:  # noqa: BLE001 - the root of a task
             self._fail(error)
 
-    def _input(self, call: Callable[..., None], *args: object) -> None:
-        """Give the core an input. A sleep goes on if that changes nothing, as with the beats of idle peers."""
+    def _input(self, call: Callable[..., None], *args: object) -> bool:
+        """Give the core an input, and return whether a turn is due.
+
+        A sleep goes on if the input changes nothing, as with the beats of idle peers.
+        """
         if self._stopped:
-            return
+            return False
         try:
             if self._is_asleep:
                 self._core.set_clock(self._clock.now_ms())
@@ -290,11 +299,12 @@ class Driver:
             raise
         except Exception as error:  # noqa: BLE001 - the root of a task
             self._fail(error)
-            return
+            return False
         # Half of what comes in only confirms what is known, or has to wait for what is in flight.
         if not self._is_scheduled and self._core.has_pending_work():
             self._is_scheduled = True
             self._loop.call_soon(self._turn)
+        return self._is_scheduled
 
     def _fail(self, error: Exception) -> None:
         if self._on_failure is None:

@@ -5,7 +5,7 @@ import contextlib
 import logging
 import os
 import signal
-from collections.abc import Coroutine, Mapping, Sequence
+from collections.abc import Coroutine
 from dataclasses import replace
 from functools import partial
 
@@ -13,8 +13,6 @@ import uvloop
 
 from cluster.cluster_time import TICK_MS
 from cluster.driver import Driver, ProcessClock
-from cluster.interfaces import GroupWrite
-from cluster.replication.envelope import Envelope
 from cluster.replication.version import UnsupportedVersion
 from cluster.roster import Departure, Roster
 from cluster.transport.hello import TransportError
@@ -67,7 +65,7 @@ from node.runtime.resync import restart, resync
 from node.runtime.roster_follower import RosterFollower, admit
 from node.runtime.startup import Resources, claim_resources
 from node.session.access.token_scopes import Identity
-from node.session.interfaces import CheckLogin, Output
+from node.session.interfaces import CheckLogin
 from node.session.publishing import sorter
 from node.storage.data_directory import StartupError
 from node.storage.errors import DamagedStore, StoreError
@@ -214,9 +212,6 @@ class Node:
         self._driver = driver = Driver(
             core,
             self._clock,
-            self._write,
-            self._send,
-            self._execute_outputs,
             on_failure=self._fail,
             on_divergence=lambda divergence: logger.error("%s", self._status.format_divergence(divergence)),
             resync=self._on_resync,
@@ -239,6 +234,7 @@ class Node:
         )
         self._queries = Queries(core.node_id, core.names, self._query_peer)
         self._build_network()
+        driver.attach(self._writer.submit, self._network.send, self._listener.execute)
         self._build_management()
         self._processes = ProcessReconciler(core.host.membership, core.node_id, config.processes)
         self._housekeeping = Housekeeping(
@@ -517,17 +513,8 @@ class Node:
 
     # -- callbacks of the parts -------------------------------------------------------------------------
 
-    def _write(self, number: int, writes: Sequence[GroupWrite]) -> None:
-        self._writer.submit(number, writes)
-
-    def _send(self, envelopes: Mapping[int, Envelope]) -> None:
-        self._network.send(envelopes)
-
     async def _query_peer(self, node: int, request: bytes) -> list[bytes] | None:
         return await self._network.query(node, request)
-
-    def _execute_outputs(self, outputs: list[Output]) -> None:
-        self._listener.execute(outputs)
 
     def _check_lease(self) -> None:
         self._driver.rouse()

@@ -44,7 +44,7 @@ class Writer:
         self,
         store: LmdbStore,
         loop: asyncio.AbstractEventLoop,
-        on_durable: Callable[[int], None],
+        on_durable: Callable[[int], object],
         on_failure: Callable[[Exception], None],
     ) -> None:
         self._store = store

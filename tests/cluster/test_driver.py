@@ -66,13 +66,11 @@ class Shells:
     def __init__(self, core: RecordingCore) -> None:
         self.done: list[str] = []
         self.failures: list[Exception] = []
-        self.driver = Driver(
-            core,
-            ProcessClock(),
+        self.driver = Driver(core, ProcessClock(), on_failure=self.failures.append)
+        self.driver.attach(
             lambda number, writes: self.done.append(f"write {number} {len(writes)}"),
             lambda envelopes: self.done.append(f"send {list(envelopes)}"),
             lambda outputs: self.done.append(f"carry out {outputs}"),
-            on_failure=self.failures.append,
         )
 
 
