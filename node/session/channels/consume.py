@@ -347,15 +347,15 @@ def _found_nothing(channel: ClientChannel, getter: Getter) -> None:
 
 
 def _getter_of(channel: ClientChannel, record: QueueRecord) -> Getter:
-    session, name = channel.session, record.name
-    if record.settings.is_stream:
+    session, name, settings = channel.session, record.name, record.settings
+    if settings.is_stream:
         raise AmqpNotImplemented(
             f"basic.get not supported by stream queues {resource_name('queue', name, session.vhost)}"
         )
-    if record.settings.single_active:
+    if settings.single_active:
         raise ResourceLocked(
             f"cannot obtain access to locked {resource_name('queue', name, session.vhost)}. basic.get operations "
-            f"are not supported by {record.settings.type} queues with single active consumer"
+            f"are not supported by {settings.type} queues with single active consumer"
         )
     getter = channel.getters.get(record.uid)
     if getter is not None and getter.group == record.group:  # after a move, the old one holds nothing

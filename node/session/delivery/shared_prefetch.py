@@ -21,6 +21,7 @@ class SharedPrefetch:
 
     Attributes:
         prefetch: number of messages that the client may hold; 0: any number.
+        credit: how many more it may hold now.
     """
 
     __slots__ = (
@@ -29,8 +30,8 @@ class SharedPrefetch:
         "_next_ids",
         "_timers",
         "_turn",
-        "_unacked",
         "_without_credit",
+        "credit",
         "prefetch",
         "timer_due_ms",
     )  # fmt: skip
@@ -39,22 +40,16 @@ class SharedPrefetch:
         self._consumers = consumers
         self._timers = timers
         self._held = {each.id: each.unacked for each in consumers.values() if not each.no_ack}
-        self._unacked = sum(self._held.values())
         self._turn = 0  # which consumer is served next
         self._next_ids: dict[int, int] = {}  # consumer -> its next delivery id at the last check
         self._without_credit: list[ClientConsumer] = []  # they get no messages while there is no credit
-        self.prefetch = 0
+        self.prefetch, self.credit = 0, UNLIMITED - sum(self._held.values())
         self.timer_due_ms = NEVER_MS
-
-    @property
-    def credit(self) -> int:
-        """How many more messages the client may hold."""
-        return self.prefetch - self._unacked if self.prefetch else UNLIMITED
 
     def sent(self, consumer: int, count: int) -> None:
         self._held[consumer] = self._held.get(consumer, 0) + count
-        self._unacked += count
-        if self.credit <= 0:
+        self.credit -= count
+        if self.credit <= 0 and self.timer_due_ms == NEVER_MS:
             self._set_timer()
 
     def settled(self, consumer: int, count: int) -> None:
@@ -62,7 +57,7 @@ class SharedPrefetch:
         held = self._held.get(consumer)
         if held is None:
             return
-        self._unacked -= count
+        self.credit += count
         if held == count:
             del self._held[consumer]
         else:
@@ -70,6 +65,7 @@ class SharedPrefetch:
 
     def set(self, prefetch: int) -> None:
         """Change the limit. It counts for the client at once, and for the groups with their next entry."""
+        self.credit += (prefetch or UNLIMITED) - (self.prefetch or UNLIMITED)
         self.prefetch = prefetch
         self._without_credit.clear()
         for consumer in self._consumers.values():
