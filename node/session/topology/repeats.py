@@ -6,7 +6,6 @@ not found here goes to the metadata group, which also words every refusal.
 
 from node.broker.argument_tables import decode_table, encode_table
 from node.broker.metadata.declare_checks import check_same_exchange, check_same_queue
-from node.broker.metadata.graph import BindingKey
 from node.broker.metadata.records import RESERVED_PREFIX, ExchangeRecord, Owner, QueueRecord
 from node.errors import AmqpError
 from node.message.field_types import Table
@@ -64,7 +63,8 @@ def same_queue(
     return record
 
 
-def has_binding(session: ClientSession, source: str, key: BindingKey) -> bool:
+def has_binding(session: ClientSession, source: str, key: tuple[bool, str, str, bytes]) -> bool:
+    """`key` is as in `Topology.bindings_from`."""
     node = session.node
     binding = node.metadata.topology.bindings_from(session.vhost, source).get(key)
     if binding is None:
