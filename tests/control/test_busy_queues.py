@@ -109,6 +109,7 @@ def test_queue_waits_until_the_load_of_its_next_leader_is_known() -> None:
     for moved_ms, is_moved in ((1 - SETTLING_MS, False), (-SETTLING_MS, True)):
         usage = replace(measured([far]), moved_ms={shard_of(5): moved_ms})
         assert bool(moves([far], far.shard, usage)) is is_moved
+        assert Balance(NINE, usage, [far], 0).follows_clients(far), "no other move takes it meanwhile"
 
 
 def test_queue_does_not_follow_again_after_a_trade_has_taken_its_shard_away() -> None:

@@ -43,7 +43,7 @@ class BusyQueue(NamedTuple):
 class Balance:
     """The loads of all members as one leader sees them, and its `busy` queues. It counts its own choices at once."""
 
-    def __init__(self, roster: Roster, usage: Usage, busy: Sequence[BusyQueue], now_ms: int) -> None:
+    def __init__(self, roster: Roster, usage: Usage, busy: Iterable[BusyQueue], now_ms: int) -> None:
         self._roster = roster
         self._usage = usage
         self._places = places = {gid: place for gid, place in enumerate(roster.placements) if gid}
@@ -57,11 +57,12 @@ class Balance:
             places[gid].leader for gid, ms in usage.moved_ms.items() if now_ms < ms + SETTLING_MS
         }
 
-    def is_at_home(self, queue: BusyQueue) -> bool:
-        """Whether a queue would return to its clients, if it were moved away from them."""
+    def follows_clients(self, queue: BusyQueue) -> bool:
+        """Whether a queue is about to go to its clients, or would return to them if it were moved away."""
         place = self._places[queue.shard]
         has_room = self._led[place.leader] - queue.load <= SHARE_MAX * self._mean
-        return has_room and queue.windows[-1].distance(place) <= 1 - GAIN_MIN
+        is_near = has_room and queue.windows[-1].distance(place) <= 1 - GAIN_MIN
+        return is_near or bool(self._nearer(queue, self._targets(queue.shard)))
 
     def choose_moves(self, source: int, movable: Iterable[BusyQueue]) -> dict[int, int]:
         """The target of each queue that should leave the shard `source`, by uid."""

@@ -8,7 +8,7 @@ each member has every shard packs the queues of each leader.
 from collections import deque
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
-from itertools import islice
+from itertools import filterfalse, islice
 from typing import TypeVar
 
 from cluster.backoff import Backoff
@@ -173,18 +173,22 @@ class MovePolicy:
         self, sources: list[int], counts: dict[int, int], now_ms: int
     ) -> Iterator[tuple[int, dict[int, int]]]:
         """Like `_packing`. The busy queues come first, and no move for the sake of the numbers undoes theirs."""
-        roster, settled = self._membership.roster, set[int]()
+        roster, usage = self._membership.roster, self._membership.lifecycle.usage
         # An older release would undo their moves.
         has_version = self._handles[METADATA_GROUP].version >= Behaviour.RELEASE_1_0
-        if busy := [queue for gid in sources if has_version for queue in self._busy_queues(gid)]:
-            balance = Balance(roster, self._membership.lifecycle.usage, busy, now_ms)
+        busy = {queue.uid: queue for gid in sources if has_version for queue in self._busy_queues(gid)}
+        balance = Balance(roster, usage, busy.values(), now_ms) if busy else None
+        if balance is not None:
             for gid in sources:
-                yield gid, balance.choose_moves(gid, self._movable_of(gid, busy))
-            settled = {queue.uid for queue in busy if queue.last_place or balance.is_at_home(queue)}
+                yield gid, balance.choose_moves(gid, self._movable_of(gid, busy.values()))
+
+        def stays(uid: int) -> bool:
+            has_moved = uid in self._pasts and self._pasts[uid].place is not None
+            return has_moved or (balance is not None and uid in busy and balance.follows_clients(busy[uid]))
+
         for gid in sources:
             if counts[gid] > 1:
-                movable = (uid for uid in self._movable(gid) if uid not in settled)
-                yield gid, choose_moves(roster, gid, counts, movable)
+                yield gid, choose_moves(roster, gid, counts, filterfalse(stays, self._movable(gid)))
 
     def _busy_queues(self, gid: int) -> Iterator[BusyQueue]:
         """A shard's load is divided among its queues by their messages."""
@@ -201,7 +205,7 @@ class MovePolicy:
                     uid, gid, load * rates[uid] / total, [each[uid] for each in meter.windows], place
                 )
 
-    def _movable_of(self, gid: int, busy: list[BusyQueue]) -> Iterator[BusyQueue]:
+    def _movable_of(self, gid: int, busy: Collection[BusyQueue]) -> Iterator[BusyQueue]:
         for queue in self._examined([queue for queue in busy if queue.shard == gid], BUSY_EXAMINED_MAX):
             has_given_up = queue.uid in self._pasts and self._pasts[queue.uid].aborts >= ABORTS_MAX
             rate = self._meters[gid].delivered_per_s(queue.uid)

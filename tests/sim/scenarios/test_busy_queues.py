@@ -48,10 +48,12 @@ def outcomes(cluster: SimCluster) -> tuple[int, int]:
 
 def test_queues_follow_their_publishers_and_the_numbers_do_not_undo_that() -> None:
     cluster, streams = with_streams((1, 4, 4), (2, 4, 1), (3, 4, 2))
-    wait(cluster, 18_000)
+    wait(cluster, 14_000)
     assert leaders(cluster, streams) == [4, 4, 4] and outcomes(cluster) == (3, 0)
     for stream in streams:
         stream.check()
+    wait(cluster, 4_000)
+    assert outcomes(cluster) == (3, 0), "nor while they are idle"
 
 
 def test_leaders_that_decide_at_once_do_not_overload_one_node(monkeypatch: pytest.MonkeyPatch) -> None:
