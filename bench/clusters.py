@@ -241,10 +241,19 @@ class Warren:
         """The address of a node's HTTP, from 0."""
         return f"http://127.0.0.1:{self._ports.base + HTTP_OFFSET + node}"
 
-    def status(self, node: int) -> dict[str, Any] | None:
+    def shards_of_queues(self) -> dict[str, int]:
+        """By name, of the first hundred."""
+        status = self.status(0, queues=100, timeout_s=STOP_S_MAX)
+        if status is None:
+            raise ClusterError("the first node does not answer")
+        return {queue["name"]: queue["shard"] for queue in status["queues"]}
+
+    def status(self, node: int, *, queues: int = 0, timeout_s: float = 1) -> dict[str, Any] | None:
         """The /status of a node; None if it does not answer."""
         try:
-            with urllib.request.urlopen(f"{self.http(node)}/status?queues=0", timeout=1) as answer:
+            with urllib.request.urlopen(
+                f"{self.http(node)}/status?queues={queues}", timeout=timeout_s
+            ) as answer:
                 status: dict[str, Any] = json.load(answer)
         except (OSError, ValueError, http.client.HTTPException):
             return None

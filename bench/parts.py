@@ -218,7 +218,7 @@ PARTS = {
     "streams": Part(4.0, Plan(5, 1.5, 0.4), measure_streams, streams.table),
     "order": Part(1.2, Plan(5, 1.5, 0.0), lambda run: key_order.measure(run.plan, run.log), key_order.table),
     "nodes": Part(
-        3.0, Plan(5, 3.0, 1.0), lambda run: scaling.measure_nodes(run.plan), scaling.capacity_table
+        5.0, Plan(5, 5.0, 1.0), lambda run: scaling.measure_nodes(run.plan), scaling.capacity_table
     ),
     "counts": Part(
         1.0,
@@ -226,9 +226,9 @@ PARTS = {
         lambda run: {"counts": counts.measure(run.plan, run.baseline)},
         lambda results: counts_table(results["counts"]),
     ),
-    "cost": Part(1.5, Plan(3, 2.0, 0.3), lambda run: scaling.measure_cost(run.plan), scaling.cost_table),
+    "cost": Part(2.5, Plan(3, 2.0, 0.3), lambda run: scaling.measure_cost(run.plan), scaling.cost_table),
     "processes": Part(
-        2.0, Plan(3, 3.0, 1.0), lambda run: scaling.measure_processes(run.plan), scaling.capacity_table
+        5.0, Plan(5, 5.0, 1.0), lambda run: scaling.measure_processes(run.plan), scaling.capacity_table
     ),
     "large": Part(
         17.0, Plan(1, 3.0, 0.0), lambda run: large.measure(run.plan, run.baseline, run.log), large.table

@@ -8,13 +8,13 @@ import itertools
 import random
 import statistics
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 
 from bench import generator
 from bench.cgroups import cpu_limit
 from bench.clusters import Warren, cpu_s, written_bytes
-from bench.comparison import FILL_S_MAX, Results, in_turns, ratios
+from bench.comparison import FILL_S_MAX, Results, Series, in_turns, ratios
 from bench.generator import Figures, Settings
 from bench.tables import Table, with_spread
 from bench.workload import Plan
@@ -31,17 +31,29 @@ WAL_FILLS = 1.25
 LOAD: Settings = {"name": "scaling", "queues": QUEUES, "producers": QUEUES, "consumers": QUEUES, "size": SIZE}
 FLAT_BACKLOG: Settings = {"ahead": 1000, "drain": 60}
 """A publisher waits while 1,000 of its messages are not consumed, so no rate is bought with a growing queue."""
-LAYOUTS = {"own": "local clients", "random": "clients on random nodes"}
+LAYOUTS = {
+    "own": "local clients",
+    "random": "clients on random nodes",
+    "stayed": "clients that have stayed on random nodes",
+}
+"""In `random` the clients have just arrived: they connect to other nodes in each round, before any queue follows."""
+ARRIVED_ROUNDS_MAX = 3
+STAY_S = 40
+BURST: Settings = {"count": 100 * QUEUES, "rate": 0, "seconds": 60}
+"""What the clients send in each second of their stay, without a cap. The queues of a saturated cluster cannot move."""
 
 Clusters = dict[str, Warren]
-Round = Callable[[Warren, list[str], Settings], Figures]
-"""Measures traffic with these hosts and settings."""
+Run = Callable[[Settings], Figures]
+"""Runs the traffic of some clients, with these settings."""
+Round = Callable[[Warren, Callable[[], Figures]], Figures]
+"""Measures a cluster during one run of traffic."""
+Caps = Callable[[], contextlib.AbstractContextManager[None]]
 
 
 def measure_cost(plan: Plan) -> Results:
     """Bytes written and CPU at a fixed rate, and the CPU of nodes that have nothing to do."""
     with _running({"3 nodes": (3, 1), "9 nodes": (9, 1)}, plan) as clusters:
-        results = _in_each_layout(clusters, _cost, {"rate": RATE, "warmup": 0}, plan)
+        results = _in_each_layout(clusters, _cost, {"rate": RATE, "warmup": 0}, plan, contextlib.nullcontext)
         nine = clusters["9 nodes"]
         results["bystander"] = in_turns({"9 nodes": partial(_bystander, nine, plan)}, plan.rounds)
         return results
@@ -58,8 +70,8 @@ def measure_processes(plan: Plan) -> Results:
 def _capacity(shapes: dict[str, tuple[int, int]], plan: Plan) -> Results:
     with _running(shapes, plan) as clusters:
         groups = [group for cluster in clusters.values() for group in _capped_together(cluster)]
-        with cpu_limit(groups, CORES):
-            return _in_each_layout(clusters, _sustained, {**FLAT_BACKLOG, "warmup": plan.warmup}, plan)
+        settings: Settings = {**FLAT_BACKLOG, "warmup": plan.warmup}
+        return _in_each_layout(clusters, _sustained, settings, plan, partial(cpu_limit, groups, CORES))
 
 
 def _capped_together(cluster: Warren) -> Iterator[list[int]]:
@@ -93,21 +105,67 @@ def _fill_wal(cluster: Warren, stores: int, plan: Plan) -> None:
     generator.check_complete(generator.run("traffic", cluster.hosts, filling))
 
 
-def _in_each_layout(clusters: Clusters, measure: Round, settings: Settings, plan: Plan) -> Results:
-    def next_round(cluster: Warren, layout: str, seeds: Iterator[int]) -> Figures:
-        hosts, placed = place_clients(cluster.hosts, layout, next(seeds))
-        return measure(cluster, hosts, {**LOAD, **settings, **placed, "seconds": plan.seconds})
+def _in_each_layout(
+    clusters: Clusters, measure: Round, settings: Settings, plan: Plan, caps: Caps
+) -> Results:
+    """The clients that stay come last, because the queues follow them."""
+    settings = {"count": 0, **settings, "seconds": plan.seconds}
 
-    return {
-        layout: in_turns(
-            {
-                name: partial(next_round, cluster, layout, itertools.count())
-                for name, cluster in clusters.items()
-            },
-            plan.rounds,
+    def arrive(cluster: Warren, layout: str, seeds: Iterator[int], changes: Settings) -> Figures:
+        hosts, placed = _clients(cluster, layout, next(seeds))
+        return generator.run("traffic", hosts, {**placed, **changes})
+
+    def rounds(runs: dict[str, Run], count: int) -> dict[str, Series]:
+        contenders = {
+            name: partial(measure, clusters[name], partial(_complete, runs[name], settings)) for name in runs
+        }
+        with caps():
+            return in_turns(contenders, count)
+
+    results = {
+        layout: rounds(
+            {name: partial(arrive, cluster, layout, itertools.count()) for name, cluster in clusters.items()},
+            count,
         )
-        for layout in LAYOUTS
+        for layout, count in (("own", plan.rounds), ("random", min(plan.rounds, ARRIVED_ROUNDS_MAX)))
     }
+    with contextlib.ExitStack() as stack:
+        # They keep their connections: a new one may get another process of its node.
+        sessions: dict[str, Run] = {
+            name: stack.enter_context(generator.session(*_clients(cluster, "stayed", seed=0)))
+            for name, cluster in clusters.items()
+        }
+        before = {name: cluster.shards_of_queues() for name, cluster in clusters.items()}
+        _stay(sessions.values(), 1 if plan.quick else STAY_S)
+        results["stayed"] = rounds(sessions, plan.rounds)
+    for name, cluster in clusters.items():
+        moved = len(cluster.shards_of_queues().items() - before[name].items())
+        for figures in filter(None, results["stayed"][name].runs):
+            figures["moved"] = moved
+    return results
+
+
+def _stay(sessions: Collection[Run], seconds: int) -> None:
+    began = time.monotonic()
+    for second in range(1, seconds + 1):
+        for run in sessions:
+            _complete(run, BURST)
+        time.sleep(max(began + second - time.monotonic(), 0))
+
+
+def _clients(cluster: Warren, layout: str, seed: int) -> tuple[list[str], Settings]:
+    hosts, placed = place_clients(cluster.hosts, layout, seed)
+    return hosts, {**LOAD, **placed, **generator.watching(_pids(cluster))}
+
+
+def _pids(cluster: Warren) -> list[int]:
+    return [pid for group in _capped_together(cluster) for pid in group]
+
+
+def _complete(run: Run, settings: Settings) -> Figures:
+    figures = run(settings)
+    generator.check_complete(figures)
+    return figures
 
 
 def place_clients(hosts: Sequence[str], layout: str, seed: int) -> tuple[list[str], Settings]:
@@ -122,11 +180,10 @@ def place_clients(hosts: Sequence[str], layout: str, seed: int) -> tuple[list[st
     }
 
 
-def _cost(cluster: Warren, hosts: list[str], settings: Settings) -> Figures:
+def _cost(cluster: Warren, traffic: Callable[[], Figures]) -> Figures:
     pids = cluster.pids()
     written, used_s = sum(map(written_bytes, pids)), sum(map(cpu_s, pids))
-    figures = generator.run("traffic", hosts, settings)
-    generator.check_complete(figures)
+    figures = traffic()
     return {
         "rate": figures["rate"],
         "written": (sum(map(written_bytes, pids)) - written) / (figures["confirmed"] * SIZE),
@@ -150,15 +207,10 @@ def _median_cpu_percent(cluster: Warren, seconds: float) -> float:
     return 100 * statistics.median(used_s) / (time.monotonic() - began)
 
 
-def _sustained(cluster: Warren, hosts: list[str], settings: Settings) -> Figures:
+def _sustained(cluster: Warren, traffic: Callable[[], Figures]) -> Figures:
     """`cap_used` far under 100 % means that the load is uneven, or that something else than the cap bounds it."""
-    groups = list(_capped_together(cluster))
-    pids = [pid for group in groups for pid in group]
-    with generator.background_traffic(hosts, settings) as figures:
-        began, before = time.monotonic(), sum(map(cpu_s, pids))
-        time.sleep(float(settings["seconds"]))
-        cores = (sum(map(cpu_s, pids)) - before) / (time.monotonic() - began)
-    return {"rate": figures["rate"], "cap_used": 100 * cores / (CORES * len(groups))}
+    figures, caps = traffic(), len(list(_capped_together(cluster)))
+    return {"rate": figures["rate"], "cap_used": figures["core_percent"] / (CORES * caps)}
 
 
 def cost_table(results: Results) -> Table:
@@ -183,10 +235,13 @@ def capacity_table(results: Results) -> Table:
 def _compared(results: Results, **titles: str) -> Table:
     """For each layout, a row for each figure: of the smaller cluster, of the larger one, and their ratio."""
     table = [["", *results["own"], "ratio"]]
-    for layout, subject in LAYOUTS.items():
+    for layout in [layout for layout in LAYOUTS if layout in results]:
         few, many = results[layout].values()
         for row, (figure, title) in enumerate(titles.items()):
             cells = with_spread(few, figure), with_spread(many, figure)
             ratio = with_spread(ratios(many, few, figure), "ratio")
-            table.append([f"{'the same' if row else subject}: {title}", *cells, ratio])
+            table.append([f"{'the same' if row else LAYOUTS[layout]}: {title}", *cells, ratio])
+    if "stayed" in results:
+        moved = [with_spread(series, "moved") for series in results["stayed"].values()]
+        table.append([f"the same: queues that have moved, of {QUEUES}", *moved, ""])
     return table

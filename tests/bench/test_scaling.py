@@ -1,17 +1,20 @@
 """Where the clients of the scaling parts sit, the caps, and the tables."""
 
+import contextlib
 import subprocess
 import sys
 import time
 from collections import Counter
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
-from bench import cgroups
+from bench import cgroups, generator, scaling
 from bench.clusters import ClusterError, cpu_s
 from bench.comparison import Series
 from bench.scaling import LAYOUTS, QUEUES, capacity_table, place_clients
+from bench.workload import Plan
 
 HOSTS = [f"host{number}" for number in range(9)]
 
@@ -30,6 +33,33 @@ def test_capacity_is_the_larger_cluster_by_the_smaller() -> None:
     header, own, *_ = capacity_table(dict.fromkeys(LAYOUTS, rates))
     assert header[1:3] == ["3 nodes", "9 nodes"]
     assert own[1:] == ["100", "250", "2.50"]
+
+
+def test_clients_stay_without_a_cap_and_are_then_measured_on_the_same_connections(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    caps, runs = [], []
+
+    def traffic(kind: str, settings: dict) -> dict:
+        runs.append((kind, bool(settings["count"]), bool(caps)))
+        return {"missing": 0, "rate": 10}
+
+    @contextlib.contextmanager
+    def capped():
+        caps.append(True)
+        yield
+        caps.clear()
+
+    session = contextlib.nullcontext(lambda settings: traffic("session", settings))
+    monkeypatch.setattr(generator, "run", lambda _job, _hosts, settings: traffic("new", settings))
+    monkeypatch.setattr(generator, "session", lambda *_: session)
+    monkeypatch.setattr(time, "sleep", lambda _: None)
+    cluster = mock.Mock(hosts=HOSTS, nodes=[])
+    cluster.shards_of_queues.side_effect = [{"a": 1, "b": 1}, {"a": 1, "b": 2}]
+    results = scaling._in_each_layout({"nine": cluster}, lambda _, run: run(), {}, Plan(2), capped)
+    stay = [("session", True, False)] * scaling.STAY_S
+    assert runs == [("new", False, True)] * 4 + stay + [("session", False, True)] * 2
+    assert results["stayed"]["nine"].values("moved") == [1, 1]
 
 
 def test_a_cap_holds_and_its_group_is_removed() -> None:
