@@ -29,24 +29,30 @@ async def record(core: NodeCore, stats: ClusterStats, update_copied: Callable[[]
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(sample_forever(core, stats.local))
         tasks.create_task(look_forever(core, stats.local.samples))
-        await _record_totals(stats, update_copied)
+        await _record_totals(core, stats, update_copied)
 
 
-async def _record_totals(stats: ClusterStats, update_copied: Callable[[], Awaitable[None]]) -> None:
+async def _record_totals(
+    core: NodeCore, stats: ClusterStats, update_copied: Callable[[], Awaitable[None]]
+) -> None:
     history = stats.local.history
     left = FETCH_ATTEMPTS_MAX
     shards: dict[int, Lengths] = {}
+    counted_at: list[int] = []  # what each group had applied before the last complete count
     while True:
         if left:
             left = left - 1 if await _fetch_history(stats, history) else 0
         totals = (await stats.queries.ask_all(OwnTotals())).rows
-        # A shard that is out of reach still has its messages.
-        shards |= (await count_shards(stats)).by_shard
+        applied = [handle.applied for handle in core.host.handles.values()]
+        if applied != counted_at or not core.host.rest.is_deep:
+            counted = await count_shards(stats)
+            shards |= counted.by_shard  # a shard that is out of reach still has its messages
+            counted_at = [] if counted.unreachable else applied
+            await update_copied()  # the alarm about stuck moves goes by it
         totals.append([0, 0, 0, *add_lengths(shards.values())[:2]])
         history.add(
             Row(round(time.time(), 1), tuple([round(sum(column), 2) for column in zip(*totals, strict=True)]))
         )
-        await update_copied()  # the alarm about stuck moves goes by it
         await asyncio.sleep(STEP_S)
 
 

@@ -68,3 +68,23 @@ def test_starting_node_adopts_the_longest_history(monkeypatch: pytest.MonkeyPatc
     assert first == [now_s - DAY_S, 9, 0, 0, 0, 0]
     assert last[1:] == [1.5, 2, 3, 4, 5]
     assert set(asked) == {2, 3}
+
+
+def test_shards_are_counted_again_in_deep_rest_only_after_a_change(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def run() -> list[int]:
+        api, counts = ApiDriver(), []
+        api.alone.wait(600)
+        task = asyncio.create_task(recorder.record(api.core, api.node.stats, AsyncMock()))
+        for name in ("first", "second"):
+            for _ in range(200):
+                await asyncio.sleep(0)
+            counts.append(count.await_count)
+            api.alone.declare(name)
+            api.alone.wait(600)
+        task.cancel()
+        return counts
+
+    count = AsyncMock(wraps=recorder.count_shards)
+    monkeypatch.setattr(recorder, "count_shards", count)
+    monkeypatch.setattr(recorder, "STEP_S", 0)
+    assert asyncio.run(run()) == [1, 2]
