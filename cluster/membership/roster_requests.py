@@ -36,6 +36,11 @@ class RosterRequest:
     )
     reached: Roster | None = None  # the first roster that had the change
 
+    def follow(self, roster: Roster) -> None:
+        with suppress(ChangeRefused):
+            if self.reached is None and self.change(roster) == roster:
+                self.reached = roster
+
 
 class RosterRequests:
     """The requests of this node and, if it leads the metadata, the proposals of all."""
@@ -45,6 +50,7 @@ class RosterRequests:
         self._messenger = messenger
         self.pending: list[RosterRequest] = []
         messenger.on(RosterProposal, self._receive)
+        metadata.register.on_applied = self._follow_applied
 
     @property
     def is_enabled(self) -> bool:
@@ -65,9 +71,13 @@ class RosterRequests:
     def follow(self, roster: Roster) -> None:
         """Note the requests that a new roster fulfils. Otherwise two contrary ones would undo each other for ever."""
         for request in self.pending:
-            with suppress(ChangeRefused):
-                if request.reached is None and request.change(roster) == roster:
-                    request.reached = roster
+            request.follow(roster)
+
+    def _follow_applied(self, roster: Roster) -> None:
+        """The node adopts only the last roster of a turn. A replica that lags also applies those before a request."""
+        for request in self.pending:
+            if 0 <= request.sent[0] < roster.revision:
+                request.follow(roster)
 
     def tick(self, roster: Roster, now_ms: int) -> None:
         for request in list(self.pending):

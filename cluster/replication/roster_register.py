@@ -6,6 +6,7 @@ revisions whoever leads, and a group that has reached a revision will never agai
 """
 
 import struct
+from collections.abc import Callable
 
 from cluster.roster import REVISION_MAX, Roster
 from cluster.types import METADATA_GROUP
@@ -35,17 +36,24 @@ def is_valid(group: int, data: bytes) -> bool:
 
 
 class RosterRegister:
-    """The newest ROSTER entry that a group has applied. It is part of the checkpoint."""
+    """The newest ROSTER entry that a group has applied. It is part of the checkpoint.
 
-    __slots__ = ("_data", "_is_dirty", "revision", "roster")
+    Attributes:
+        on_applied: gets each roster of the metadata, also one that the next entry replaces in the same turn.
+    """
+
+    __slots__ = ("_data", "_is_dirty", "on_applied", "revision", "roster")
 
     def __init__(self) -> None:
+        self.on_applied: Callable[[Roster], None] = lambda _: None
         self.restore([])
 
     def apply(self, data: bytes) -> None:
         if _REVISION.unpack_from(data)[0] > self.revision:
             self.restore([data])
             self._is_dirty = True
+            if self.roster is not None:
+                self.on_applied(self.roster)
 
     def changed_row(self) -> bytes | None:
         """The value of the row, if it has changed since the last call."""
