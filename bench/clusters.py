@@ -35,6 +35,8 @@ STOP_S_MAX = 30.0
 SETTLED_S = 2.0
 YOUNG_S = 7.0
 """For so long after it has settled, an idle cluster sends up to twice the frames that it sends later."""
+AT_REST_S = 20.0
+"""After so long without work, a node runs its passes only now and then."""
 GUEST = f"Basic {base64.b64encode(b'guest:guest').decode()}"
 TICKS = os.sysconf("SC_CLK_TCK")
 SCRATCH = Path("/var/tmp")

@@ -11,7 +11,8 @@ from dataclasses import dataclass
 
 from bench import generator
 from bench.cgroups import memory_limit
-from bench.clusters import NODES, YOUNG_S, Warren, cpu_s, folder_bytes, private_bytes, written_bytes
+from bench.clusters import AT_REST_S, NODES, Warren, cpu_s, folder_bytes, private_bytes, written_bytes
+from bench.counts.meters import wakeups
 from bench.generator import Figures, Settings
 from bench.workload import Plan
 
@@ -183,12 +184,16 @@ def idle(plan: Plan) -> list[Row]:
     span_s = 3 if plan.quick else 10
     with Warren() as cluster:
         cluster.wait_until_settled()
-        time.sleep(0 if plan.quick else YOUNG_S)
-        before = [cpu_s(pid) for pid in cluster.pids()]
+        time.sleep(0 if plan.quick else AT_REST_S)
+        before, woken = [cpu_s(pid) for pid in cluster.pids()], wakeups(cluster.pids())
         time.sleep(span_s)
+        woken = wakeups(cluster.pids()) - woken
         used = [cpu_s(pid) - was for pid, was in zip(cluster.pids(), before, strict=True)]
     percent = 100 * max(used) / span_s
-    return [Row("idle cluster: CPU of a node, % of a core", percent)]
+    return [
+        Row("idle cluster: CPU of a node, % of a core", percent),
+        Row("the same: wake-ups of its threads a second", woken.total() / NODES / span_s),
+    ]
 
 
 @contextlib.contextmanager

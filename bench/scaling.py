@@ -13,7 +13,7 @@ from functools import partial
 
 from bench import generator
 from bench.cgroups import cpu_limit
-from bench.clusters import Warren, cpu_s, written_bytes
+from bench.clusters import AT_REST_S, Warren, cpu_s, written_bytes
 from bench.comparison import FILL_S_MAX, Results, Series, in_turns, ratios
 from bench.generator import Figures, Settings
 from bench.tables import Table, with_spread
@@ -24,6 +24,8 @@ QUEUES = 18
 SIZE = 1024
 RATE = 9000
 BYSTANDER_RATE = 2000
+IDLE_S = 5
+"""The period of an idle node's passes."""
 CORES = 0.15
 REPLICAS = 3
 WAL_FILLS = 1.25
@@ -55,7 +57,7 @@ def measure_cost(plan: Plan) -> Results:
     with _running({"3 nodes": (3, 1), "9 nodes": (9, 1)}, plan) as clusters:
         results = _in_each_layout(clusters, _cost, {"rate": RATE, "warmup": 0}, plan, contextlib.nullcontext)
         nine = clusters["9 nodes"]
-        results["bystander"] = in_turns({"9 nodes": partial(_bystander, nine, plan)}, plan.rounds)
+        results["bystander"] = {"9 nodes": _bystander(nine, plan)}
         return results
 
 
@@ -191,12 +193,15 @@ def _cost(cluster: Warren, traffic: Callable[[], Figures]) -> Figures:
     }
 
 
-def _bystander(cluster: Warren, plan: Plan) -> Figures:
+def _bystander(cluster: Warren, plan: Plan) -> Series:
     """One queue, with its clients on one node, concerns at most four of nine nodes; so the median node is none."""
     one_queue: Settings = {"name": LOAD["name"], "rate": BYSTANDER_RATE, "warmup": plan.warmup}
-    idle = _median_cpu_percent(cluster, plan.seconds / 2)
+    time.sleep(0 if plan.quick else AT_REST_S)
+    runs = [{"idle": _median_cpu_percent(cluster, IDLE_S)} for _ in range(plan.rounds)]
     with generator.background_traffic(cluster.hosts[:1], one_queue):
-        return {"idle": idle, "beside_load": _median_cpu_percent(cluster, plan.seconds / 2)}
+        for run in runs:
+            run["beside_load"] = _median_cpu_percent(cluster, plan.seconds / 2)
+    return Series(runs)
 
 
 def _median_cpu_percent(cluster: Warren, seconds: float) -> float:
