@@ -183,7 +183,12 @@ class Links(Part):
                 each.may_repeat or not doubtful, "doubtful", f"{doubtful} of {each.names}, between Warrens"
             )
         self._until(
-            lambda: not (self._network.sockets or any(each.rows() for each in self._links)),
+            lambda: (
+                not (
+                    self._network.sockets
+                    or any(each.rows() or each.site.is_cleaning_up() for each in self._links)
+                )
+            ),
             "the deleted links end",
             lambda: [each.delete() for each in self._links],
         )

@@ -72,6 +72,10 @@ class Site:
     def rows(self) -> list[Row]:
         return [row for manager in self._managers.values() for row in manager.rows()]
 
+    def is_cleaning_up(self) -> bool:
+        """A deleted link has no row, and between two of its connections no socket either."""
+        return any(manager._leftovers.instances() for manager in self._managers.values())
+
     def length(self, queue: str) -> int | None:
         """Its messages, wherever they wait. None: no leader has applied all that is committed."""
         record = self.cores()[0].metadata.topology.queue("/", queue) if self.cores() else None
