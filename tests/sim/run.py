@@ -267,6 +267,7 @@ class Run:
         world.on_flush.append(lambda sim, turn: self._check_node(sim))
         if self.node_count > 3 or not self.has_fixed_members:
             self.relay_checks = RelayChecks(self)
+        world.on_flush.append(self.queue_checks.note_entries)
         world.on_turn.insert(0, self._count_installs)
         world.on_turn.insert(0, self.queue_checks.check_trims)
         world.on_turn.insert(0, self._observe_replicas)

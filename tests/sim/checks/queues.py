@@ -50,12 +50,16 @@ class QueueChecks:
         self.has_steady_windows = True  # False: one may open and close again between two checks
         self._open_windows: dict[tuple[int, ConsumerKey, int], int] = {}  # by queue, consumer and its number
 
+    def note_entries(self, _sim: SimNode, turn: Any) -> None:
+        """Call this before the turn is carried out: a process that crashes in it may still have written them."""
+        for write in turn.writes:
+            self._whole.update({(write.group, entry.index, entry.term): entry for entry in write.entries})
+
     def check_trims(self, sim: SimNode, turn: Any) -> None:
         """No body goes that is live in the newest checkpoint, from which a restart would begin."""
         core: Any = sim.process
         for write in turn.writes:
             key = (sim.id, sim.boot, write.group)
-            self._whole.update({(write.group, entry.index, entry.term): entry for entry in write.entries})
             if write.replaced:
                 self._check_hollow(sim, write)
             if write.install is not None:
