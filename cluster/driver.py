@@ -157,9 +157,9 @@ class Driver:
         self._is_asleep = False
         self._tick_due_ms = 0
         self._chores: list[_Chore] = []
-        self.receive: Callable[[Envelope], bool] = partial(self._input, core.receive)
-        """Takes an envelope, and returns whether a turn is due. Raises PeerProtocolError if the link should end."""
-        self.persisted: Callable[[int], object] = partial(self._input, core.persisted)
+        self.receive: Callable[[Envelope], None] = partial(self._input, core.receive)
+        """Takes an envelope. Raises PeerProtocolError if the link should end."""
+        self.persisted: Callable[[int], None] = partial(self._input, core.persisted)
         self.ticked_s = 0.0
         """`time.perf_counter` just before the core was last told the time by a tick."""
 
@@ -281,13 +281,13 @@ class Driver:
         except Exception as error:  # noqa: BLE001 - the root of a task
             self._fail(error)
 
-    def _input(self, call: Callable[..., None], *args: object) -> bool:
-        """Give the core an input, and return whether a turn is due.
+    def _input(self, call: Callable[..., None], *args: object) -> None:
+        """Give the core an input, and schedule a turn if it has brought work.
 
         A sleep goes on if the input changes nothing, as with the beats of idle peers.
         """
         if self._stopped:
-            return False
+            return
         try:
             if self._is_asleep:
                 self._core.set_clock(self._clock.now_ms())
@@ -299,12 +299,11 @@ class Driver:
             raise
         except Exception as error:  # noqa: BLE001 - the root of a task
             self._fail(error)
-            return False
+            return
         # Half of what comes in only confirms what is known, or has to wait for what is in flight.
         if not self._is_scheduled and self._core.has_pending_work():
             self._is_scheduled = True
             self._loop.call_soon(self._turn)
-        return self._is_scheduled
 
     def _fail(self, error: Exception) -> None:
         if self._on_failure is None:

@@ -48,21 +48,8 @@ WARNING_PERIOD_S = 600.0
 CHALLENGE_TIMEOUT_S = 5.0
 """A caller that has not answered the challenge by then is logged as unauthenticated. A peer needs one round trip."""
 
-LONE_BYTES_MAX = 8 << 10
-"""After a frame up to this size, the turn that it has made due goes before the next read, which takes time to begin.
-A larger frame is a sign of load: then gRPC gets the next one ready during the turn."""
-
 Context = grpc.aio.ServicerContext[bytes, pb.HelloReply]
-Receive = Callable[[Envelope], bool | None]
-
-
-class _NextPass:
-    """Like `asyncio.sleep(0)`, without its four calls."""
-
-    __await__ = (None,).__iter__
-
-
-_AFTER_TURN: Any = _NextPass()
+Receive = Callable[[Envelope], None]
 
 
 class PeerServicer:
@@ -70,8 +57,8 @@ class PeerServicer:
 
     Args:
         peers: the ids of the other members. It may change; the streams of a node that leaves it end.
-        receive: takes each envelope, and must not block. It returns whether a turn is due now, and raises a ValueError
-            if no correct peer would send the envelope.
+        receive: takes each envelope, and must not block. It raises a ValueError if no correct peer would send the
+            envelope.
         on_peer_activity: gets the number and the IP address of a peer that has just sent a hello, even if it is
             refused. It also gets the number of a peer whose last stream has ended, with an empty address.
     """
@@ -124,13 +111,10 @@ class PeerServicer:
                 if sender not in self._peers or self._boots[sender] != boot:
                     return  # it was removed or replaced, and the reply to its next hello tells it so
                 try:
-                    if raw[:1] == PIECE_TAG:
-                        if not await self._receive_in_pieces(raw, hello, context):
-                            return
-                    elif (
-                        self._receive(from_bytes(raw, sender, boot, receiver)) and len(raw) <= LONE_BYTES_MAX
-                    ):
-                        await _AFTER_TURN
+                    if raw[:1] != PIECE_TAG:
+                        self._receive(from_bytes(raw, sender, boot, receiver))
+                    elif not await self._receive_in_pieces(raw, hello, context):
+                        return
                 except ValueError as error:
                     self._warn(f"ended a stream of node {sender} at {context.peer()}", str(error))
                     return
@@ -225,7 +209,7 @@ class PeerServicer:
             if not isinstance(raw, bytes) or sender not in self._peers or self._boots[sender] != boot:
                 return False
             self._receive(assembly.envelope(raw, sender=sender, boot=boot, receiver=self._identity.node))
-            await _AFTER_TURN  # the turn hands it to the disk, which counts it from then on
+            await asyncio.sleep(0)  # the turn hands it to the disk, which counts it from then on
         return True
 
     async def _authenticate(self, context: Context) -> Claim | None:
