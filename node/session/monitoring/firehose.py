@@ -85,7 +85,7 @@ class Firehose:
         for record in codec.split([packed]):
             if all(map(head_of(record).__contains__, _MARKS)):
                 continue
-            if self._backlog_bytes < BACKLOG_BYTES_MAX and self.sender.has_quota(client.vhost):
+            if self._backlog_bytes < BACKLOG_BYTES_MAX and not self.sender.is_at_quota(client.vhost):
                 self._backlog.append(_Waiting(client, key, detail, record))
                 self._backlog_bytes += len(record) + WAITING_BYTES
             else:

@@ -52,9 +52,8 @@ class BoundedSender:
     def is_busy(self) -> bool:
         return self._in_flight_bytes >= IN_FLIGHT_BYTES_MAX // 2
 
-    def has_quota(self, vhost: str) -> bool:
-        """False: the vhost stores as much as it may."""
-        return vhost not in self._pressure.full_vhosts
+    def is_at_quota(self, vhost: str) -> bool:
+        return vhost in self._pressure.full_vhosts
 
     def plan(self, vhost: str, key: str, properties: BasicProperties) -> RoutePlan | None:
         """None: the message must wait, as while one of its queues moves to another shard."""
