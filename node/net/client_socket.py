@@ -11,7 +11,7 @@ from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY
 from node.net.remains import remains_of
 from node.net.sockets import unsent_bytes
 from node.session.clients.client import Row, SessionFactory
-from node.session.flow_control.unread_deliveries import Sent
+from node.session.flow_control.unread_deliveries import SocketBacklog
 from node.session.interfaces import NETWORK, NO_SOCKET, LocalEnd
 
 READ_BYTES_MAX = 1 << 20
@@ -205,10 +205,10 @@ class ClientSocket(asyncio.Protocol):
         taken_bytes = self._sent.total - self.unread_bytes
         return sum([taken_bytes - write.start for write in self._large_writes if taken_bytes in write])
 
-    def sent(self) -> Sent:
+    def backlog(self) -> SocketBacklog:
         """The kernel keeps megabytes for a client that reads slowly, so this asks it too."""
         own = self._transport.get_extra_info("socket") if self._transport is not None else None
-        return Sent(self._sent.total, self.unread_bytes + (unsent_bytes(own.fileno()) if own else 0))
+        return SocketBacklog(self._sent.total, self.unread_bytes + (unsent_bytes(own.fileno()) if own else 0))
 
     def eof_received(self) -> bool:
         """The socket stays open while the session has bytes to handle: the client may still read the answers."""

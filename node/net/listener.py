@@ -17,7 +17,7 @@ from node.net.layer import ProtocolFactory
 from node.net.proxy_protocol import Proxies
 from node.session.access.remote_grant import Answers
 from node.session.clients.client import Row, SessionFactory
-from node.session.flow_control.unread_deliveries import Sent
+from node.session.flow_control.unread_deliveries import SocketBacklog
 from node.session.frontend import Frontend
 from node.session.interfaces import (
     Abort,
@@ -85,7 +85,7 @@ class Listener:
         self._refusals = RejectionLog("requests")
         self._acceptor = Acceptor(self._rejections)
         self._proxies = Proxies(proxies, self._rejections)
-        frontend.watch_sockets(self._sent_to)
+        frontend.watch_sockets(self._backlog_of)
 
     async def start(
         self,
@@ -186,9 +186,9 @@ class Listener:
         self._frontend.unread(client.conn, size_bytes, client.pinned_bytes if size_bytes else 0)
         self._notice()
 
-    def _sent_to(self, conn: int) -> Sent:
+    def _backlog_of(self, conn: int) -> SocketBacklog:
         client = self._sockets.get(conn)
-        return client.sent() if client is not None else Sent()
+        return client.backlog() if client is not None else SocketBacklog()
 
     def name_of(self, conn: int) -> str:
         """The name of a connection, as in `socket_stats`; "" if it is closed."""

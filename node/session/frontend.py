@@ -43,7 +43,7 @@ from node.session.context import SessionContext, SessionOptions
 from node.session.flow_control import charges
 from node.session.flow_control.held_input import HeldInput
 from node.session.flow_control.memory_guard import Room
-from node.session.flow_control.unread_deliveries import Sent
+from node.session.flow_control.unread_deliveries import SocketBacklog
 from node.session.interfaces import (
     NETWORK,
     NO_SOCKET,
@@ -327,9 +327,9 @@ class Frontend:
         """Deliver no message of a group while it is among these. The caller keeps them up to date."""
         self._context.locator.lapsed = groups
 
-    def watch_sockets(self, sent_to: Callable[[int], Sent]) -> None:
-        """`sent_to` tells how much the socket of a connection holds for its client."""
-        self.lag_control.unread.sent_to = sent_to
+    def watch_sockets(self, backlog_of: Callable[[int], SocketBacklog]) -> None:
+        """`backlog_of` tells how much the socket of a connection holds for its client."""
+        self.lag_control.unread.backlog_of = backlog_of
 
     def revoke_deliveries(self, outputs: list[Output]) -> list[Output]:
         """Return outputs without what is written to clients that consume. These clients are closed with 320."""

@@ -20,7 +20,7 @@ from node.net.client_socket import BEHIND_BYTES, READ_BYTES_MAX
 from node.net.listener import Listener
 from node.net.sockets import listen
 from node.protocols.amqp091.session.session import AmqpSession
-from node.session.flow_control.unread_deliveries import Sent
+from node.session.flow_control.unread_deliveries import SocketBacklog
 from node.session.frontend import Frontend
 from node.session.interfaces import Abort, CheckLogin, Close, Fault, PauseReading, ResumeReading, Write
 from node.system.file_descriptors import Budget
@@ -38,8 +38,8 @@ class Recorder:
         self.pinned_bytes = 0
         self.is_overfull = False
 
-    def watch_sockets(self, sent_to: Callable[[int], Sent]) -> None:
-        self.sent_to = sent_to
+    def watch_sockets(self, backlog_of: Callable[[int], SocketBacklog]) -> None:
+        self.backlog_of = backlog_of
 
     def connect(self, _speaks: object, conn: int, peer: str, *, loopback: bool, **_socket: object) -> None:
         self.calls.append(("connect", conn, peer.rpartition(":")[0], loopback))
@@ -426,12 +426,12 @@ def test_what_the_kernel_keeps_for_a_client_counts_as_waiting(loop: str) -> None
             await server.until(lambda: bool(server.frontend.calls))
             server.listener.execute([Write(1, [bytes(size_bytes)])])
             await asyncio.sleep(0)
-            assert size_bytes - (64 << 10) < server.frontend.sent_to(1).waiting_bytes <= size_bytes
+            assert size_bytes - (64 << 10) < server.frontend.backlog_of(1).waiting_bytes <= size_bytes
             left_bytes = size_bytes
             while left_bytes:
                 left_bytes -= len(await asyncio.get_running_loop().sock_recv(client, left_bytes))
-            assert server.frontend.sent_to(1) == Sent(size_bytes, 0)
-        assert server.frontend.sent_to(99) == Sent()
+            assert server.frontend.backlog_of(1) == SocketBacklog(size_bytes, 0)
+        assert server.frontend.backlog_of(99) == SocketBacklog()
         server.listener.close()
 
     run(scenario(), loop)

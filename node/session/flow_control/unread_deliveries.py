@@ -15,7 +15,7 @@ STOPPED_MS: Final = 1_000
 """A consumer that has settled nothing for so long is not fast, whatever its rate was."""
 
 
-class Sent(NamedTuple):
+class SocketBacklog(NamedTuple):
     """All bytes that were written to a socket, and the last of them, which the client has not had room for yet."""
 
     total_bytes: int = 0
@@ -26,14 +26,14 @@ class UnreadDeliveries:
     """Watches the fast consumers of this node that have no prefetch and hold many messages.
 
     Attributes:
-        sent_to: looks at the socket of a connection. The shell sets it.
+        backlog_of: looks at the socket of a connection. The shell sets it.
         by_uid: the consumers of each queue, each with the bytes and messages that it was sent before the watch.
     """
 
-    __slots__ = ("by_uid", "sent_to")
+    __slots__ = ("backlog_of", "by_uid")
 
     def __init__(self) -> None:
-        self.sent_to: Callable[[int], Sent] = lambda _conn: Sent()
+        self.backlog_of: Callable[[int], SocketBacklog] = lambda _conn: SocketBacklog()
         self.by_uid: dict[int, dict[ClientConsumer, tuple[int, int]]] = {}
 
     def watch(self, fed: Iterable[ClientConsumer], per_s_min: int, now_ms: int) -> None:
@@ -50,7 +50,7 @@ class UnreadDeliveries:
                 if now_ms - progress.active_ms < STOPPED_MS and progress.rate(now_ms) >= per_s_min:
                     start = before.get(consumer.uid, {}).get(consumer)
                     self.by_uid.setdefault(consumer.uid, {})[consumer] = start or (
-                        self.sent_to(writer.session.conn).total_bytes,
+                        self.backlog_of(writer.session.conn).total_bytes,
                         consumer.assigned_count - consumer.read_ahead.count,
                     )
 
@@ -60,7 +60,7 @@ class UnreadDeliveries:
         for consumer, (bytes_before, sent_before) in self.by_uid[uid].items():
             if consumer.writer is None:
                 continue
-            total_bytes, waiting_bytes = self.sent_to(consumer.writer.session.conn)
+            total_bytes, waiting_bytes = self.backlog_of(consumer.writer.session.conn)
             count += consumer.read_ahead.count
             if total_bytes > bytes_before:
                 sent = consumer.assigned_count - consumer.read_ahead.count - sent_before

@@ -8,7 +8,7 @@ from node.broker.effects import QueueFlow
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from node.session.flow_control import consumer_lag
-from node.session.flow_control.unread_deliveries import Sent
+from node.session.flow_control.unread_deliveries import SocketBacklog
 from tests.session.client import content
 from tests.session.loopback import Loopback
 from tests.session.ready import ready
@@ -93,10 +93,10 @@ class SceneWithoutPrefetch(Scene):
     def __init__(self, consumed_per_s: int, window: int, *, confirms: bool, reads_all: bool = False) -> None:
         super().__init__(consumed_per_s, window, confirms=confirms, prefetch=0)
         self._reads_all = reads_all
-        self.broker.frontend.watch_sockets(self._sent_to)
+        self.broker.frontend.watch_sockets(self._backlog_of)
 
-    def _sent_to(self, _conn: int) -> Sent:
-        return Sent(100 * self.published, 0 if self._reads_all else 100 * self.waiting)
+    def _backlog_of(self, _conn: int) -> SocketBacklog:
+        return SocketBacklog(100 * self.published, 0 if self._reads_all else 100 * self.waiting)
 
 
 @pytest.mark.parametrize(("window", "confirms"), [(18, False), (50, False), (50, True)])
