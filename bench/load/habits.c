@@ -2,7 +2,7 @@
  * The client spends an equal part of the time at each node, so the queue's leader is one of them. */
 #include "load.h"
 
-enum { PASSIVE = 1, DELIVERY_MODE = 1 << 12, PERSISTENT = 2 };
+enum { PASSIVE = 1 };
 
 typedef void Habit(Conn *conn, int host);
 
@@ -32,25 +32,6 @@ static void repeat(Habit *habit, void (*prepare)(Conn *)) {
     report_histogram("latency", &latency);
 }
 
-static void put_persistent(Conn *conn, const char *exchange, const char *key) {
-    size_t start = method_open(conn, 1, 60, 40);
-    put16(conn, 0);
-    put_short(conn, exchange);
-    put_short(conn, key);
-    put8(conn, 0);
-    frame_close(conn, start);
-    start = frame_open(conn, FRAME_HEADER, 1);
-    put16(conn, 60);
-    put16(conn, 0);
-    put64(conn, (uint64_t)settings.size);
-    put16(conn, DELIVERY_MODE);
-    put8(conn, PERSISTENT);
-    frame_close(conn, start);
-    start = frame_open(conn, FRAME_BODY, 1);
-    put(conn, noise(0), (size_t)settings.size);
-    frame_close(conn, start);
-}
-
 /* As a PHP application does for each request. The topology exists already. */
 static void request(Conn *unused, int host) {
     (void)unused;
@@ -64,7 +45,7 @@ static void request(Conn *unused, int host) {
     bind_one(conn, 0);
     flush(conn);
     await(conn, QUEUE_BIND_OK, "queue.bind");
-    put_persistent(conn, exchange, key);
+    put_basic_publish(conn, exchange, key, noise(0), true);
     flush(conn);
     await(conn, BASIC_ACK, "a confirm");
     hang_up(conn);
@@ -95,7 +76,7 @@ static void poll_empty(Conn *conn, int host) {
 
 static void commit(Conn *conn, int host) {
     (void)host;
-    put_persistent(conn, "", queue);
+    put_basic_publish(conn, "", queue, noise(0), true);
     frame_close(conn, method_open(conn, 1, 90, 20));
     flush(conn);
     await(conn, TX_COMMIT_OK, "tx.commit");

@@ -225,24 +225,8 @@ static void *get_client(void *argument) {
 
 void get_job(void) { run_clients(get_client); }
 
-static void put_message(Conn *conn, const char *queue, const uint8_t *body) {
-    size_t start = method_open(conn, 1, 60, 40);
-    put16(conn, 0);
-    put_short(conn, "");
-    put_short(conn, queue);
-    put8(conn, 0);
-    frame_close(conn, start);
-    start = frame_open(conn, FRAME_HEADER, 1);
-    put16(conn, 60);
-    put16(conn, 0);
-    put64(conn, (uint64_t)settings.size);
-    put16(conn, 0);
-    frame_close(conn, start);
-    if (settings.size > 0) {
-        start = frame_open(conn, FRAME_BODY, 1);
-        put(conn, body, (size_t)settings.size);
-        frame_close(conn, start);
-    }
+static void send_message(Conn *conn, const char *queue, const uint8_t *body) {
+    put_basic_publish(conn, "", queue, body, false);
     flush(conn);
 }
 
@@ -259,7 +243,7 @@ static void *answer(void *argument) {
     for (;;) {
         await_message(self->conn);
         if (*self->is_over) return NULL;
-        put_message(self->conn, self->reply_to, self->body);
+        send_message(self->conn, self->reply_to, self->body);
     }
 }
 
@@ -280,13 +264,13 @@ static void *rpc_client(void *argument) {
     pthread_t thread;
     if (pthread_create(&thread, NULL, answer, &answerer) != 0) fail("cannot start a thread");
     for (int64_t end = deadline(), began = now_ns(); began < end; began = now_ns()) {
-        put_message(asking, requests, body);
+        send_message(asking, requests, body);
         await_message(asking);
         client->latency.count[bucket_of(now_ns() - began)]++;
         client->done++;
     }
     is_over = true;
-    put_message(asking, requests, body);
+    send_message(asking, requests, body);
     pthread_join(thread, NULL);
     hang_up(asking);
     hang_up(answering);

@@ -5,6 +5,7 @@
  *   traffic.c  producers and consumers on epoll: bursts, confirms and acks as ranges
  *   amqp091.c, amqp10.c, stomp.c   the frames of that traffic in each protocol
  *   jobs.c     everything that is one answer at a time: declare, connect, get, rpc, idle
+ *   habits.c   the same for what frameworks repeat: request, count, poll, commit
  *   work.c     jobs of known length for workers that do one after the other
  *   clients.c  thousands of connections on one epoll, without blocking
  *   mqtt*.c    on those, MQTT: packets, traffic, and a fleet of devices
@@ -180,6 +181,8 @@ void declare_source(Conn *conn, int number);
 void put_qos(Conn *conn, int prefetch);
 void put_consume(Conn *conn, const char *queue, bool no_ack);
 void start_consumer(Conn *conn, const char *queue, int prefetch, bool no_ack);
+/* A message whose body has the bytes of the setting `size`, in one frame. */
+void put_basic_publish(Conn *conn, const char *exchange, const char *key, const uint8_t *body, bool is_persistent);
 void put_ack(Conn *conn, uint64_t tag, bool is_multiple);
 void select_confirms(Conn *conn);
 void select_transactions(Conn *conn);
