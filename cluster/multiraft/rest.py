@@ -74,15 +74,10 @@ class Rest:
         self.active_at = self._began_at = self._clock.ticks
         self.is_on = self.is_deep = self.skips_passes = False
         self.idle_ticks = 0
-        self._awake_until_ms = 0
 
     def note_activity(self) -> None:
         """Something has happened that may leave work for the next ticks."""
         self.active_at = self._clock.ticks
-
-    def stay_awake(self, time_ms: int) -> None:
-        """Something beside the core needs every tick for so long. The node may rest meanwhile, but does not sleep."""
-        self._awake_until_ms = self._clock.now_ms + time_ms
 
     def tick(self) -> None:
         ticks = self._clock.ticks
@@ -125,7 +120,7 @@ class Rest:
         health, now_ms = self._health, self._clock.now_ms
         if now_ms >= health.stalls.ticked_ms + TICK_MS or now_ms < health.late_ms + RECOVERY_MS:
             return False
-        return now_ms >= self._awake_until_ms and self.is_possible() and not self._transients.is_busy
+        return self.is_possible() and not self._transients.is_busy
 
     def count_slept(self, now_ms: int) -> None:
         """Count the `idle_ticks` that have passed by now."""

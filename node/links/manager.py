@@ -25,6 +25,7 @@ from node.session.pending_requests import Runner, Script
 __all__ = ["TICK_MS", "LinkManager", "ManagerOptions", "Report"]
 
 TICK_MS: Final = 250
+"""A node that sleeps has only every other one of these ticks."""
 LINKS_MAX: Final = 2_000
 """That one node runs."""
 STARTS_MAX: Final = 20
@@ -79,8 +80,6 @@ class LinkManager:
     def tick(self) -> None:
         """Call this every `TICK_MS`, between turns. Afterwards the core may have pending work."""
         self._follow()
-        if self._catalog.links or self._instances or self._leftovers:
-            self._core.host.rest.stay_awake(2 * TICK_MS)
         if not (self._instances or self._waiting or self._leftovers):
             return
         now_ms = self._core.now_ms()

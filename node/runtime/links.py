@@ -64,7 +64,7 @@ class LinkRunner:
         self._is_running = True
 
     def tick(self) -> None:
-        """Call this every `TICK_MS`, after a tick of the core. Only a node without links sleeps for longer."""
+        """Call this every `TICK_MS`, after a tick of the core. A node that sleeps calls it with its beats."""
         if self._is_running:
             self._guarded(self.manager.tick)
             if next(self._alarm_ticks) % ALARM_CHECK_MS == 0:

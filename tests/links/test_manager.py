@@ -4,6 +4,7 @@ from itertools import groupby
 
 import pytest
 
+from cluster.cluster_time import TICK_MS as NODE_TICK_MS
 from node.broker.metadata import changes
 from node.broker.metadata.records import LinkAction, LinkProgress
 from node.broker.metadata.restored_links import with_links_paused
@@ -310,3 +311,15 @@ def test_an_idle_link_causes_no_search_and_no_entry(site, monkeypatch):
     site.here.queue("unrelated")
     site.wait(20)
     assert site.row["state"] == "running"
+
+
+def test_a_node_with_an_idle_link_sleeps_and_still_carries_the_next_message():
+    site = Site()
+    site.shovel(seconds=5)
+    core = site.here.core
+    assert site.row["state"] == "running"
+    assert core.plan_tick(core.now_ms(), may_sleep=True) > core.now_ms() + NODE_TICK_MS
+    site.network.tickers.clear()
+    site.here.queue("in", b"late")
+    site.network.settle()
+    assert site.here.bodies("out") == [b"late"]

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from cluster.multiraft.host import TICK_TASKS
 from cluster.replication.turn import Turn
 from cluster.types import METADATA_GROUP
 from node.core import NodeCore
@@ -105,9 +106,11 @@ class Site:
                 self._managers[sim.id] = LinkManager(
                     Claimant(core, self.usurpers),
                     SimDialer(self._network, self.cluster, sim),
-                    ManagerOptions(self.name),
+                    ManagerOptions(self.name, check_lease=partial(self.world.rouse, sim)),
                     partial(self._report, sim.id),
                 )
+            if sim.is_asleep and core.clock.ticks % TICK_TASKS:
+                continue
             self._managers[sim.id].tick()
             if core.has_pending_work():
                 self.world.wake(sim)
