@@ -201,6 +201,12 @@ class FlowSubscription(NamedTuple):
     uids: tuple[int, ...]
 
 
+class UnreadReport(NamedTuple):
+    """Each a uid, and how many messages of that queue the sender's consumers have not read (node/control/flows.py)."""
+
+    counts: tuple[tuple[int, ...], ...]
+
+
 class StoredBytes(NamedTuple):
     """What the vhosts with a quota have in a shard. The receiver can look a vhost up, but cannot list them."""
 
@@ -337,6 +343,7 @@ PeerMessage = (
     | RecordsReply
     | Flows
     | FlowSubscription
+    | UnreadReport
     | StoredBytes
     | UsageReport
     | MemoryReport

@@ -42,6 +42,7 @@ from cluster.replication.envelope import (
     SnapshotPart,
     SnapshotPartReply,
     StoredBytes,
+    UnreadReport,
     UsageReport,
 )
 from cluster.transport.frames import join, split
@@ -192,11 +193,12 @@ _NAMES: dict[type, str] = {
     RecordsReply: "records_reply",
     Flows: "flows",
     FlowSubscription: "flow_subscription",
+    UnreadReport: "unread_report",
     StoredBytes: "stored_bytes",
     UsageReport: "usage_report",
     MemoryReport: "memory_report",
 }
-_ROW_WIDTHS = {"spans": 4, "flows": 4, "shards": 3}
+_ROW_WIDTHS = {"spans": 4, "flows": 4, "shards": 3, "counts": 2}
 """The fields that are rows of numbers."""
 _TYPES: dict[str, Any] = {name: kind for kind, name in _NAMES.items()}
 

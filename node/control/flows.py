@@ -2,18 +2,21 @@
 
 A leader tells the gateways that write to a shard about its queues with a backlog, once a tick, on envelopes that leave
 anyway. A gateway whose publishers wait for a queue subscribes to it, and then gets its flow without that delay.
+
+What a consumer has not read is in no replica. While there is any, its node tells all others once a tick.
 """
 
 from collections.abc import Iterable, Mapping
 
 from cluster.multiraft.directory import GroupDirectory
 from cluster.raft.membership import is_voter
-from cluster.replication.envelope import Flows, FlowSubscription
+from cluster.replication.envelope import Flows, FlowSubscription, UnreadReport
 from cluster.replication.group import Group
 from cluster.replication.messenger import Messenger
 from node.broker.effects import QueueFlow
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues.machine import QueueMachine
+from node.broker.version import Behaviour
 from node.session.flow_control.consumer_lag import IDLE_MS, LagControl
 
 BACKLOG_MS = 2 * IDLE_MS
@@ -41,10 +44,12 @@ class QueueFlows:
         self._changed = changed
         self._directory = directory
         self._messenger = messenger
+        self._metadata = metadata
         self._topology = metadata.topology
         self._queues = queues
         self._lag_control = lag_control
         self.is_urgent = False
+        self._has_told_unread = False  # so the peers must also learn that nothing is left
         # As a leader.
         self._backlogs: dict[int, int] = {}  # by uid: until when it is reported
         self._positions: dict[int, dict[int, tuple[int, int]]] = {}  # by shard and gateway: of its stream
@@ -57,12 +62,17 @@ class QueueFlows:
         self._subscribed: tuple[list[int], int] = ([], 0)  # uids, and when
         messenger.on(Flows, self._receive_flows)
         messenger.on(FlowSubscription, self._receive_subscription)
+        messenger.on(UnreadReport, self._receive_unread)
 
     def tick(self) -> None:
         """Update which queues are under lag control. This node must not be a lazy follower of their shards."""
         now_ms, lag_control = self._directory.clock.now_ms, self._lag_control
         if self._backlogs or self._subscribers or self._writers:
             self._expire(now_ms)
+        if lag_control.unread.by_uid or self._has_told_unread:
+            self._tell_unread()
+        if lag_control.unread.elsewhere:
+            lag_control.unread.expire_reports(now_ms)
         self.report()
         was_controlling = bool(lag_control.controlled_uids)
         lag_control.tick(now_ms)
@@ -89,6 +99,23 @@ class QueueFlows:
             self._messenger.release(self._awaiting)
             self._awaiting, self._sent_ms = {}, self._directory.clock.now_ms
 
+    # -- unread deliveries -----------------------------------------------------------------------------
+
+    def _tell_unread(self) -> None:
+        """Other nodes get no flow of an exclusive queue, so they have no use for its count."""
+        unread, counts = self._lag_control.unread, []
+        for uid in unread.by_uid if self._metadata.version >= Behaviour.RELEASE_1_0 else ():
+            record = self._topology.queue_by_uid(uid)
+            if record is not None and not record.exclusive and (count := unread.count(uid)):
+                counts.append((uid, count))
+        for node in self._messenger.peers if counts or self._has_told_unread else ():
+            self._messenger.send(node, UnreadReport(tuple(counts)))
+        self._has_told_unread = bool(counts)
+
+    def _receive_unread(self, node: int, report: UnreadReport) -> None:
+        counts = {row[0]: row[1] for row in report.counts}
+        self._lag_control.note_unread(node, counts, self._directory.clock.now_ms)
+
     # -- as a leader -----------------------------------------------------------------------------------
 
     def _receive_subscription(self, node: int, subscription: FlowSubscription) -> None:
@@ -99,7 +126,7 @@ class QueueFlows:
     def _post(self, shard: int, flows: Mapping[int, QueueFlow]) -> None:
         by_node: dict[int, list[tuple[int, ...]]] = {}
         for uid, flow in flows.items():
-            if flow.waiting:
+            if flow.waiting or self._lag_control.has_unread(uid):
                 self._backlogs[uid] = self._directory.clock.now_ms + BACKLOG_MS
             receivers = dict.fromkeys(self._subscribers.get(uid, ()))
             self._awaiting |= receivers

@@ -108,15 +108,17 @@ class Lag:
         wait_ms: how long the consumers need for the messages that wait.
         seen_ms: when the consumers last settled messages while many messages waited, or while publishers did.
         target_depth: publishers wait while the queue has more waiting messages than this. 0: there is none.
+        unreported: this node's new messages less the settled ones, since another node has last reported unread ones.
     """
 
     __slots__ = (
         "_capped", "_deferral_count", "_deferrals", "_has_helped", "_is_lagging", "_passed_ms", "_probes",
-        "_published", "_remainder", "_settled", "_target_delay_ms", "_waiting", "seen_ms", "target_depth", "wait_ms",
+        "_published", "_remainder", "_settled", "_target_delay_ms", "_waiting", "seen_ms", "target_depth",
+        "unreported", "wait_ms",
     )  # fmt: skip
 
     def __init__(self, waiting: int, now_ms: int) -> None:
-        self.wait_ms = self.target_depth = 0
+        self.wait_ms = self.target_depth = self.unreported = 0
         self.seen_ms = now_ms
         self._waiting = waiting  # as in the last flow, plus what the publishers of this node have sent since
         self._is_lagging = False
@@ -177,6 +179,7 @@ class Lag:
         """
         self._waiting += count
         self._published += count
+        self.unreported += count
         if not 0 < self.target_depth < self._waiting:
             return 0
         now_ms = publisher.session.node.now_ms()
@@ -233,17 +236,36 @@ class LagControl:
         """Call this with each tick in which consumers were assigned messages, or `unread` has any."""
         self.unread.watch(fed, FAST_PER_S, now_ms)
 
+    def note_unread(self, node: int, counts: Mapping[int, int], now_ms: int) -> None:
+        """Take what the consumers of another node have not read, by uid."""
+        self.unread.note_report(node, counts, now_ms)
+        for uid in counts:
+            if lag := self._by_uid.get(uid):
+                lag.unreported = 0
+
+    def has_unread(self, uid: int) -> bool:
+        """Whether messages of a queue may wait in the socket of a consumer, on any node."""
+        return uid in self.unread.by_uid or uid in self.unread.elsewhere
+
     def observe(self, flows: Mapping[int, QueueFlow]) -> None:
         """Take the stats of queues whose consumers have settled messages since the last call, by uid."""
         for uid, reported in flows.items():
             flow = reported
-            if uid in self.unread.by_uid and (unread := self.unread.count(uid)):
+            if self.has_unread(uid) and (unread := self._count_unread(uid, flow.settled)):
                 flow = QueueFlow(flow.settled, flow.waiting + unread, is_drained=False)
             if lag := self._by_uid.get(uid):
                 lag.observe(flow)
             if uid in self._flows:
                 flow = QueueFlow(self._flows[uid].settled + flow.settled, flow.waiting, flow.is_drained)
             self._flows[uid] = flow
+
+    def _count_unread(self, uid: int, settled: int) -> int:
+        """A report is up to a tick old, so this corrects it by what has been published and settled since."""
+        elsewhere = self.unread.elsewhere[uid]
+        if elsewhere and (lag := self._by_uid.get(uid)):
+            lag.unreported -= settled
+            elsewhere = max(elsewhere + lag.unreported, 0)
+        return self.unread.count(uid) + elsewhere
 
     def tick(self, now_ms: int) -> None:
         """Decide which queues have a target depth, and resume publishers that are due. Call `observe` first."""
@@ -280,7 +302,7 @@ class LagControl:
         lag = self._by_uid.get(uid)
         if lag is None:
             return False
-        due_ms = lag.due_ms(publisher, count, FREE_PER_S if uid in self.unread.by_uid else FLOOD_PER_S)
+        due_ms = lag.due_ms(publisher, count, FREE_PER_S if self.has_unread(uid) else FLOOD_PER_S)
         if due_ms and not session.consumes:  # acks on the same socket would have to wait, too
             session.slowed_until_ms = due_ms + FLOW_STATE_MS
             lag.defer(due_ms, count, self._pressure.pause_for_a_while(session))

@@ -2,9 +2,12 @@
 
 A client may also hold many messages because it works on them all at once, or acks them in batches. Those do not wait,
 and to slow their publishers would gain nothing. So only what the client has not read counts.
+
+Only the consumer's node can see that. It tells the others (node/control/flows.py).
 """
 
-from collections.abc import Callable, Iterable
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final, NamedTuple
 
 from node.session.delivery.consumer import ClientConsumer
@@ -13,6 +16,8 @@ HELD_MIN: Final = 100
 """A consumer is watched while it holds so many messages. Fewer are no lag for a fast one."""
 STOPPED_MS: Final = 1_000
 """A consumer that has settled nothing for so long is not fast, whatever its rate was."""
+REPORT_MS: Final = 250
+"""The report of another node counts for so long. A node repeats it with each tick."""
 
 
 class SocketBacklog(NamedTuple):
@@ -28,13 +33,16 @@ class UnreadDeliveries:
     Attributes:
         backlog_of: looks at the socket of a connection. The shell sets it.
         by_uid: the consumers of each queue, each with the bytes and messages that it was sent before the watch.
+        elsewhere: by uid, how many messages wait for the consumers of other nodes.
     """
 
-    __slots__ = ("backlog_of", "by_uid")
+    __slots__ = ("_reports", "backlog_of", "by_uid", "elsewhere")
 
     def __init__(self) -> None:
         self.backlog_of: Callable[[int], SocketBacklog] = lambda _conn: SocketBacklog()
         self.by_uid: dict[int, dict[ClientConsumer, tuple[int, int]]] = {}
+        self.elsewhere: Counter[int] = Counter()
+        self._reports: dict[int, tuple[int, Mapping[int, int]]] = {}  # by node: when, and the counts by uid
 
     def watch(self, fed: Iterable[ClientConsumer], per_s_min: int, now_ms: int) -> None:
         """Keep those that qualify, of the watched consumers and of those that were assigned messages.
@@ -55,9 +63,9 @@ class UnreadDeliveries:
                     )
 
     def count(self, uid: int) -> int:
-        """How many messages of a queue in `by_uid` wait for its watched consumers, by the mean size of the latest."""
+        """How many messages of a queue wait for its watched consumers, by the mean size of the latest."""
         count = 0
-        for consumer, (bytes_before, sent_before) in self.by_uid[uid].items():
+        for consumer, (bytes_before, sent_before) in self.by_uid.get(uid, {}).items():
             if consumer.writer is None:
                 continue
             total_bytes, waiting_bytes = self.backlog_of(consumer.writer.session.conn)
@@ -66,3 +74,14 @@ class UnreadDeliveries:
                 sent = consumer.assigned_count - consumer.read_ahead.count - sent_before
                 count += min(waiting_bytes * sent // (total_bytes - bytes_before), consumer.unacked)
         return count
+
+    def note_report(self, node: int, counts: Mapping[int, int], now_ms: int) -> None:
+        """Replace what another node has counted, by uid."""
+        self._reports[node] = (now_ms, counts)
+        self.expire_reports(now_ms)
+
+    def expire_reports(self, now_ms: int) -> None:
+        self._reports = {node: each for node, each in self._reports.items() if now_ms - each[0] < REPORT_MS}
+        self.elsewhere = Counter()
+        for _, counts in self._reports.values():
+            self.elsewhere.update(counts)

@@ -38,6 +38,7 @@ from cluster.replication.envelope import (
     SnapshotPart,
     SnapshotPartReply,
     StoredBytes,
+    UnreadReport,
     UsageReport,
 )
 from cluster.transport.codec import from_bytes, serialize, to_bytes
@@ -90,6 +91,8 @@ PEER_MESSAGES: list[PeerMessage] = [
     StoredBytes(4, Counter()),
     UsageReport(9, ((4, 5, 6),)),
     MemoryReport(0, 0),
+    UnreadReport(((1 << 40, 6), (7, 8))),
+    UnreadReport(()),
     SnapshotPart(4, 5, 6, 7, ENTRIES, ((b"k", b"v"), (b"", b"")), last=True, transfer=8),
     RepairReply(4, 5, ENTRIES[:1]),
     RepairReply(4, 6, (), is_applied=False),

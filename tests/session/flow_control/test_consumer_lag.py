@@ -8,7 +8,7 @@ from node.broker.effects import QueueFlow
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from node.session.flow_control import consumer_lag
-from node.session.flow_control.unread_deliveries import SocketBacklog
+from node.session.flow_control.unread_deliveries import REPORT_MS, SocketBacklog
 from tests.session.client import content
 from tests.session.loopback import Loopback
 from tests.session.ready import ready
@@ -133,6 +133,59 @@ def test_consumer_without_a_prefetch_is_watched_no_longer_when_it_has_stopped() 
     scene.second()
     assert scene.second() == 1800
     assert not scene.broker.frontend.lag_control.unread.by_uid
+
+
+@pytest.mark.parametrize("confirms", [True, False])
+def test_thread_that_publishes_in_place_of_consuming_is_not_held_up(confirms: bool) -> None:
+    """It consumes again only when it has published all. So its publisher would wait for its own consumer."""
+    scene = SceneWithoutPrefetch(1200, 50, confirms=confirms)
+    scene.second()
+    scene.second()
+    assert scene.broker.frontend.lag_control.controlled_uids
+    scene.consumed_per_s = 0
+    assert scene.second() >= consumer_lag.FREE_PER_S
+    assert scene.second() == 5000
+
+
+def test_connection_that_publishes_to_its_own_consumer_is_always_read() -> None:
+    scene = SceneWithoutPrefetch(1200, 50, confirms=False)
+    for _ in range(2 * STEPS_PER_S):
+        scene.consumer.write(scene.message * 50)
+        scene.published += 50
+        scene.consumed += 12
+        scene.consumer.send(1, m.BasicAck(scene.consumed, multiple=True))
+        assert not scene.consumer.paused
+        scene.broker.tick(STEP_MS)
+    assert scene.broker.frontend.lag_control.controlled_uids
+
+
+@pytest.mark.parametrize("consumed_per_s", [0, 1200], ids=["stalled", "behind"])
+def test_other_queues_of_a_publisher_are_not_starved(consumed_per_s: int) -> None:
+    scene = SceneWithoutPrefetch(1200, 50, confirms=False)
+    scene.publisher.call(m.QueueDeclare(queue="r"), m.QueueDeclareOk)
+    scene.second()
+    scene.consumed_per_s, pauses = consumed_per_s, [0]
+    for _ in range(2 * STEPS_PER_S):
+        if scene.publisher.paused:
+            pauses[-1] += STEP_MS
+        else:
+            scene.publisher.write(content(1, "r", b"") * 10)
+            pauses.append(0)
+        scene.step()
+    assert max(pauses) <= 200
+    asked = ready(scene.broker).call(m.QueueDeclare(queue="r", passive=True), m.QueueDeclareOk)
+    assert asked.message_count >= 10 * 2 * consumer_lag.FREE_PER_S // SOCKET_COUNT
+
+
+def test_report_of_a_node_that_has_gone_ends() -> None:
+    control = Loopback().frontend.lag_control
+    control.note_unread(2, {7: 500}, 0)
+    control.note_unread(3, {7: 100}, 100)
+    assert control.unread.elsewhere == {7: 600}
+    control.unread.expire_reports(REPORT_MS)
+    assert control.unread.elsewhere == {7: 100}
+    control.note_unread(3, {}, REPORT_MS)
+    assert not control.has_unread(7)
 
 
 def test_messages_with_expirations_of_their_own_wait_too() -> None:

@@ -5,6 +5,7 @@ from collections import deque
 import pytest
 
 from node.session.flow_control import consumer_lag
+from node.session.flow_control.unread_deliveries import SocketBacklog
 from tests.amqp_client import ClientEvent, Confirmed, Received
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.scenarios.test_cluster import ready_cluster, step
@@ -63,12 +64,12 @@ class Publisher:
 class Worker:
     """A consumer that works on one message at a time."""
 
-    def __init__(self, client: SimClient) -> None:
+    def __init__(self, client: SimClient, prefetch: int = 2) -> None:
         self.client = client
         self.count = 0
         self._tags: deque[int] = deque()
         client.on_event = self._on_event
-        client.amqp.qos(1, 2)
+        client.amqp.qos(1, prefetch)
         client.amqp.consume(1, "q")
         client.flush()
         self._work()
@@ -76,6 +77,10 @@ class Worker:
     def _on_event(self, event: ClientEvent) -> None:
         if isinstance(event, Received):
             self._tags.append(event.method.delivery_tag)  # type: ignore[union-attr]  # nothing is returned
+
+    def backlog(self, _conn: int) -> SocketBacklog:
+        """As if it read each message only when it is its turn."""
+        return SocketBacklog(self.count + len(self._tags), len(self._tags))
 
     def _work(self) -> None:
         if self._tags:

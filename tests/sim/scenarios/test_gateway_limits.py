@@ -5,7 +5,7 @@ import pytest
 from cluster.replication.envelope import Flows, FlowSubscription
 from node.broker.metadata import changes
 from node.broker.metadata.records import Scope
-from node.session.flow_control import consumer_lag
+from node.session.flow_control import consumer_lag, unread_deliveries
 from tests.sim.cluster import SimCluster
 from tests.sim.scenarios.test_backpressure import JOB_MS, MEASURED_MS, Publisher, Worker, connected, set_delay
 from tests.sim.scenarios.test_cluster import step
@@ -63,6 +63,31 @@ def test_publisher_at_a_gateway_waits_for_the_workers(
     assert (worker.count - before) * JOB_MS > 0.85 * MEASURED_MS
     assert (publisher.count - worker.count) * JOB_MS < consumer_lag.TARGET_DELAY_MS_MAX
     assert gateway in receivers and bystander not in receivers
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("publish_at", "work_at"),
+    [("leader", "follower"), ("follower", "gateway"), ("gateway", "leader"), ("gateway", "gateway")],
+)
+def test_publisher_at_any_node_waits_for_a_worker_without_a_prefetch(
+    monkeypatch: pytest.MonkeyPatch, publish_at: str, work_at: str
+) -> None:
+    monkeypatch.setattr(consumer_lag, "FAST_PER_S", 100)
+    monkeypatch.setattr(consumer_lag, "FREE_PER_S", 100)
+    monkeypatch.setattr(unread_deliveries, "HELD_MIN", 1)
+    cluster, leader, gateways = with_queue()
+    follower = next(node for node in cluster.cores if node not in (leader, *gateways))
+    nodes = {"leader": leader, "follower": follower, "gateway": gateways[0]}
+    set_delay(cluster, 5)
+    worker = Worker(connected(cluster, nodes[work_at]), prefetch=0)
+    cluster.cores[nodes[work_at]].frontend.watch_sockets(worker.backlog)
+    publisher = Publisher(connected(cluster, nodes[publish_at]))
+    step(cluster, publisher.client, 8000)
+    before = worker.count
+    step(cluster, publisher.client, MEASURED_MS)
+    assert (worker.count - before) * JOB_MS > 0.85 * MEASURED_MS
+    assert (publisher.count - worker.count) * JOB_MS < 2 * consumer_lag.TARGET_DELAY_MS_MAX
 
 
 def test_single_messages_on_an_idle_queue_cause_no_notes() -> None:
