@@ -27,6 +27,7 @@ from node.protocols.amqp091.wire.scan_items import ACK, BODY, HEADER, HEARTBEAT,
 Script = Generator[Method, Any, None]
 
 REPLY_SUCCESS: Final = 200
+RESOURCE_ERROR: Final = 506
 DATA: Final = 1
 REQUESTS: Final = 2
 PREFETCH_MAX: Final = 0xFFFF
@@ -65,6 +66,7 @@ class AmqpClient:
         is_numbered: it is a Warren that knows links.
         blocked_reason: see `Destination`.
         close_code: of the channel whose end has ended the connection.
+        lacked_resources: the broker has closed the connection for that reason, as Warren does in a memory alarm.
     """
 
     is_source: ClassVar[bool] = False
@@ -74,7 +76,7 @@ class AmqpClient:
         self.context = context
         self.uri = uri
         self.server: Table = {}
-        self.is_numbered = self.is_closed = False
+        self.is_numbered = self.is_closed = self.lacked_resources = False
         self.blocked_reason = ""
         self.close_code = 0
         self.frame_max = FRAME_BYTES_MAX
@@ -333,6 +335,7 @@ class AmqpClient:
                 self.send_method(methods.ChannelOpen(), REQUESTS)
                 self._resume(None)
             case methods.ConnectionClose():
+                self.lacked_resources = method.reply_code == RESOURCE_ERROR
                 self.on_read()
                 self.send_method(methods.ConnectionCloseOk(), 0)
                 self.lost(method.reply_text)

@@ -11,6 +11,9 @@ has to be remembered between connections or owners.
 Two connections may act at once: those of two owners, or a new one and the last bytes of a lost one. If each deleted
 one exchange, none would be left. So a replacement needs a lock, an exclusive queue, which outlasts all requests of its
 connection. A connection without the lock only fills both exchanges, and tries again later.
+
+An upstream that is low on memory ends a connection that declares anything new. The buffer may be what fills it, so the
+next connection only consumes, and leaves the bindings as they are until it renews them.
 """
 
 from collections.abc import Generator
@@ -66,7 +69,8 @@ class ExchangeLink:
         self._site = federated.own_site(start)
         self._buffer = _buffer_name(federated)
         self._hop: Table = {}
-        self._connection: tuple[AmqpClient, BindingCopies] | None = None
+        self._client: AmqpClient | None = None  # the latest
+        self._main: BindingCopies | None = None  # None: that connection has not copied the bindings
         self._renewed_ms = 0
         self._has_replaced = False
         self._stop: Stop | None = None
@@ -93,8 +97,8 @@ class ExchangeLink:
         )
 
     def tick(self) -> None:
-        if self._connection is not None and self._stop is None:
-            self._maintain(*self._connection)
+        if self._client is not None and self._stop is None:
+            self._maintain(self._client, self._main)
         self._link.tick()
 
     def stop(self, reason: Stop) -> None:
@@ -108,20 +112,20 @@ class ExchangeLink:
         status = self._link.status()
         if self._warning and self._warning_ms >= status.last_error_ms:
             status = replace(status, last_error=self._warning, last_error_ms=self._warning_ms)
-        if status.state is State.RUNNING and self._connection and (refused := self._connection[1].refused):
+        if status.state is State.RUNNING and self._main and (refused := self._main.refused):
             reason = f"source: {next(iter(refused.values()))}"
             return replace(
                 status, state=State.BLOCKED, reason=reason, last_error=reason, last_error_ms=self._renewed_ms
             )
         return status
 
-    def _maintain(self, client: AmqpClient, copies: BindingCopies) -> None:
+    def _maintain(self, client: AmqpClient, copies: BindingCopies | None) -> None:
         if client.is_closed or client.is_busy:
             return
         if self._now_ms() >= self._renewed_ms + RENEW_MS:
             self._renewed_ms = self._now_ms()
-            client.run(self._renew(client, copies))
-        elif copies.is_stale:
+            client.run(self._declare_all(client) if copies is None else self._renew(client, copies))
+        elif copies is not None and copies.is_stale:
             client.run(copies.update())
 
     # -- scripts
@@ -131,6 +135,15 @@ class ExchangeLink:
             return
         site = self._federated.upstream_site(client, self._site)
         self._hop = {"uri": str(client.uri), "exchange": self._federated.upstream_name, **site.as_hop()}
+        earlier, self._client, self._main = self._client, client, None
+        if earlier is not None and earlier.lacked_resources:
+            self._renewed_ms, self._upstream_has_type = self._now_ms(), True
+            self._warn("new bindings are not copied until the upstream has memory for them")
+            yield from self._declare_buffer()
+        else:
+            yield from self._declare_all(client)
+
+    def _declare_all(self, client: AmqpClient) -> Script:
         yield from self._declare_exchange()
         yield from self._declare_buffer()
         yield from self._copy_bindings(client, has_lock=(yield from self._lock()))
@@ -160,7 +173,7 @@ class ExchangeLink:
         if has_lock:
             yield QueueDelete(queue=self._buffer + _LOCK)
         self._has_replaced = has_lock
-        self._connection, self._renewed_ms, self._upstream_has_type = (client, main), self._now_ms(), True
+        self._main, self._renewed_ms, self._upstream_has_type = main, self._now_ms(), True
 
     def _copies(self, suffix: str, site: Site, nonce: str) -> BindingCopies:
         return BindingCopies(

@@ -2,6 +2,7 @@
 
 import pytest
 
+from cluster.replication.envelope import Health
 from node.broker.exchanges.federation_upstream import FederationUpstream
 from node.broker.metadata import changes
 from node.broker.metadata.records import Scope
@@ -172,6 +173,29 @@ def test_outdated_copies_stay_only_while_the_upstream_has_no_room_for_the_lock(n
     up.change(changes.set_limits(0, Scope.VHOST, "/", {"max-queues": None}))
     net.wait(RENEW_MS / 1000)
     assert (up.copies(), up.left_by_links()) == (["new"], left)
+
+
+@pytest.mark.parametrize("is_owner_new", [True, False], ids=["a new owner", "a new binding"])
+def test_the_buffer_is_emptied_while_the_upstream_has_a_memory_alarm(net, pair, is_owner_new):
+    """The upstream ends each connection that declares or binds anything new."""
+    up, down = pair
+    left, health, publisher = up.left_by_links(), up.broker.core.host.health, up.client()
+    if is_owner_new:
+        net.kill_links(down.broker)
+    health.set_shortage(Health.LOW_ON_MEMORY)
+    net.wait(1)
+    down.exchange("new")
+    if is_owner_new:
+        net.start_links(down.broker)
+    for seconds in (5, RENEW_MS / 1000):
+        net.wait(seconds)
+        publisher.publish("eu.1", b"eu.1", exchange="x")
+        net.wait(1)
+        assert (down.got(), down.link()["state"]) == (["eu.1"], "running")
+        assert "new bindings" in down.link()["last_error"]
+    health.set_shortage(Health(0))
+    net.wait(RENEW_MS / 1000)
+    assert (up.copies(), up.left_by_links()) == (["eu.*", "new"], left)
 
 
 @pytest.mark.parametrize("hosts", ["ab", "aa", "abc", "aaa", "aab"])
