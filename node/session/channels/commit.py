@@ -14,7 +14,7 @@ from node.message.channel_events import Settle
 from node.session.channels.channel import ClientChannel
 from node.session.channels.settle import by_consumer, command, release, resume_deliveries
 from node.session.channels.transaction import Transaction
-from node.session.pending_requests import NoReply, Runner, Script
+from node.session.pending_requests import Script
 
 
 def commit(channel: ClientChannel, transaction: Transaction) -> Script:
@@ -23,41 +23,57 @@ def commit(channel: ClientChannel, transaction: Transaction) -> Script:
     Raises 406 if full queues have refused messages. Everything else is committed then.
     """
     transaction.check()
-    request_ids: list[int] = []
-    channel.session.requests.run(_await_groups, channel, transaction, request_ids, session=channel.session)
-    if request_ids and (yield):
-        raise PreconditionFailed("partial tx completion")
+    replies = _Replies(channel, transaction)
+    submit(channel, transaction, replies.request)
+    if replies.awaited:
+        channel.session.charge(replies.size_bytes)
+        if (yield):
+            raise PreconditionFailed("partial tx completion")
 
 
-def _await_groups(
-    runner: Runner, channel: ClientChannel, transaction: Transaction, request_ids: list[int]
-) -> Script:
-    """Submit, and fill `request_ids`. After their replies, resume the channel with whether queues refused messages.
+class _Replies:
+    """The `Waiter` of a commit. After the last reply, it resumes the channel with whether queues refused messages.
 
-    It is a script of its own, because the bytes stay charged until then, even if the channel ends.
+    The channel does not wait for them itself, because the bytes stay charged until then, even if it ends.
     """
 
-    def request(group: int) -> int:
-        request_ids.append(runner.request(group))  # no deadline: a late commit is still a commit
-        return request_ids[-1]
+    __slots__ = ("_channel", "_is_partial", "_marks", "awaited", "session", "size_bytes")
 
-    size_bytes, is_partial = transaction.size_bytes, False
-    marks = [mark for bundle in transaction.bundles if bundle.marks for mark in bundle.marks.values()]
-    submit(channel, transaction, request)
-    if not request_ids:
-        return
-    channel.session.charge(size_bytes)
-    try:
-        for _ in request_ids:
-            is_partial |= isinstance((yield), Overflowed)
-    except NoReply:
-        channel.session.release(size_bytes)
-        return
-    channel.session.release(size_bytes)
-    for mark in marks:
-        channel.session.context.publish_notes.answered(channel.session, mark, ok=not is_partial)
-    if channel.is_busy:
-        channel.answered(is_partial)
+    def __init__(self, channel: ClientChannel, transaction: Transaction) -> None:
+        self._channel = channel
+        self.session = channel.session
+        self.size_bytes = transaction.size_bytes
+        self.awaited = 0
+        self._is_partial = False
+        self._marks: list[commands.Mark] = []
+        for bundle in transaction.bundles:
+            if bundle.marks:
+                self._marks += bundle.marks.values()
+
+    def request(self, group: int) -> int:
+        self.awaited += 1
+        return self.session.requests.issue(self, group, has_deadline=False)
+
+    def answered(self, value: object) -> None:
+        self._is_partial |= isinstance(value, Overflowed)
+        self.awaited -= 1
+        if self.awaited == 0:
+            session = self.session
+            session.release(self.size_bytes)
+            for mark in self._marks:
+                session.context.publish_notes.answered(session, mark, ok=not self._is_partial)
+            if self._channel.is_busy:
+                self._channel.answered(self._is_partial)
+
+    def expired(self) -> None:
+        """There is no deadline: a late commit is still a commit."""
+        raise AssertionError
+
+    def abandoned(self) -> None:
+        """Release the bytes once. The replies of other groups no longer count."""
+        if self.awaited > 0:
+            self.awaited = 0
+            self.session.release(self.size_bytes)
 
 
 def submit(channel: ClientChannel, transaction: Transaction, request: Callable[[int], int]) -> None:
@@ -71,7 +87,7 @@ def submit(channel: ClientChannel, transaction: Transaction, request: Callable[[
     for bundle in bundles:
         for position, group in enumerate(bundle.plan.groups):
             by_group.setdefault(group, []).extend(bundle.command(request(group), position))
-    settled_in = _add_settled(channel, settled, by_group)
+    settled_in = _add_settled(channel, settled, by_group) if settled else ()
     for group, parts in by_group.items():
         if group in settled_in:
             parts.extend(commands.sync_point(request(group)))

@@ -105,6 +105,11 @@ class _Account:
         """Whether the next charge must wait for a measurement. The last one may have overdrawn the account."""
         return not self.is_low and self.unmeasured_bytes * self.nodes * NEEDS > self.room.free_bytes
 
+    @property
+    def must_wait(self) -> bool:
+        """Whether it is spent, or earlier charges still wait."""
+        return not self.is_low and (self.is_spent or bool(self.measured.waits))
+
     def available_bytes(self, *, is_urgent: bool) -> int:
         if is_urgent:
             return self.room.free_bytes
@@ -231,14 +236,16 @@ class MemoryGuard:
 
     def admit(self, script: AnyRunner, charge: Charge) -> Generator[None, Any, str]:
         """Charge the running request of a script, after those that wait for a measurement already."""
-        if self._must_wait(charge):
-            yield from script.wait(self._account(charge).measured)
+        account = self._account(charge)
+        if account.must_wait:
+            yield from script.wait(account.measured)
         return self.take(script.session, charge)
 
     def pace(self, session: ClientConnection, charge: Charge) -> None:
         """Charge what a publisher has sent already. If that was too much, its socket is not read for a while."""
-        self._account(charge).spend(charge.size_bytes)
-        if self._must_wait(charge):
+        account = self._account(charge)
+        account.spend(charge.size_bytes)
+        if account.must_wait:
             self._requests.run(self._pause, session, charge, session=session)
 
     def _pause(self, runner: Runner, session: ClientConnection, charge: Charge) -> Script:
@@ -246,10 +253,6 @@ class MemoryGuard:
         with suppress(NoReply):
             yield from runner.wait(self._account(charge).measured)
         end_pause()
-
-    def _must_wait(self, charge: Charge) -> bool:
-        account = self._account(charge)
-        return not account.is_low and (account.is_spent or bool(account.measured.waits))
 
     def release(self, session: ClientConnection, charge: Charge) -> None:
         """The connection has given up what it was charged for."""

@@ -299,7 +299,7 @@ class Channel:
             elif method_id in _HANDLED_HERE:
                 self._apply_method(decode_method(method_id, args), events)
             elif method_id in _TRANSACTIONS:
-                method = decode_method(method_id, args)
+                method = _decode_cached(method_id, args)
                 self._transact(method_id)
                 events.append(Request(self, method))
             elif method_id != states.CHANNEL_CLOSE_OK:  # a close-ok that nobody waits for harms nobody
@@ -374,7 +374,7 @@ class Channel:
 
 
 _decode_cached: Final = lru_cache(maxsize=256)(decode_method)
-"""For basic.get, which a client sends again and again with the same bytes."""
+"""For basic.get and tx.*, which a client sends again and again with the same bytes."""
 _HANDLED_HERE: Final = (
     states.BASIC_ACK,  # only where the codec found it malformed
     states.BASIC_REJECT,

@@ -1,5 +1,9 @@
 """tx.*: what a channel publishes and settles takes effect together, or not at all."""
 
+import sys
+from collections.abc import Callable
+from types import FrameType
+
 import pytest
 
 from node.broker.effects import Overflowed, Reply
@@ -8,6 +12,8 @@ from node.protocols.amqp091.wire import methods as m
 from node.session.channels.transaction import SETTLEMENT_BYTES
 from tests.session.client import Client
 from tests.session.loopback import SHARDS, Loopback
+
+EXTRA_CALLS_MAX = 61
 
 
 def _opened(broker: Loopback, *queues: str) -> Client:
@@ -43,6 +49,36 @@ def test_published_messages_are_in_no_queue_before_the_commit() -> None:
     client.call(m.TxCommit(), m.TxCommitOk)
     assert _count(broker, "q") == (2, 0)
     assert broker.frontend.pending_bytes == 0
+
+
+def test_transaction_of_one_message_takes_few_calls_more_than_a_confirm() -> None:
+    confirming, transacting = _opened(Loopback(), "q"), _selected(Loopback(), "q")
+    confirming.call(m.ConfirmSelect(), m.ConfirmSelectOk)
+
+    def transact() -> None:
+        transacting.publish("q", b"1")
+        transacting.call(m.TxCommit(), m.TxCommitOk)
+
+    assert _calls_of(transact) - _calls_of(lambda: confirming.publish("q", b"1")) <= EXTRA_CALLS_MAX
+
+
+def _calls_of(action: Callable[[], object]) -> int:
+    """Of the node, once its caches are filled. The test client's use of the codec counts too."""
+    calls = 0
+
+    def note(frame: FrameType, event: str, _arg: object) -> None:
+        nonlocal calls
+        calls += event == "call" and frame.f_globals.get("__name__", "").startswith("node.")
+
+    action()
+    action()
+    before = sys.getprofile()
+    sys.setprofile(note)
+    try:
+        action()
+    finally:
+        sys.setprofile(before)
+    return calls
 
 
 def test_rollback_drops_what_was_published() -> None:
