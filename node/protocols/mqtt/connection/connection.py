@@ -24,7 +24,7 @@ from node.protocols.mqtt.connection.inbound import (
     ACK_TYPES,
     add_acks,
     read_head,
-    read_payloads,
+    read_repeats,
     read_short_acks,
     resolve_alias,
 )
@@ -255,7 +255,8 @@ class Connection(ProtocolConnection):
     def _read_publishes(self, data: bytes, first: int, start: int, end: int, events: Events) -> int:
         topic, properties, header, alias = read_head(data, first, start, end, self.version)
         id_at = start + len(topic)
-        if first & 6 and not (data[id_at + 1] or data[id_at]):
+        packet_id = data[id_at] << 8 | data[id_at + 1] if first & 6 else -1
+        if not packet_id:
             raise protocol_error("the packet id is 0")
         if alias:
             if self._topics is None:
@@ -265,13 +266,20 @@ class Connection(ProtocolConnection):
             header = resolve_alias(header, alias, self._topics)
         if header.expiry_s >= 0:
             header = Header(*header[:5], self.wall_ms)
-        event = events[-1] if events else None
-        if type(event) is not Publish or event.header != header:
-            event = _new(Publish, (header, [], []))
-            events.append(event)
+        if events and type(events[-1]) is Publish and events[-1].header == header:
+            _, payloads, packet_ids = events[-1]
+        else:
+            payloads, packet_ids = [], []
+            events.append(_new(Publish, (header, payloads, packet_ids)))
+        if first & 6:
+            packet_ids.append(packet_id)
+            id_at += 2
+        payloads.append(data[id_at + len(properties) : end])
+        if end == len(data):
+            return end
         bytes_max = self._options.packet_bytes_max
-        return read_payloads(
-            data, first, start, end, topic=topic, properties=properties, event=event, bytes_max=bytes_max
+        return read_repeats(
+            data, first, end, topic=topic, properties=properties, event=events[-1], bytes_max=bytes_max
         )
 
     def _read_request(self, kind: PacketType, reader: Reader, events: Events) -> None:

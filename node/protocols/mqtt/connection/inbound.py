@@ -85,18 +85,10 @@ def resolve_alias(header: Header, alias: int, topics: dict[int, str]) -> Header:
     return Header(topics[alias], *header[1:])
 
 
-def read_payloads(
-    data: bytes,
-    first: int,
-    start: int,
-    end: int,
-    *,
-    topic: bytes,
-    properties: bytes,
-    event: Publish,
-    bytes_max: int,
+def read_repeats(
+    data: bytes, first: int, offset: int, *, topic: bytes, properties: bytes, event: Publish, bytes_max: int
 ) -> int:
-    """Add a PUBLISH to `event`, and those after it that differ only in packet id and payload.
+    """Add the packets from `offset` on to `event`, while they differ from its last only in packet id and payload.
 
     Returns the offset after them. What is unusual about the next packet is left to the caller.
     """
@@ -105,10 +97,6 @@ def read_payloads(
     properties_at = id_at + 2 if first & 6 else id_at
     payload_at = properties_at + len(properties)
     while True:
-        if first & 6:
-            packet_ids.append(data[start + id_at] << 8 | data[start + id_at + 1])
-        payloads.append(data[start + payload_at : end])
-        offset = end
         if offset + 3 > size or data[offset] != first:
             return offset
         length, start = data[offset + 1], offset + 2
@@ -127,8 +115,12 @@ def read_payloads(
             return offset
         if properties and data[start + properties_at : start + payload_at] != properties:
             return offset
-        if first & 6 and not (data[start + id_at + 1] or data[start + id_at]):
-            return offset
+        if first & 6:
+            if not (packet_id := data[start + id_at] << 8 | data[start + id_at + 1]):
+                return offset
+            packet_ids.append(packet_id)
+        payloads.append(data[start + payload_at : end])
+        offset = end
 
 
 def _decode(first: int, topic_field: bytes, properties: bytes) -> tuple[Header, int]:

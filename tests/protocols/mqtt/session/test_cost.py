@@ -7,7 +7,7 @@ from node.session.interfaces import Write
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet
 
-CALLS_MAX = 42
+CALLS_MAX = 40
 
 
 def test_message_to_a_clean_session_of_the_same_node_takes_few_calls() -> None:
