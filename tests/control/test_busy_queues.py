@@ -9,7 +9,7 @@ import pytest
 from cluster.membership.trades import trade
 from cluster.membership.usage import Usage
 from cluster.roster import Roster
-from node.control.queue_moves.busy_queues import SETTLING_MS, Balance, BusyQueue
+from node.control.queue_moves.busy_queues import SETTLING_MS, BusyQueue, QueueBalancer
 from node.control.queue_moves.traffic import WINDOWS, Traffic
 from node.control.queue_placement import PACKED_BYTES_MAX
 from tests.cluster.membership.test_planner import refined
@@ -40,7 +40,9 @@ def measured(queues: list[BusyQueue], roster: Roster = NINE) -> Usage:
 def moves(queues: list[BusyQueue], source: int, usage: Usage, roster: Roster = NINE) -> dict[int, int]:
     leader = roster.placements[source].leader
     led = [each for each in queues if roster.placements[each.shard].leader == leader]
-    return Balance(roster, usage, led, 0).choose_moves(source, [each for each in led if each.shard == source])
+    return QueueBalancer(roster, usage, led, 0).choose_moves(
+        source, [each for each in led if each.shard == source]
+    )
 
 
 def at_rest(queues: list[BusyQueue], roster: Roster = NINE) -> tuple[list[int], int]:
@@ -109,7 +111,7 @@ def test_queue_waits_until_the_load_of_its_next_leader_is_known() -> None:
     for moved_ms, is_moved in ((1 - SETTLING_MS, False), (-SETTLING_MS, True)):
         usage = replace(measured([far]), moved_ms={shard_of(5): moved_ms})
         assert bool(moves([far], far.shard, usage)) is is_moved
-        assert Balance(NINE, usage, [far], 0).follows_clients(far), "no other move takes it meanwhile"
+        assert QueueBalancer(NINE, usage, [far], 0).follows_clients(far), "no other move takes it meanwhile"
 
 
 def test_queue_does_not_follow_again_after_a_trade_has_taken_its_shard_away() -> None:

@@ -198,7 +198,7 @@ class BusyMoves(Moves):
             return
         world = self.run.world
         world.after(PASS_MS, self._begin_move)
-        with mock.patch.object(busy_queues.Balance, "choose_moves", self._counted()):
+        with mock.patch.object(busy_queues.QueueBalancer, "choose_moves", self._counted()):
             for node in self.run.cluster.running():
                 move_policy = self.run.cluster.cores[node].move_policy
                 move_policy.is_enabled = True
@@ -206,7 +206,7 @@ class BusyMoves(Moves):
                 world.wake(world.nodes[node])
 
     def _counted(self) -> Any:
-        choose_moves = busy_queues.Balance.choose_moves
+        choose_moves = busy_queues.QueueBalancer.choose_moves
 
         def counted(*arguments: Any) -> dict[int, int]:
             chosen = choose_moves(*arguments)

@@ -40,8 +40,8 @@ class BusyQueue(NamedTuple):
     last_place: Placement | None = None
 
 
-class Balance:
-    """The loads of all members as one leader sees them, and its `busy` queues. It counts its own choices at once."""
+class QueueBalancer:
+    """Places the `busy` queues of one leader by the loads of all members, to which it adds its own choices at once."""
 
     def __init__(self, roster: Roster, usage: Usage, busy: Iterable[BusyQueue], now_ms: int) -> None:
         self._roster = roster

@@ -21,7 +21,7 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import Move
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import Behaviour
-from node.control.queue_moves.busy_queues import Balance, BusyQueue
+from node.control.queue_moves.busy_queues import BusyQueue, QueueBalancer
 from node.control.queue_moves.coordinator import MoveCoordinator
 from node.control.queue_moves.traffic import TrafficMeter
 from node.control.queue_placement import (
@@ -177,14 +177,14 @@ class MovePolicy:
         # An older release would undo their moves.
         has_version = self._handles[METADATA_GROUP].version >= Behaviour.RELEASE_1_0
         busy = {queue.uid: queue for gid in sources if has_version for queue in self._busy_queues(gid)}
-        balance = Balance(roster, usage, busy.values(), now_ms) if busy else None
-        if balance is not None:
+        balancer = QueueBalancer(roster, usage, busy.values(), now_ms) if busy else None
+        if balancer is not None:
             for gid in sources:
-                yield gid, balance.choose_moves(gid, self._movable_of(gid, busy.values()))
+                yield gid, balancer.choose_moves(gid, self._movable_of(gid, busy.values()))
 
         def stays(uid: int) -> bool:
             has_moved = uid in self._pasts and self._pasts[uid].place is not None
-            return has_moved or (balance is not None and uid in busy and balance.follows_clients(busy[uid]))
+            return has_moved or (balancer is not None and uid in busy and balancer.follows_clients(busy[uid]))
 
         for gid in sources:
             if counts[gid] > 1:
