@@ -1,7 +1,9 @@
 """Collects the effects of the entry that is being applied."""
 
 from bisect import bisect_left
+from collections import defaultdict
 from collections.abc import Container, Iterable
+from functools import partial
 from typing import Final
 
 from cluster.replication.state_machine import Meta
@@ -23,12 +25,18 @@ from node.broker.effects import (
 )
 from node.broker.queues.read_ahead import is_near_timeout
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
-from node.broker.queues.state.runs import RETURNS, Run
+from node.broker.queues.state.runs import COUNT, RETURNS, Run
 from node.broker.queues.witness import Witness
 
 ReplyValue = int | Rejection | Overflowed | GetResult | QueueState | SessionOpened | bytes | Rope | None
+MessageCounts = dict[int, dict[int, int]]
+"""By the uid of a queue, and by the node of the client. Only queues with messages are in it. It is not replicated."""
 
 _new: Final = tuple.__new__  # makes a named tuple in a third of the time
+
+
+def new_counts() -> MessageCounts:
+    return defaultdict(partial(defaultdict, int))
 
 
 class EffectBuffer:
@@ -40,6 +48,7 @@ class EffectBuffer:
         items: for the local node.
         others: for the nodes in `relayed`.
         deliveries: by consumer, the slices of its `Deliver`.
+        delivered: the messages for the consumers of all nodes since `QueueMachine.take_traffic`.
         late: ready messages had to wait until this consumer settled others.
         unreported_overflows: nodes whose messages queues have rejected, in a command that asked for no reply. It is
             saved, because another replica may have to give the next reply.
@@ -51,6 +60,7 @@ class EffectBuffer:
         self.items: list[QueueEffect] = []
         self.others: dict[int, list[QueueEffect]] = {}
         self.deliveries: dict[ConsumerKey, list[Slice]] = {}
+        self.delivered = new_counts()
         self.now = 0
         self.late: Consumer | None = None
         self.unreported_overflows: set[int] = set()
@@ -95,6 +105,7 @@ class EffectBuffer:
         if consumer.queue_uid in self.witness.followed:
             self.witness.assigned(consumer, run, first_id)
         origin, number = key = consumer.key
+        self.delivered[consumer.queue_uid][origin] += run[COUNT]
         if origin == self.local_node:
             effects = self.items
         elif origin in self.relayed:

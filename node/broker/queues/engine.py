@@ -11,7 +11,7 @@ from itertools import chain
 from node.broker.queues.checkpoint.machine_rows import DirtyQueues
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.commands.consuming import pairs
-from node.broker.queues.effect_buffer import EffectBuffer
+from node.broker.queues.effect_buffer import EffectBuffer, new_counts
 from node.broker.queues.kind import Ranges
 from node.broker.queues.state import columns
 from node.broker.queues.state.books import ExitObservers
@@ -57,6 +57,7 @@ class Engine:
         unsaved_runs: runs that time, a purge or a backfill has moved since the last checkpoint.
         settled: by uid, the acks since `QueueMachine.take_flows`.
         enqueued: the new messages since `QueueMachine.take_enqueued`, once for each queue.
+        published: the new messages since `QueueMachine.take_traffic`.
     """
 
     def __init__(self, effects: EffectBuffer, inbox: Inbox | None) -> None:
@@ -98,6 +99,7 @@ class Engine:
         self.starved: dict[int, None] = {}
         self.unsaved_runs = 0
         self.enqueued = 0
+        self.published, self.effects.delivered = new_counts(), new_counts()
 
     @property
     def stored(self) -> Mapping[int, Queue]:
@@ -330,6 +332,8 @@ class Engine:
             self.retimed,
             self.backfill_pending,
             self.to_merge,
+            self.published,
+            self.effects.delivered,
         ):
             index.pop(queue.uid, None)
         self.dirty.drop(queue)

@@ -28,7 +28,7 @@ from node.broker.queues.browse import (
 from node.broker.queues.commands import CommandKind, MalformedCommand, Marks, framing
 from node.broker.queues.commands.special_ids import AUDIT_STREAMS
 from node.broker.queues.consumer_summary import ConsumerSummary, summarize
-from node.broker.queues.effect_buffer import EffectBuffer
+from node.broker.queues.effect_buffer import EffectBuffer, MessageCounts, new_counts
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import admin, gets, reconfigure
 from node.broker.queues.handlers.reconfigure import Backfill
@@ -448,21 +448,12 @@ class QueueMachine:
         """Whether the queue is here, and could leave for another shard now."""
         return uid in self._queues and self._queues[uid].is_drained()
 
-    def publish_counts(self) -> dict[tuple[int, int], int]:
-        """By uid and node, how many messages this replica has seen come into each queue."""
-        return {
-            (uid, node): count
-            for uid, queue in self._queues.items()
-            for node, count in queue.published_by.items()
-        }
-
-    def delivery_counts(self) -> dict[tuple[int, int], int]:
-        """By uid and node, about how many messages the present consumers of each queue have got so far."""
-        counts: dict[tuple[int, int], int] = {}
-        for consumer, queue in self._engine.consumers.by_key.values():
-            key = (queue.uid, consumer.key[0])
-            counts[key] = counts.get(key, 0) + consumer.next_id
-        return counts
+    def take_traffic(self) -> tuple[MessageCounts, MessageCounts]:
+        """Return the messages that were published, and those that consumers have got, since the last call."""
+        engine = self._engine
+        traffic = engine.published, engine.effects.delivered
+        engine.published, engine.effects.delivered = new_counts(), new_counts()
+        return traffic
 
     def memory_of_queues(self) -> Iterator[tuple[int, int, int]]:
         """For each queue: its uid, the runs that its consumers hold, and the bytes of its packed runs."""

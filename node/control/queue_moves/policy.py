@@ -193,17 +193,13 @@ class MovePolicy:
     def _busy_queues(self, gid: int) -> Iterator[BusyQueue]:
         """A shard's load is divided among its queues by their messages."""
         meter, machine = self._meters[gid], self._shards[gid]
-        if not meter.busy:
-            return
-        last = meter.windows[-1]
-        rates = {uid: sum(each.published.values()) for uid, each in last.items() if machine.has_queue(uid)}
-        load, total = self._membership.lifecycle.usage.load.get(gid, 0), sum(rates.values())
-        for uid in meter.busy:
-            if uid in rates:
+        rates = {uid: sum(windows[-1].published.values()) for uid, windows in meter.busy.items()}
+        departed = sum([rate for uid, rate in rates.items() if not machine.has_queue(uid)])
+        load, total = self._membership.lifecycle.usage.load.get(gid, 0), meter.published_per_s - departed
+        for uid, windows in meter.busy.items():
+            if machine.has_queue(uid):
                 place = self._pasts[uid].place if uid in self._pasts else None
-                yield BusyQueue(
-                    uid, gid, load * rates[uid] / total, [each[uid] for each in meter.windows], place
-                )
+                yield BusyQueue(uid, gid, load * rates[uid] / total, windows, place)
 
     def _movable_of(self, gid: int, busy: Collection[BusyQueue]) -> Iterator[BusyQueue]:
         for queue in self._examined([queue for queue in busy if queue.shard == gid], BUSY_EXAMINED_MAX):

@@ -1,9 +1,10 @@
 """Measures on a shard's leader through which members the messages of each queue come and go."""
 
-from collections import defaultdict, deque
+from collections import deque
 from typing import NamedTuple
 
 from cluster.roster import Placement
+from node.broker.queues.effect_buffer import MessageCounts
 from node.broker.queues.machine import QueueMachine
 
 WINDOW_PASSES = 5
@@ -31,41 +32,57 @@ class Traffic(NamedTuple):
         return far / (PUBLISHER_WEIGHT * published + sum(self.delivered.values()))
 
 
+class _Window(NamedTuple):
+    published: MessageCounts
+    delivered: MessageCounts
+    seconds: float
+
+    def traffic(self, uid: int) -> Traffic:
+        return Traffic(self._rates(self.published, uid), self._rates(self.delivered, uid))
+
+    def _rates(self, counts: MessageCounts, uid: int) -> dict[int, float]:
+        return {node: count / self.seconds for node, count in counts.get(uid, {}).items()}
+
+
 class TrafficMeter:
-    """Attributes:
-    windows: the last ones, oldest first. Each has the queues that had traffic, by uid.
-    busy: the uids of the busy queues. Some may have left the shard since.
+    """The machine counts the messages. So an idle queue costs nothing here, and any other one sum unless it is busy.
+
+    Attributes:
+        busy: the last windows of each busy queue, oldest first, by uid. Some may have left the shard since.
+        published_per_s: into all queues, in the last window.
     """
 
     def __init__(self, machine: QueueMachine, now_ms: int) -> None:
-        self.windows: deque[dict[int, Traffic]] = deque(maxlen=WINDOWS)
-        self.busy: list[int] = []
+        self.busy: dict[int, list[Traffic]] = {}
+        self.published_per_s = 0.0
         self.passes = 0
-        self._published, self._delivered = machine.publish_counts(), machine.delivery_counts()
+        self._windows: deque[_Window] = deque(maxlen=WINDOWS)
+        self._streaks: dict[int, list[Traffic]] = {}  # like `busy`, also of those with fewer windows so far
         self._since_ms = now_ms
+        machine.take_traffic()
 
     def update(self, machine: QueueMachine, now_ms: int) -> None:
         """Call this in each pass."""
         self.passes += 1
         if self.passes % WINDOW_PASSES:
             return
-        published, delivered = machine.publish_counts(), machine.delivery_counts()
-        seconds = max(now_ms - self._since_ms, 1) / 1000
-        window: dict[int, Traffic] = defaultdict(lambda: Traffic({}, {}))
-        for (uid, node), count in published.items():
-            if (more := count - self._published.get((uid, node), 0)) > 0:
-                window[uid].published[node] = more / seconds
-        for (uid, node), count in delivered.items():
-            # A queue that has arrived brings the counts of its consumers along.
-            if (more := count - self._delivered.get((uid, node), count)) > 0:
-                window[uid].delivered[node] = more / seconds
-        self._published, self._delivered, self._since_ms = published, delivered, now_ms
-        self.windows.append(dict(window))
-        self.busy = [uid for uid in window if self._is_busy(uid)] if len(self.windows) == WINDOWS else []
-
-    def _is_busy(self, uid: int) -> bool:
-        return all(uid in each and sum(each[uid].published.values()) >= BUSY_PER_S for each in self.windows)
+        window = _Window(*machine.take_traffic(), max(now_ms - self._since_ms, 1) / 1000)
+        self._windows.append(window)
+        self._since_ms = now_ms
+        totals = {uid: sum(by_node.values()) for uid, by_node in window.published.items()}
+        self.published_per_s = sum(totals.values()) / window.seconds
+        self._streaks = {
+            uid: [*self._streaks.get(uid, ()), window.traffic(uid)][-WINDOWS:]
+            for uid, total in totals.items()
+            if total >= BUSY_PER_S * window.seconds
+        }
+        self.busy = {uid: streak for uid, streak in self._streaks.items() if len(streak) == WINDOWS}
 
     def delivered_per_s(self, uid: int) -> float:
-        rates = [sum(window[uid].delivered.values()) for window in self.windows if uid in window]
+        """The mean of the windows in which the queue had traffic."""
+        rates = [
+            sum(window.delivered.get(uid, {}).values()) / window.seconds
+            for window in self._windows
+            if uid in window.published or uid in window.delivered
+        ]
         return sum(rates) / len(rates) if rates else 0

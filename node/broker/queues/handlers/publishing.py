@@ -51,7 +51,7 @@ def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
     rejected: list[Range] = []
     for queue in queues:
         engine.enqueued += count
-        queue.published_by[meta.origin] += count
+        engine.published[queue.uid][meta.origin] += count
         engine.dirty.touched[queue.uid] = None
         books, size = queue.books, 0
         if not queue.counts_bytes:

@@ -4,7 +4,6 @@ Its `Kind` moves runs to consumers, and `checkpoint` makes rows of them.
 """
 
 import sys
-from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any
@@ -91,8 +90,6 @@ class Queue:
     is_timed: bool = False  # time may change something in the queue
     has_timeouts: bool = False  # it has or had a consumer with a timeout
     books: Books = field(default_factory=Books)
-    published_by: defaultdict[int, int] = field(default_factory=lambda: defaultdict(int), repr=False)
-    """Messages by the node that has submitted them, since this replica was loaded. It is not replicated."""
     witness: Witness = field(default_factory=Witness)  # that of its engine
     gone: list[Run] = field(default_factory=list)
     gone_blocks: list[bytes] = field(default_factory=list)
