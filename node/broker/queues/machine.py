@@ -25,6 +25,7 @@ from node.broker.queues.browse import (
     browse,
     first_waiting,
 )
+from node.broker.queues.checkpoint.export import import_queue
 from node.broker.queues.commands import CommandKind, MalformedCommand, Marks, framing
 from node.broker.queues.commands.special_ids import AUDIT_STREAMS
 from node.broker.queues.consumer_summary import ConsumerSummary, summarize
@@ -33,6 +34,7 @@ from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import admin, gets, reconfigure
 from node.broker.queues.handlers.reconfigure import Backfill
 from node.broker.queues.hollowing.census import Census
+from node.broker.queues.moves.marks import MoveMarks
 from node.broker.queues.ordering.kind import order_of
 from node.broker.queues.ordering.summary import BusyKey, OrderSummary, busy_keys, summarize_order
 from node.broker.queues.part import Handler, ShardPart, StoredRows
@@ -259,6 +261,11 @@ class QueueMachine:
         """Whether the queue is here and not expired."""
         return uid in self._queues
 
+    def _sealed(self, uid: int) -> Queue | None:
+        """A queue as it has left for another shard. Readers ask here until the metadata names that one."""
+        exported = uid in self._engine.departed and self.state_of(MoveMarks).get(uid).exported
+        return import_queue(uid, exported) if exported else None
+
     def is_empty(self, uid: int) -> bool:
         """Whether the queue is here, and a basic.get would find nothing and change nothing, whatever the time is."""
         queue = self._queues.get(uid)
@@ -278,12 +285,12 @@ class QueueMachine:
         return attached_readers(self._queues[uid], stream) if stream is not None else []
 
     def history_summary(self, uid: int) -> HistorySummary | None:
-        queue = self._queues.get(uid)
+        queue = self._queues.get(uid) or self._sealed(uid)
         return summarize_history(queue) if queue is not None else None
 
     def order(self, uid: int) -> OrderSummary | None:
         """None: there is no such ordered queue here."""
-        order = order_of(self._queues.get(uid))
+        order = order_of(self._queues.get(uid) or self._sealed(uid))
         return summarize_order(order) if order is not None else None
 
     def busy_keys(self, uid: int, count: int) -> list[BusyKey]:
@@ -312,7 +319,7 @@ class QueueMachine:
 
     def counts(self, uid: int) -> tuple[int, int, int]:
         """Return (ready, unacked, attached consumers); zeros for a queue that is not here."""
-        queue = self._queues.get(uid)
+        queue = self._queues.get(uid) or self._sealed(uid)
         return (*queue.kind.counts(queue), queue.consumers.attached_count) if queue is not None else (0, 0, 0)
 
     def backlog(self, uid: int) -> tuple[int, int, int]:
@@ -340,16 +347,16 @@ class QueueMachine:
 
     def message_bytes(self, uid: int) -> tuple[int, int, int] | None:
         """See `bytes_of`."""
-        queue = self._queues.get(uid)
+        queue = self._queues.get(uid) or self._sealed(uid)
         return bytes_of(queue) if queue is not None else (0, 0, 0)
 
     def books(self, uid: int) -> BooksSummary | None:
-        queue = self._queues.get(uid)
+        queue = self._queues.get(uid) or self._sealed(uid)
         return summarize_books(queue) if queue is not None else None
 
     def losses(self, uid: int, now: int) -> tuple[int, int] | None:
         """See `losses_of`."""
-        queue = self._queues.get(uid)
+        queue = self._queues.get(uid) or self._sealed(uid)
         return losses_of(queue, now) if queue is not None else None
 
     def holding(self, indexes: Iterable[int]) -> dict[int, int]:
@@ -373,19 +380,19 @@ class QueueMachine:
 
     def pause(self, uid: int) -> Pause | None:
         """Since when the consumers of a queue are paused, and by whom. None: they are not."""
-        queue = self._queues.get(uid)
+        queue = self._queues.get(uid) or self._sealed(uid)
         return queue.consumers.pause if queue is not None else None
 
     def can_deliver(self, uid: int) -> bool | None:
         """False: messages wait, and no consumer can take one. None: the queue has no consumer, or is paused."""
-        queue = self._queues.get(uid)
+        queue = self._queues.get(uid) or self._sealed(uid)
         if queue is None or not queue.consumers.attached_count or queue.consumers.pause is not None:
             return None
         return bool(queue.consumers.with_credit) or not self.backlog(uid)[0]
 
     def sole_consumer(self, uid: int) -> tuple[int, int] | None:
         """The node and the id of a queue's exclusive or single active consumer."""
-        queue = self._queues.get(uid)
+        queue = self._queues.get(uid) or self._sealed(uid)
         return queue.consumers.sole() if queue is not None else None
 
     def browse(self, uid: int, state: MessageState, start: Position) -> Iterator[list[BrowsedRun]]:

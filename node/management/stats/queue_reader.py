@@ -6,6 +6,7 @@ from typing import Final, NamedTuple
 
 from cluster.types import owner_of
 from node.broker.metadata.records import QueueRecord
+from node.broker.queues.machine import QueueMachine
 from node.management.queries import read_row
 from node.management.stats.cluster import ClusterStats, ClusterTraffic
 from node.management.stats.replicas import (
@@ -48,15 +49,23 @@ class QueueReader:
     async def load(self, records: Iterable[QueueRecord], *, has_books: bool = False) -> None:
         self._has_books = has_books
         remote = self._core.host.handles.keys() - self._machines.keys() - {0}
-        if remote:
-            records = await filter_cooperatively(lambda record: record.group in remote, records)
+        if remote or self._core.frontend.moves.has_work:
+            records = await filter_cooperatively(
+                lambda record: record.group in remote or self._is_arriving(record), records
+            )
             for start in range(0, len(records), QUEUES_MAX):
                 await self._load(records[start : start + QUEUES_MAX])
+
+    def _is_arriving(self, record: QueueRecord) -> bool:
+        """Whether it has moved to a shard whose local replica lags behind that. The old shard still knows it."""
+        machine, move = self._machines.get(record.group), self._core.metadata.moves.last(record.uid)
+        return machine is not None and record.group == move.target and not machine.has_queue(record.uid)
 
     async def _load(self, records: Sequence[QueueRecord]) -> None:
         uids: dict[int, list[int]] = {}
         for record in records:
-            uids.setdefault(record.group, []).append(record.uid)
+            move = self._core.metadata.moves.last(record.uid)
+            uids.setdefault(move.source if self._is_arriving(record) else record.group, []).append(record.uid)
         rows, unreachable = await self._stats.query_shards(
             uids.keys() - self.unreachable,
             lambda gids: ShardQueues(gids, {str(gid): uids[gid] for gid in gids}, self._has_books),
@@ -66,6 +75,9 @@ class QueueReader:
             self._loaded[uid] = read_row(QueueStats, values)
             await yield_if_due()
 
+    def _machine_of(self, record: QueueRecord) -> QueueMachine | None:
+        return None if record.uid in self._loaded else self._machines.get(record.group)
+
     def is_known(self, record: QueueRecord) -> bool:
         """Whether its numbers come from a replica."""
         if owner_of(record.group) and record.group not in self._machines:
@@ -74,7 +86,7 @@ class QueueReader:
 
     def queue_stats(self, record: QueueRecord) -> QueueStats | None:
         group, uid = record.group, record.uid
-        if (machine := self._machines.get(group)) is not None:
+        if (machine := self._machine_of(record)) is not None:
             found = read_queue_stats(
                 self._core, self._stats.local.samples, machine, group, uid, has_books=self._has_books
             )
@@ -97,7 +109,7 @@ class QueueReader:
 
     def counts(self, record: QueueRecord) -> tuple[int, int, int] | None:
         """Ready messages, unacked messages and consumers."""
-        machine = self._machines.get(record.group)
+        machine = self._machine_of(record)
         if machine is not None:
             return machine.counts(record.uid)
         if owner_of(record.group):
@@ -106,7 +118,7 @@ class QueueReader:
         return None if queue_stats is None else queue_stats[:3]
 
     def oldest_s(self, record: QueueRecord) -> int | None:
-        machine = self._machines.get(record.group)
+        machine = self._machine_of(record)
         if machine is not None:
             return read_oldest_s(self._core, machine, record.group, record.uid)
         return self._loaded.get(record.uid, IDLE).oldest_s
@@ -115,14 +127,14 @@ class QueueReader:
         """0 if it is out of reach."""
         if owner_of(record.group):
             return self.traffic.grown.get(record.uid, 0)
-        machine = self._machines.get(record.group)
+        machine = self._machine_of(record)
         if machine is not None:
             return read_growth(self._stats.local.samples, machine, record.uid)
         return self._loaded.get(record.uid, IDLE).growth
 
     def losses(self, record: QueueRecord) -> Sequence[int]:
         """See `losses_of`. 0 if it is out of reach."""
-        if (machine := self._machines.get(record.group)) is not None:
+        if (machine := self._machine_of(record)) is not None:
             found: Sequence[int] | None = machine.losses(record.uid, self._core.cluster_ms())
         elif owner_of(record.group):
             found = self.traffic.losses.get(record.uid)
@@ -131,7 +143,7 @@ class QueueReader:
         return found or (0, 0)
 
     def sole_consumer(self, record: QueueRecord) -> tuple[int, int] | None:
-        machine = self._machines.get(record.group)
+        machine = self._machine_of(record)
         if machine is not None:
             return machine.sole_consumer(record.uid)
         key = self._loaded.get(record.uid, IDLE).sole_consumer

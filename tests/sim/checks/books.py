@@ -18,7 +18,7 @@ def check_books(run: "Run") -> None:
     """Call this when all has come to rest."""
     for name, uid in run.uids.items():
         machines = [machine for core in run.cluster.cores.values() for machine in core.shards.values()]
-        books = next(filter(None, [machine.books(uid) for machine in machines]), None)
+        books = next(filter(None, [each.books(uid) for each in machines if each.has_queue(uid)]), None)
         if books is not None:
             _check_queue(run, name, books)
 
