@@ -73,7 +73,7 @@ class EventPublisher:
     def _submit(self, plan: RoutePlan, key: str, properties: BasicProperties) -> None:
         if plan.groups:
             packed = pack_record(EVENT_EXCHANGE, key, properties, b"")
-            self._sender.submit(EVENT_VHOST, plan, [packed], is_urgent=key.startswith("alarm."))
+            self._sender.submit(plan, [packed], is_urgent=key.startswith("alarm."))
 
     def on_rows_changed(self, changed: RowsChanged) -> None:
         """Publish the events of a command, as far as the bounds allow now. Its request must still be open."""

@@ -85,7 +85,7 @@ class Firehose:
         for record in codec.split([packed]):
             if all(map(head_of(record).__contains__, _MARKS)):
                 continue
-            if self._backlog_bytes < BACKLOG_BYTES_MAX:
+            if self._backlog_bytes < BACKLOG_BYTES_MAX and not self.sender.is_at_quota(client.vhost):
                 self._backlog.append(_Waiting(client, key, detail, record))
                 self._backlog_bytes += len(record) + WAITING_BYTES
             else:
@@ -99,7 +99,7 @@ class Firehose:
     def tick(self) -> None:
         """Make the next copies. Neighbours that go the same way are one command."""
         sender, backlog = self.sender, self._backlog
-        vhost, plan, copies, size_bytes, work = "", NOWHERE, list[bytes](), 0, 0
+        plan, copies, size_bytes, work = NOWHERE, list[bytes](), 0, 0
         while backlog and work < COPIES_PER_TICK_MAX * COPY_WORK and not sender.is_busy:
             client, key, detail, packed = backlog[0]
             headers: Table = {"node": self._node.node_name, **client._asdict()}
@@ -113,14 +113,14 @@ class Firehose:
             if (following := sender.plan(client.vhost, key, properties)) is None:
                 break
             if following is not plan or size_bytes >= RUN_BYTES_MAX_DEFAULT:
-                sender.submit(vhost, plan, copies)
-                vhost, plan, copies, size_bytes = client.vhost, following, [], 0
+                sender.submit(plan, copies)
+                plan, copies, size_bytes = following, [], 0
             copies.append(stored_form(Record(TRACE_EXCHANGE, key, header, original.body)))
             size_bytes += len(copies[-1])
             work += COPY_WORK + len(original.header) // 32
             backlog.popleft()
             self._backlog_bytes -= len(packed) + WAITING_BYTES
-        sender.submit(vhost, plan, copies)
+        sender.submit(plan, copies)
         sender.tick()
 
 

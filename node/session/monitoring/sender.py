@@ -1,6 +1,6 @@
 """Sends the messages that the node itself makes to a built-in exchange: at most once, and nobody waits for them.
 
-If their queues do not keep up, or their vhost is at its quota, messages are dropped. The log says how many.
+If their queues do not keep up, messages are dropped, and the log says how many.
 """
 
 from collections.abc import Sequence
@@ -52,6 +52,9 @@ class BoundedSender:
     def is_busy(self) -> bool:
         return self._in_flight_bytes >= IN_FLIGHT_BYTES_MAX // 2
 
+    def is_at_quota(self, vhost: str) -> bool:
+        return vhost in self._pressure.full_vhosts
+
     def plan(self, vhost: str, key: str, properties: BasicProperties) -> RoutePlan | None:
         """None: the message must wait, as while one of its queues moves to another shard."""
         router, message = self._router, DecodedMessage(properties, self._node.random_bytes)
@@ -60,31 +63,21 @@ class BoundedSender:
         except NoPlanYet:
             return None
 
-    def submit(
-        self, vhost: str, plan: RoutePlan, records: Sequence[bytes], *, is_urgent: bool = False
-    ) -> None:
-        """Submit messages as one command for each group of their plan, or drop them.
-
-        Args:
-            is_urgent: they pass an alarm and a quota.
-        """
+    def submit(self, plan: RoutePlan, records: Sequence[bytes], *, is_urgent: bool = False) -> None:
+        """Submit messages as one command for each group of their plan, or drop them."""
         if not plan.groups:
             return
         size_bytes = sum(map(len, records))
-        if not self._admit(vhost, size_bytes, is_urgent=is_urgent):
+        if not self._admit(size_bytes, is_urgent=is_urgent):
             self.dropped += len(records)
             return
         for group, targets in zip(plan.groups, plan.targets, strict=True):
             self._requests.run(self._enqueue, group, targets, records, size_bytes)
 
-    def _admit(self, vhost: str, size_bytes: int, *, is_urgent: bool) -> bool:
+    def _admit(self, size_bytes: int, *, is_urgent: bool) -> bool:
         if self._in_flight_bytes >= IN_FLIGHT_BYTES_MAX:
             return False
-        if is_urgent:
-            return True
-        if vhost in self._pressure.full_vhosts:
-            return False
-        if self._pressure.shortage is None:
+        if self._pressure.shortage is None or is_urgent:
             return True
         self._shortage_bytes += size_bytes
         return self._shortage_bytes <= SHORTAGE_BYTES_MAX

@@ -445,15 +445,3 @@ def test_bindings_of_the_exchange_are_restored_and_only_its_vhost_has_it() -> No
     restored.restore([(key, value) for key, value in audit.broker.metadata.checkpoint(full=True) if value])
     assert restored.topology.has_event_bindings
     assert restored.topology.exchange("v", EVENT_EXCHANGE) is None
-
-
-def test_only_events_of_alarms_are_stored_in_a_virtual_host_that_is_at_its_quota() -> None:
-    audit = Audit("queue.created", "alarm.*")
-    frontend = audit.broker.frontend
-    frontend.set_full({"/": 1})
-    frontend.set_alarms(disk=True, memory=False)
-    audit.change(declare("dropped"))
-    assert audit.keys() == ["alarm.set"]
-    frontend.set_full({"other": 1})
-    audit.change(declare("stored"))
-    assert [headers["name"] for _, headers in audit.take()] == ["stored"]
