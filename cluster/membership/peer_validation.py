@@ -9,7 +9,7 @@ A peer's roster may be newer or older than this node's, so any node id passes: t
 """
 
 import struct
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 from cluster.interfaces import MARK_MAX
@@ -277,8 +277,8 @@ def _check_records_request(request: RecordsRequest) -> None:
         raise PeerProtocolError(f"a request for no records of group {request.group}")
 
 
-def _are_nodes(ids: Iterable[int]) -> bool:
-    return all(0 < node <= NODE_ID_MAX for node in ids)
+def _are_nodes(ids: Collection[int]) -> bool:
+    return not ids or (min(ids) > 0 and max(ids) <= NODE_ID_MAX)
 
 
 def _is_change(data: bytes) -> bool:
@@ -290,7 +290,7 @@ def _is_change(data: bytes) -> bool:
 
 
 def _check_report(report: HealthReport) -> None:
-    if not _are_nodes([*report.contacts, *(node for node, _ in report.shortages)]):
+    if not _are_nodes([*report.contacts, *dict(report.shortages)]):
         raise PeerProtocolError("a report of nodes that no cluster has")
 
 

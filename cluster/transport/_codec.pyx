@@ -18,7 +18,7 @@ cdef object new_object = object.__new__
 cdef object new_tuple = tuple.__new__
 
 cdef enum:  # `Kind` of shapes.py
-    UINT64, UINT32, BOOL, BYTES, PACKED_UINT64, PACKED_UINT32, MESSAGES, PAYLOAD
+    UINT64, UINT32, BOOL, BYTES, PACKED_UINT64, PACKED_UINT32, MESSAGES, PAYLOAD, MESSAGE
 
 cdef enum:  # fields of proto/cluster/wire/peer.proto
     FRAME_ENVELOPE = 2, FRAME_DATA = 3
@@ -121,6 +121,8 @@ cdef int put_field(Out* out, Field field, value, list data) except -1:
         put(out, field.number, 1 if value else 0)
     elif field.kind == PAYLOAD:
         data.append(value if type(value) is bytes else b"".join((value,)))
+    elif field.kind == MESSAGE:
+        put_tuple(out, field.inner, value, data)
     elif field.kind == MESSAGES:
         for each in reversed(tuple(value)):
             put_tuple(out, field.inner, each, data)
@@ -248,6 +250,8 @@ cdef object take_field(Span* span, Field field, Span* frame):
     if field.kind == BYTES:
         return content_of(&inner) if enter(span, field.number, &inner) else b""
     cdef list items = []
+    if field.kind == MESSAGE:
+        return items[0] if take_list(span, field.inner, frame, items) and len(items) == 1 else None
     if field.kind == MESSAGES:
         return tuple(items) if take_list(span, field.inner, frame, items) else None
     if enter(span, field.number, &inner):

@@ -401,7 +401,8 @@ _READERS: dict[str, Callable[[Any, int, int, int], rpc.RaftMessage]] = {
 
 
 def compiled_codec() -> "Codec":
-    shapes = Shapes({"entries": Entry, "replies": tuple, "shortages": tuple}, {"health": _health})
+    inner = {"entries": Entry, "meta": SnapshotMeta, "configuration": Configuration}
+    shapes = Shapes({**inner, "replies": tuple, "shortages": tuple}, {"health": _health})
     rpcs, others, own = (each.DESCRIPTOR.fields_by_name for each in (pb.Rpc, pb.PeerMessage, pb.Envelope))
     note = Field("group", pb.RelayNote.GROUP_FIELD_NUMBER, Kind.UINT32), Field("payload", 0, Kind.PAYLOAD)
     lists = {"batches": Batch, "expects": Expect, "reports": HealthReport, "beats": Beat}

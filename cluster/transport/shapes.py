@@ -1,10 +1,12 @@
 """How the fields of a class lie on the wire, for the compiled codec. It is read from peer.proto's own description.
 
-A class has a shape if each of its fields is a number, bytes, or a list of numbers or of classes with a shape.
+A class has a shape if each of its fields is a number, bytes, a class with a shape, or a list of numbers or classes.
 """
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import is_dataclass
 from enum import IntEnum
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 from google.protobuf.descriptor import FieldDescriptor
@@ -22,10 +24,11 @@ class Kind(IntEnum):
     PACKED_UINT32 = 5
     MESSAGES = 6
     PAYLOAD = 7  # among the frame's data
+    MESSAGE = 8
 
 
 class Field(NamedTuple):
-    """`inner` is the shape of `MESSAGES`. `convert` makes the field's value of the number that was read."""
+    """`inner` is the shape of `MESSAGE` and `MESSAGES`. `convert` makes the value of the number that was read."""
 
     name: str
     number: int
@@ -54,6 +57,7 @@ _SINGLE = {
     FieldDescriptor.TYPE_UINT32: Kind.UINT32,
     FieldDescriptor.TYPE_BOOL: Kind.BOOL,
     FieldDescriptor.TYPE_BYTES: Kind.BYTES,
+    FieldDescriptor.TYPE_MESSAGE: Kind.MESSAGE,
 }
 _REPEATED = {
     FieldDescriptor.TYPE_UINT64: Kind.PACKED_UINT64,
@@ -67,7 +71,7 @@ class Shapes:
     """Finds shapes.
 
     Args:
-        inner: by the name of a field with a list of messages, their class: a named tuple, or `tuple`.
+        inner: by the name of a field with one or more messages, their class: a named tuple, a dataclass, or `tuple`.
         converters: by the name of a field, its `Field.convert`.
     """
 
@@ -93,7 +97,10 @@ class Shapes:
         # The releases of protobuf have no common attribute that tells this.
         is_repeated = hasattr(getattr(GetMessageClass(message)(), name), "extend")
         kind = (_REPEATED if is_repeated else _SINGLE).get(described.type)
-        if kind is Kind.MESSAGES:
+        if kind in (Kind.MESSAGE, Kind.MESSAGES):
             inner = self.of(self._inner[name], described) if name in self._inner else None
+            if inner is not None and is_dataclass(inner.cls):
+                to_tuple = attrgetter(*[each.name for each in inner.fields])
+                inner = inner._replace(to_tuple=to_tuple, from_tuple=inner.cls)
             return inner and Field(name, described.number, kind, inner)
         return None if kind is None else Field(name, described.number, kind, None, self._converters.get(name))

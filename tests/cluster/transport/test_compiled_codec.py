@@ -18,11 +18,11 @@ from cluster.replication.envelope import (
     Invalidate,
     RelayFrame,
     RelayStatus,
-    SnapshotOffer,
     SnapshotPart,
+    UnreadReport,
 )
 from cluster.transport.codec import compiled_codec, parse, serialize
-from cluster.types import Entry
+from cluster.types import Configuration, Entry, SnapshotMeta
 from tests.cluster.transport.test_codec import MESSAGES, PEER_MESSAGES, full_envelope
 
 pytest.importorskip("cluster.transport._codec")
@@ -44,7 +44,11 @@ OTHERS = st.builds(RelayFrame, U32, U64, U64, U64, U64, FLAG, DATA) | st.builds(
 REPORTS = st.builds(HealthReport, U64, NODES, HEALTH, SHORTAGES, U64, U64, U64, FLAG, FLAG)
 BEATS = st.builds(Beat, st.lists(U64, max_size=6).map(tuple))
 EXPECTS = st.builds(Expect, U32, U64, U64, U64, st.lists(st.tuples(U64, DATA), max_size=2).map(tuple), U32)
-WITHOUT_SHAPE = (rpc.InstallSnapshot, SnapshotOffer, SnapshotPart, ChecksumReport, RelayStatus)
+CONFIGURATIONS = st.builds(Configuration, NODES, NODES, NODES, NODES, FLAG)
+STATUSES = st.builds(
+    RelayStatus, U32, st.builds(SnapshotMeta, U64, U64, U64, CONFIGURATIONS, U32), U64, U64, U64
+)
+WITHOUT_SHAPE = (SnapshotPart, ChecksumReport, UnreadReport)
 ENVELOPES = st.builds(
     Envelope,
     st.just(1),
@@ -53,7 +57,7 @@ ENVELOPES = st.builds(
     st.lists(st.tuples(U32, APPENDS | REPLIES | READS), max_size=3),
     st.lists(st.builds(Batch, U32, DATA, U64, FLAG), max_size=3),
     st.lists(EXPECTS, max_size=2),
-    st.lists(OTHERS | REPORTS | BEATS, max_size=4),
+    st.lists(OTHERS | STATUSES | REPORTS | BEATS, max_size=4),
     mark=U64,
     clock_ms=U64,
 )
@@ -70,16 +74,15 @@ def test_every_field_is_known() -> None:
     """`full_envelope` has each field set somewhere, also one that is added later."""
     envelope = replace(
         full_envelope(),
-        messages=[(1, each) for each in MESSAGES if type(each) not in WITHOUT_SHAPE],
+        messages=[(1, each) for each in MESSAGES],
         peer_messages=[each for each in PEER_MESSAGES if type(each) not in WITHOUT_SHAPE],
     )
     assert compiled.encode(envelope) == serialize(envelope)
     assert compiled.decode(serialize(envelope), 1, 77, 2) == envelope
 
 
-@pytest.mark.parametrize("kept", ["messages", "peer_messages"])
-def test_other_content_is_left_to_the_generated_classes(kept: str) -> None:
-    envelope = Envelope(1, 77, 0, **{kept: getattr(full_envelope(), kept)})
+def test_other_content_is_left_to_the_generated_classes() -> None:
+    envelope = Envelope(1, 77, 0, peer_messages=full_envelope().peer_messages)
     assert compiled.encode(envelope) is None
     assert compiled.decode(serialize(envelope), 1, 77, 2) is None
 
@@ -96,6 +99,7 @@ def test_damaged_frame_is_read_alike_or_not_at_all() -> None:
     messages = [(2, rpc.AppendEntries(1, 2, 3, 299, 2, 1, entries)), (1 << 31, rpc.AppendReply(1, 2, 3, 4))]
     others = [
         Invalidate(1, (2, 300)),
+        RelayStatus(1, SnapshotMeta(2, 0, 0, Configuration((1,)), 0), 0, 0, 0),
         HealthReport(1, (2,), Health.LEASED, ((3, Health.STARVED),)),
         Beat((1,)),
     ]
