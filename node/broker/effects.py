@@ -118,6 +118,10 @@ class QueueState(NamedTuple):
     consumers: int
 
 
+MessageCounts = dict[int, dict[int, int]]
+"""By the uid of a queue, and by the node of the client. Only queues with messages are in it. It is not replicated."""
+
+
 class QueueFlow(NamedTuple):
     """The progress of a queue's consumers, for back-pressure.
 

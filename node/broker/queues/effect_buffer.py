@@ -12,6 +12,7 @@ from node.broker.effects import (
     Deliver,
     Followed,
     GetResult,
+    MessageCounts,
     Overflowed,
     QueueEffect,
     QueueState,
@@ -29,8 +30,6 @@ from node.broker.queues.state.runs import COUNT, RETURNS, Run
 from node.broker.queues.witness import Witness
 
 ReplyValue = int | Rejection | Overflowed | GetResult | QueueState | SessionOpened | bytes | Rope | None
-MessageCounts = dict[int, dict[int, int]]
-"""By the uid of a queue, and by the node of the client. Only queues with messages are in it. It is not replicated."""
 
 _new: Final = tuple.__new__  # makes a named tuple in a third of the time
 

@@ -16,7 +16,7 @@ from functools import partial
 from typing import NamedTuple, TypeVar
 
 from cluster.replication.state_machine import Meta, Relayed, Row
-from node.broker.effects import QueueEffect, QueueFlow, QueueState, Rejection
+from node.broker.effects import MessageCounts, QueueEffect, QueueFlow, QueueState, Rejection
 from node.broker.queues.books_summary import BooksSummary, bytes_of, losses_of, summarize_books
 from node.broker.queues.browse import (
     BrowsedRun,
@@ -29,7 +29,7 @@ from node.broker.queues.checkpoint.export import import_queue
 from node.broker.queues.commands import CommandKind, MalformedCommand, Marks, framing
 from node.broker.queues.commands.special_ids import AUDIT_STREAMS
 from node.broker.queues.consumer_summary import ConsumerSummary, summarize
-from node.broker.queues.effect_buffer import EffectBuffer, MessageCounts, new_counts
+from node.broker.queues.effect_buffer import EffectBuffer, new_counts
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import admin, gets, reconfigure
 from node.broker.queues.handlers.reconfigure import Backfill

@@ -4,7 +4,7 @@ from collections import deque
 from typing import NamedTuple
 
 from cluster.roster import Placement
-from node.broker.queues.effect_buffer import MessageCounts
+from node.broker.effects import MessageCounts
 from node.broker.queues.machine import QueueMachine
 
 WINDOW_PASSES = 5
