@@ -27,6 +27,7 @@ from node.config.addresses import (
 from node.config.auth_backends import Step, check_url, parse_steps
 from node.config.link_targets import ANYWHERE, parse_link_targets
 from node.config.origins import parse_origins
+from node.config.primary_urls import PrimaryAccount, account_in, parse_primary_urls
 from node.config.sizes import parse_loose_size
 from node.limits import AUDIT_AGE_S_MAX, AUDIT_BYTES_MAX
 
@@ -66,6 +67,7 @@ NamesField = Annotated[tuple[str, ...], NoDecode, BeforeValidator(_split)]
 NetworksField = Annotated[tuple[Network, ...], NoDecode, BeforeValidator(parse_networks)]
 OriginsField = Annotated[tuple[str, ...], NoDecode, BeforeValidator(parse_origins)]
 TargetsField = Annotated[tuple[str, ...], NoDecode, BeforeValidator(parse_link_targets)]
+PrimaryField = Annotated[tuple[str, ...], NoDecode, BeforeValidator(parse_primary_urls)]
 StepsField = Annotated[tuple[Step, ...], NoDecode, BeforeValidator(parse_steps)]
 TableField = Annotated[dict[str, str], NoDecode, BeforeValidator(_parse_table)]
 SizeField = Annotated[int, BeforeValidator(parse_loose_size)]
@@ -245,6 +247,37 @@ class Config(BaseSettings):
     move_queues: bool = Field(
         True,
         description="move short queues between shards: to their clients and for balance, or to pack a small cluster",
+    )
+
+    standby_of: PrimaryField = Field(
+        (),
+        repr=False,
+        description="makes a new cluster the standby of another one, whose nodes or balancer these URLs name: "
+        "https://user:password@host:15671,https://other:15671,...",
+    )
+    standby_password: str = Field(
+        "", repr=False, description="password of the user in standby_of, if that has none"
+    )
+    standby_ca_file: FileField = Field(
+        None, description="CA that verifies the primary, in PEM; empty: the system trust store"
+    )
+    standby_certificate_file: FileField = Field(
+        None, description="certificate that the standby shows to the primary or to a proxy before it, in PEM"
+    )
+    standby_key_file: FileField = Field(
+        None, description="private key of standby_certificate_file, without a password"
+    )
+    standby_name: str = Field(
+        "", description="name under which the primary lists this standby; empty: the user in standby_of"
+    )
+    standby_interval_ms: int = Field(
+        3000, ge=100, le=3_600_000, description="milliseconds from one round of a standby to the next"
+    )
+    standby_age_s_max: int = Field(
+        60,
+        ge=1,
+        description="age of a standby's copy, in seconds, above which there is an alarm; "
+        "the primary and the standby each use their own value",
     )
 
     default_user: str = Field("guest", min_length=1, description="first user of a new cluster")
@@ -618,6 +651,11 @@ class Config(BaseSettings):
             raise ValueError(f"{value!r} is not a name of up to 63 letters, digits, '-', '_' and '.'")
         return value
 
+    @field_validator("standby_name")
+    @classmethod
+    def _check_standby_name(cls, value: str) -> str:
+        return value and cls._check_name(value)
+
     @field_validator("host", "zone")
     @classmethod
     def _check_label(cls, value: str) -> str:
@@ -672,6 +710,7 @@ class Config(BaseSettings):
         self._check_tls()
         self._check_oauth()
         self._check_backends()
+        self._check_standby()
         if (len(self.peers) > 1 or self.seeds) and not self.cluster_secret:
             raise ValueError(
                 "cluster_secret: a cluster of several nodes needs a secret: make one with `openssl rand -hex 32` "
@@ -736,6 +775,26 @@ class Config(BaseSettings):
                 raise ValueError(
                     f"{setting}: needs ${{username}}, or one password would serve for every name"
                 )
+
+    def _check_standby(self) -> None:
+        if not self.standby_of:
+            return
+        if account_in(self.standby_of).password and self.standby_password:
+            raise ValueError(
+                "standby_password: is set, but standby_of has a password too: remove one of them"
+            )
+        if not self.standby_account.password:
+            raise ValueError("standby_password: is missing, and standby_of has no password either")
+        if self.standby_key_file and not self.standby_certificate_file:
+            raise ValueError("standby_certificate_file: is missing, and standby_key_file needs it")
+        if self.standby_interval_ms >= 1000 * self.standby_age_s_max:
+            raise ValueError("standby_age_s_max: must be longer than standby_interval_ms")
+
+    @property
+    def standby_account(self) -> PrimaryAccount:
+        """Only if `standby_of` is set."""
+        user, password = account_in(self.standby_of)
+        return PrimaryAccount(user, password or self.standby_password)
 
     @property
     def notes(self) -> tuple[str, ...]:

@@ -43,6 +43,7 @@ SECRETS = (
     "stomp_anonymous_password",
     "ldap_lookup_password",
     "ldap_query_password",
+    "standby_password",
 )
 """Settings that no error text repeats. Each can also be read from a file: `cluster_secret_file` names it."""
 _FORMER_NOTES = {

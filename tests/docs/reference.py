@@ -15,6 +15,7 @@ SETTING_SECTIONS = {
     "name": "Node and network",
     "tls_certificate_file": "TLS",
     "shards": "Replication",
+    "standby_of": "Standby",
     "default_user": "Users and definitions",
     "oauth_resource_server_id": "OAuth 2",
     "anonymous_user": "AMQP clients",
