@@ -11,6 +11,7 @@ from typing import Any, NoReturn
 from urllib.parse import quote, urlencode
 
 from node.cli.http_client import (
+    Conflict,
     NotFound,
     RequestError,
     Response,
@@ -44,6 +45,7 @@ _ENTITY_NAMES = {
     "mqtt/subscriptions": "virtual host {0!r}",
     "mqtt/retained": "retained message of the topic {1!r} in the virtual host {0!r}",
     "links": "link {2!r} in the virtual host {0!r}",
+    "standby/standbys": "standby {0!r}",
     "user-limits": "user {0!r}",
     "vhost-limits": "virtual host {0!r}",
 }
@@ -221,6 +223,8 @@ class ApiClient:
             raise RequestError(
                 f"the node at {target.where} cannot do this: it has no {method} /api/{path[0]}"
             )
+        if response.status == 409 and reason:
+            raise Conflict(reason, json.loads(response.body))
         if path[0] == "dry-run":
             path = path[1:]
         if "/".join(path[:2]) in _ENTITY_NAMES:

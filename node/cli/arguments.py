@@ -19,7 +19,12 @@ Listing = Mapping[str, str] | Run
 """The columns of the API's collection that has the name of the command, or a function that prints the list."""
 COMPLETE_S_MAX = 2.0
 """Timeout of the request that completes a name."""
-_GLOBAL_COLLECTIONS = {"users": ("users",), "vhosts": ("vhosts",), "members": ("cluster", "members")}
+_GLOBAL_COLLECTIONS = {
+    "users": ("users",),
+    "vhosts": ("vhosts",),
+    "members": ("cluster", "members"),
+    "standbys": ("standby",),
+}
 """The paths of those that are in no virtual host."""
 
 
@@ -158,7 +163,8 @@ def complete(argument: argparse.Action, collection: str, field: str = "name") ->
         path = _GLOBAL_COLLECTIONS.get(collection, (collection, vhost or "/"))
         try:
             api = ApiClient(getattr(parsed_args, "url", None), timeout_s=COMPLETE_S_MAX)
-            return [item[field] for item in api.get(*path, columns=field)]
+            items = api.get(*path)[collection] if collection == "standbys" else api.get(*path, columns=field)
+            return [item[field] for item in items]
         except RequestError:
             return []
 

@@ -10,7 +10,7 @@ import urllib.parse
 import urllib.request
 from base64 import b64encode
 from collections.abc import Iterator, Mapping, Sequence
-from typing import IO, NamedTuple
+from typing import IO, Any, NamedTuple
 
 from node.config.settings import ConfigError
 from node.system.tls_client import verifying_context
@@ -26,6 +26,14 @@ class Unavailable(RequestError):
 
 class NotFound(RequestError):
     """The API has no such entity."""
+
+
+class Conflict(RequestError):
+    """The cluster's state does not allow the request. `answer` is the API's error object."""
+
+    def __init__(self, reason: str, answer: Mapping[str, Any]) -> None:
+        super().__init__(reason)
+        self.answer = answer
 
 
 class Target(NamedTuple):

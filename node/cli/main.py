@@ -1,6 +1,6 @@
 """The command `warren`: reads its arguments, calls what does the work, and turns errors into one line.
 
-Exit codes: 0 done, 2 bad usage or configuration, 1 anything else.
+Exit codes: 0 done, 2 bad usage or configuration, 1 anything else. `warren standby status` also has 3.
 """
 
 import argparse

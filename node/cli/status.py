@@ -7,7 +7,8 @@ from typing import cast
 
 from node.cli.api_client import DEFAULT_URL, URL_VARIABLE
 from node.cli.http_client import RequestError, Target, send_request
-from node.cli.output import table
+from node.cli.output import Item, printable, table
+from node.cli.standby_report import role_line
 from node.management.alarm_table import ALARMS, Severity
 
 TIMEOUT_S = 10.0
@@ -45,12 +46,17 @@ def render(status: Json) -> str:
     """Format the answer of `/status` as tables."""
     state = "ready" if status["is_ready"] else "not ready"
     here = f"cluster {status['cluster']}, seen by {status['node']} ({state})"
+    if (site := _site(status)) and site["role"] == "standby":  # it has no members, shards or queues
+        return "\n".join(
+            [f"{here}, version {status['version']}", *_role(status), "", *_alarms({**status, "members": []})]
+        )
     clients = f"{status['connections']} connections, {status['channels']} channels, up {status['uptime_s']} s"
     queues = _list(status, "queues")
     shown = queues[:QUEUES_SHOWN_MAX]
     parts = [
         f"{here}, version {status['version']}",
         clients,
+        *_role(status),
         *_tolerance(status),
         "",
         _table("MEMBER ID ADDRESS STATE RTT_MS", [_member(member) for member in _list(status, "members")]),
@@ -98,6 +104,19 @@ def _alarm_lines(alarms: Sequence[Json]) -> list[str]:
     if outage:
         rows.insert(0, (", ".join({str(each["name"]): None for each in outage}), outage[0]["text"]))
     return [f"  {names}: {text}" for names, text in rows]
+
+
+def _site(status: Json) -> Item | None:
+    """A node of an older release does not report it."""
+    return cast("Item | None", status.get("standby"))
+
+
+def _role(status: Json) -> list[str]:
+    """Nothing for a cluster that has never had to do with a standby."""
+    site = _site(status)
+    if not site or (site["role"] == "primary" and not site["standbys"] and not site["predecessor"]):
+        return []
+    return [printable(f"role: {role_line(site)}")]
 
 
 def _tolerance(status: Json) -> list[str]:

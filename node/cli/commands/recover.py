@@ -1,12 +1,12 @@
 """`warren recover`: goes on from a minority, after the other nodes are lost for good."""
 
 import argparse
-import sys
 import time
 from typing import Any
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command
+from node.cli.changes import is_confirmed
 from node.cli.http_client import RequestError
 from node.cli.output import print_line, print_note, show_list
 
@@ -48,7 +48,7 @@ def _recover(api: ApiClient, options: argparse.Namespace) -> None:
     plan = api.post("cluster", "recovery", "plan", body={"lost": lost})
     if plan["groups"]:
         _show_plan(plan)
-        if not options.yes and not _is_confirmed():
+        if not options.yes and not is_confirmed("This cannot be undone. Go on?"):
             raise RequestError("nothing was changed: answer yes, or use --yes")
     else:
         print_line(f"the cluster has gone on without {', '.join(plan['lost'])} already")
@@ -114,14 +114,6 @@ def _groups(ids: list[int]) -> str:
     shards = ", ".join(["-".join(map(str, span)) for span in spans])
     noun = "shard" if shards.isdigit() else "shards"
     return ", ".join(filter(None, ["definitions" if 0 in ids else "", shards and f"{noun} {shards}"]))
-
-
-def _is_confirmed() -> bool:
-    print("This cannot be undone. Go on? (yes/no) ", end="", flush=True)
-    answer = sys.stdin.buffer.readline() if sys.stdin is not None else b""
-    if not answer.endswith(b"\n") or not sys.stdin.isatty():
-        print()
-    return answer.strip().lower() in (b"yes", b"y")
 
 
 def _await_service(api: ApiClient) -> dict[str, Any]:

@@ -23,6 +23,7 @@ from node.cli.commands.policies import add_policies
 from node.cli.commands.queues import add_queues
 from node.cli.commands.recover import add_recover
 from node.cli.commands.replay import add_replay
+from node.cli.commands.standby import add_standby
 from node.cli.commands.streams import add_streams
 from node.cli.commands.top import add_top
 from node.cli.commands.trace import add_trace
@@ -39,6 +40,7 @@ COMMANDS = (
         add_definitions,
         add_migrate,
         add_backup,
+        add_standby,
         add_recover,
         add_logs,
         add_audit,
