@@ -15,6 +15,7 @@ from node.backup.errors import BackupError
 from node.cli.certs import add_certs
 from node.cli.commands.backup import TARGET_HELP, add_backup_choice
 from node.cli.dev.optional_ports import OPTIONAL_PORTS
+from node.cli.dev.sites import FIRST_SITE, NODES_MAX, SECOND_SITE, complete_urls, default_site
 from node.cli.http_client import RequestError
 from node.cli.output import printable
 from node.cli.parser import Parser
@@ -27,8 +28,6 @@ from node.runtime.rabbitmq_compat.settings import load_settings
 from node.storage.data_directory import StartupError, describe
 from node.system.platforms import platform_error
 from node.system.tls_client import without_system_cas
-
-DEV_NODES_MAX = 9
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -91,20 +90,9 @@ def _add_dev(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--nodes",
         type=int,
-        help=f"number of nodes, 1 to {DEV_NODES_MAX} (default: 3, or the present members)",
+        help=f"number of nodes, 1 to {NODES_MAX} (default: 3, or the present members)",
     )
-    parser.add_argument(
-        "--data", type=Path, default=Path("warren-data"), help="directory of the data (warren-data)"
-    )
-    parser.add_argument("--amqp-port", type=_port, default=5672, help="AMQP port of the first node (5672)")
-    parser.add_argument("--http-port", type=_port, default=15672, help="HTTP port of the first node (15672)")
-    for port in OPTIONAL_PORTS:
-        parser.add_argument(
-            f"--{port.setting.replace('_', '-')}-port", type=_port, help=f"{port.help} (none)"
-        )
-    parser.add_argument(
-        "--cluster-port", type=_port, default=7672, help="cluster port of the first node (7672)"
-    )
+    _add_site(parser)
     parser.add_argument(
         "--tls",
         action="store_true",
@@ -130,9 +118,30 @@ def _add_dev(parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(run=_dev)
 
 
+def _add_site(parser: argparse.ArgumentParser) -> None:
+    first, second = FIRST_SITE, SECOND_SITE
+    parser.add_argument("--data", type=Path, help=f"directory of the data ({first.data})")
+    parser.add_argument("--amqp-port", type=_port, help=f"AMQP port of the first node ({first.amqp_port})")
+    parser.add_argument("--http-port", type=_port, help=f"HTTP port of the first node ({first.http_port})")
+    for port in OPTIONAL_PORTS:
+        parser.add_argument(
+            f"--{port.setting.replace('_', '-')}-port", type=_port, help=f"{port.help} (none)"
+        )
+    parser.add_argument(
+        "--cluster-port", type=_port, help=f"cluster port of the first node ({first.cluster_port})"
+    )
+    parser.add_argument(
+        "--standby-of",
+        metavar="URL",
+        help="be the standby of the cluster at http://user:password@host:port (default: as at the last start; "
+        f"'' for none); unless that is on port {second.http_port} of this machine, the defaults become "
+        f"{second.data}, {second.amqp_port}, {second.http_port} and {second.cluster_port}",
+    )
+
+
 def _port(text: str) -> int:
     port = int(text) if text.isascii() and text.isdigit() else 0
-    if not 0 < port < 65536 - DEV_NODES_MAX:
+    if not 0 < port < 65536 - NODES_MAX:
         raise argparse.ArgumentTypeError(f"{text!r} is not a port")
     return port
 
@@ -144,12 +153,13 @@ def _require_linux() -> None:
 
 def _dev(options: argparse.Namespace) -> int:
     _require_linux()
-    if options.nodes is not None and not 1 <= options.nodes <= DEV_NODES_MAX:
-        raise ConfigError(f"--nodes: must be 1 to {DEV_NODES_MAX}, not {options.nodes}")
+    if options.nodes is not None and not 1 <= options.nodes <= NODES_MAX:
+        raise ConfigError(f"--nodes: must be 1 to {NODES_MAX}, not {options.nodes}")
     if options.processes is not None and not 1 <= options.processes <= PROCESSES_MAX:
         raise ConfigError(f"--processes: must be 1 to {PROCESSES_MAX}, not {options.processes}")
     if options.processes is not None and (options.add or options.restart is not None):
         raise ConfigError("--processes: all nodes have the same number, which is set when the cluster starts")
+    _choose_site(options)
     if options.restore is not None:
         from node.cli.restore import restore_for_dev
 
@@ -177,7 +187,18 @@ def _dev(options: argparse.Namespace) -> int:
             if (number := getattr(options, f"{port.setting}_port")) is not None
         },
     )
-    return run_dev(options.data, options.nodes, ports, options.processes)
+    return run_dev(options.data, options.nodes, ports, options.processes, options.standby_of)
+
+
+def _choose_site(options: argparse.Namespace) -> None:
+    """Complete --standby-of, and the flags whose defaults depend on it."""
+    if options.standby_of is not None:
+        if options.add or options.restart is not None or options.restore is not None:
+            raise ConfigError("--standby-of: cannot be combined with --add, --restart or --restore")
+        options.standby_of = complete_urls(options.standby_of)
+    for name, default in default_site(options.standby_of)._asdict().items():
+        if getattr(options, name) is None:
+            setattr(options, name, default)
 
 
 def _add_serve(parser: argparse.ArgumentParser) -> None:

@@ -41,6 +41,10 @@ def run(capsys: pytest.CaptureFixture[str], *arguments: str) -> tuple[int, str]:
             "warren: --restart: there is no node 'n1' in /nowhere",
         ),
         (("dev", "--add", "--nodes", "2"), "warren: --add: starts one node, so leave out --nodes"),
+        (
+            ("dev", "--add", "--standby-of", "localhost:15672"),
+            "warren: --standby-of: cannot be combined with --add, --restart or --restore",
+        ),
         (("status", "--url", "ftp://x"), "warren: --url: 'ftp://x' is not http://host:port"),
         ((), "warren: the following arguments are required: COMMAND (see warren --help)"),
     ],

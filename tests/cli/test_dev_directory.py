@@ -9,6 +9,8 @@ from cluster.membership import roster_changes
 from cluster.membership.placement import first_roster
 from cluster.roster import Departure, Profile
 from node.cli.dev.directory import DevDirectory, Ports
+from node.cli.dev.sites import FIRST_SITE, NODES_MAX, SECOND_SITE, complete_urls, default_site
+from node.config.model import PROCESSES_MAX
 from node.config.settings import ConfigError, load
 from node.storage.roster_file import StoredRoster, write_roster
 
@@ -59,3 +61,32 @@ def test_the_number_of_processes_is_kept_in_the_files(tmp_path: Path) -> None:
     assert directory.processes() == 3
     directory.write_config("n1", PORTS, founders=["n1"], members=["n1"])
     assert "processes" not in directory.config_file("n1").read_text().replace(str(tmp_path), "")
+
+
+def test_a_standby_takes_the_other_site_also_on_the_way_back() -> None:
+    urls = ("", "127.0.0.1:15672", "https://anna:pw@east:15772", "localhost:15772", "https://localhost:15771")
+    sites = [default_site(complete_urls(url)) for url in urls]
+    assert sites == [FIRST_SITE, SECOND_SITE, SECOND_SITE, FIRST_SITE, FIRST_SITE]
+
+
+def test_the_two_sites_share_no_port() -> None:
+    taken = []
+    for site in (FIRST_SITE, SECOND_SITE):
+        ports = Ports(site.amqp_port, site.http_port, site.cluster_port, has_tls=True, optional={})
+        for number in range(NODES_MAX):
+            taken += [int(each.rpartition(":")[2]) for each in ports.listeners(f"n{number + 1}").values()]
+            taken += [site.cluster_port + number + 100 * process for process in range(1, PROCESSES_MAX)]
+    assert len(taken) == len(set(taken))
+
+
+def test_the_primary_is_kept_in_files_that_others_cannot_read(tmp_path: Path) -> None:
+    directory, url = DevDirectory(tmp_path), complete_urls("127.0.0.1:15672")
+    directory.write_config("n1", PORTS, founders=["n1"], members=["n1"], standby_of=url)
+    assert directory.standby_of() == "http://guest:guest@127.0.0.1:15672"
+    assert directory.config_file("n1").stat().st_mode & 0o077 == 0
+
+
+def test_a_bad_primary_is_refused_without_its_password() -> None:
+    with pytest.raises(ConfigError, match="--standby-of: must begin with https") as refusal:
+        complete_urls("anna:sesame@east.example.com:15672")
+    assert "sesame" not in str(refusal.value)

@@ -81,6 +81,7 @@ def texts() -> dict[Path, str]:
         "node_modules",
         "build",
         "warren-data",
+        "warren-standby",
         ".mypy_cache",
         ".ruff_cache",
         ".hypothesis",

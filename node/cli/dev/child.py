@@ -122,6 +122,17 @@ def is_ready(status: dict[str, Any] | None) -> bool:
     return status is not None and status["is_ready"] and all(shard["leader"] for shard in status["shards"])
 
 
+def site_of(status: dict[str, Any] | None) -> dict[str, Any] | None:
+    """What `GET /api/standby` would say. None while a node joins, and from an earlier release."""
+    return None if status is None else status.get("standby")
+
+
+def is_on_hold(status: dict[str, Any] | None) -> bool:
+    """Whether a node has started, and by its role serves no client."""
+    site = site_of(status)
+    return site is not None and site["role"] != "primary"
+
+
 def is_full_member(name: str, status: dict[str, Any] | None) -> bool:
     if status is None or not is_ready(status):
         return False

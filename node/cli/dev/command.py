@@ -5,7 +5,7 @@ import socket
 import time
 from pathlib import Path
 
-from node.cli.dev.child import POLL_S, READY_S_MAX, Child, is_full_member, is_ready
+from node.cli.dev.child import POLL_S, READY_S_MAX, Child, is_full_member, is_on_hold, is_ready
 from node.cli.dev.deadline import Deadline
 from node.cli.dev.directory import HOST, DevDirectory, Ports
 from node.cli.dev.supervisor import Supervisor
@@ -25,10 +25,12 @@ NODES_DEFAULT = 3
 EARLIER_RELEASE = "--add: the cluster runs an earlier release: start `warren dev` again with this one"
 
 
-def run_dev(data: Path, nodes: int | None, ports: Ports, processes: int | None = None) -> int:
+def run_dev(
+    data: Path, nodes: int | None, ports: Ports, processes: int | None = None, standby_of: str | None = None
+) -> int:
     """Run the cluster until a signal stops it; returns the exit code.
 
-    `nodes`, `processes`: None for the default, or as it is.
+    `nodes`, `processes`, `standby_of`: None for the default, or as it is.
     """
     directory = DevDirectory(data)
     lock = lock_directory(data)
@@ -42,8 +44,11 @@ def run_dev(data: Path, nodes: int | None, ports: Ports, processes: int | None =
         ports.check_distinct(members)
         directory.make_secret()
         processes = processes or directory.processes()
+        standby_of = directory.standby_of() if standby_of is None else standby_of
         for name in sorted({*directory.names(), *members}):
-            directory.write_config(name, ports, founders=founders, members=members, processes=processes)
+            directory.write_config(
+                name, ports, founders=founders, members=members, processes=processes, standby_of=standby_of
+            )
         return Supervisor(directory, [Child.load(directory.config_file(name)) for name in members]).run()
     finally:
         (data / "warren.pid").unlink(missing_ok=True)
@@ -90,6 +95,7 @@ def add_node(data: Path) -> int:
         founders=directory.founders(),
         members=[*directory.members(), name],
         processes=directory.processes(),
+        standby_of=directory.standby_of(),
     )
     child = Child.load(directory.config_file(name))
     _start_and_wait(directory, child)
@@ -108,6 +114,8 @@ def _find_ready_member(directory: DevDirectory) -> Child:
             status = child.status()
             if status is not None and "moves" not in status:
                 raise StartupError(EARLIER_RELEASE)
+            if is_on_hold(status):
+                raise StartupError("--add: a standby or a retired cluster takes no new member")
             if is_ready(status):
                 return child
         if time.monotonic() > deadline:
@@ -135,7 +143,7 @@ def _start_and_wait(directory: DevDirectory, child: Child) -> None:
     """Wait until the node serves and has its votes."""
     write_file(child.start_file, "")
     deadline, has_answered = Deadline(), False
-    while not is_full_member(child.name, status := child.status()):
+    while not (is_full_member(child.name, status := child.status()) or is_on_hold(status)):
         has_answered = has_answered or status is not None
         if not is_running(directory.path):
             raise StartupError(f"`warren dev` has ended before node {child.name} was ready")

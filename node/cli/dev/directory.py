@@ -10,7 +10,7 @@ import tomllib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 
 from cluster.roster import Roster, Tombstone
 from node.cli.certs import link_ca
@@ -120,10 +120,17 @@ class DevDirectory:
 
     def processes(self) -> int:
         """Of each node, as its file was written last."""
+        return int(self._written().get("processes", 1))
+
+    def standby_of(self) -> str:
+        """As the files were written last; empty if they do not have it."""
+        return str(self._written().get("standby_of", ""))
+
+    def _written(self) -> dict[str, Any]:
         for name in self.names():
             with contextlib.suppress(OSError, ValueError):
-                return int(tomllib.loads(self.config_file(name).read_text()).get("processes", 1))
-        return 1
+                return tomllib.loads(self.config_file(name).read_text())
+        return {}
 
     def departure(self, name: str) -> Tombstone | None:
         """How a node that is no member any more has left."""
@@ -155,7 +162,14 @@ class DevDirectory:
             write_file(self.secret_file, f"{secrets.token_hex(SECRET_BYTES)}\n", mode=0o600)
 
     def write_config(
-        self, name: str, ports: Ports, *, founders: list[str], members: list[str], processes: int = 1
+        self,
+        name: str,
+        ports: Ports,
+        *,
+        founders: list[str],
+        members: list[str],
+        processes: int = 1,
+        standby_of: str = "",
     ) -> None:
         """Write the settings of a node; the ports may change from run to run, names and data may not."""
         home = self.path / name
@@ -170,10 +184,14 @@ class DevDirectory:
         values["memory_bytes_max"] = str(usable_bytes() // len(members))
         if processes > 1:  # an earlier release does not know the setting
             values["processes"] = str(processes)
+        if standby_of:
+            values["standby_of"] = standby_of
+            values["standby_name"] = f"dev-{ports.http}"
         if ports.has_tls:
             values |= self._certificates(name)
         lines = [f"{key} = {_toml(value)}\n" for key, value in values.items()]
-        write_file(self.config_file(name), "".join(["# Written by `warren dev` at each start.\n", *lines]))
+        text = "".join(["# Written by `warren dev` at each start.\n", *lines])
+        write_file(self.config_file(name), text, mode=0o600 if standby_of else 0o666)  # it has a password
 
     def _certificates(self, name: str) -> dict[str, str]:
         ca = CertificateAuthority(self.path / "certs")

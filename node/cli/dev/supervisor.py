@@ -5,16 +5,20 @@ import subprocess
 import time
 from dataclasses import dataclass
 from types import FrameType
+from typing import Any
 
 from cluster.roster import Departure, State
-from node.cli.dev.child import POLL_S, START_FILE, Child, is_full_member, is_ready
+from node.cli.dev.child import POLL_S, START_FILE, Child, is_full_member, is_on_hold, is_ready, site_of
 from node.cli.dev.deadline import Deadline
 from node.cli.dev.directory import DevDirectory
-from node.cli.dev.welcome import serve_line, welcome
+from node.cli.dev.welcome import role_lines, serve_line, welcome, welcome_on_hold
 from node.config.settings import ConfigError
 from node.storage.data_directory import StartupError, is_running
 
 STOP_TIMEOUT_S = 15.0
+FIRST_ROUND_S_MAX = 5.0
+"""So long the welcome of a standby waits for its first copy or error."""
+ROLE_POLL_S = 2.0
 
 
 @dataclass(slots=True)
@@ -24,6 +28,8 @@ class Supervisor:
     directory: DevDirectory
     children: list[Child]
     _is_stopping: bool = False
+    _role: str = "primary"
+    _role_asked_s: float = 0.0
 
     def run(self) -> int:
         for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
@@ -44,12 +50,33 @@ class Supervisor:
             child.start()
         if not self._wait_until_ready(is_new=is_new):
             return 0
-        print(welcome(self._serving() or self.children, time.monotonic() - started), flush=True)
+        self._welcome(self._serving() or self.children, started)
         while not self._is_stopping:
             self._report_exits()
             self._start_requested()
+            self._report_role()
             time.sleep(POLL_S)
         return 0
+
+    def _welcome(self, children: list[Child], started_s: float) -> None:
+        deadline_s = time.monotonic() + FIRST_ROUND_S_MAX
+        while _awaits_round(site := site_of(children[0].status())) and time.monotonic() < deadline_s:
+            time.sleep(POLL_S)
+        took_s = time.monotonic() - started_s
+        if site is None or site["role"] == "primary":
+            print(welcome(children, took_s), flush=True)
+        else:
+            self._role = site["role"]
+            print(welcome_on_hold(children, site, took_s), flush=True)
+
+    def _report_role(self) -> None:
+        """Only a cluster that knows of another site is asked, so that any other may rest."""
+        if not self.children or time.monotonic() < self._role_asked_s + ROLE_POLL_S:
+            return
+        self._role_asked_s, first = time.monotonic(), self.children[0]
+        if first.config.standby_of and (site := site_of(first.status())) and site["role"] != self._role:
+            self._role = site["role"]
+            print("\n".join(role_lines(site)), flush=True)
 
     def _serving(self) -> list[Child]:
         """The children that should get ready soon. One that joins may take long, and one that leaves never does."""
@@ -72,7 +99,8 @@ class Supervisor:
                 if child.process is not None and child.process.poll() is not None:
                     _raise_exited(child, child.process.returncode)
                 status = child.status()
-                if child in serving and (is_full_member(child.name, status) if is_new else is_ready(status)):
+                serves = is_full_member(child.name, status) if is_new else is_ready(status)
+                if is_on_hold(status) or (child in serving and serves):
                     ready.add(child.name)
                 else:
                     deadline.check(child, status)
@@ -110,6 +138,11 @@ class Supervisor:
         child.start()
         self.children.append(child)
         print(f"node {name} was started", flush=True)
+
+
+def _awaits_round(site: dict[str, Any] | None) -> bool:
+    following = site and site.get("following")
+    return bool(following and following["instant_ms"] is None and not following["error"])
 
 
 def _raise_exited(child: Child, code: int) -> None:

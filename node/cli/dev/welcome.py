@@ -10,7 +10,9 @@ from node.cli.dev.child import READY_S_MAX, Child
 from node.cli.dev.directory import HOST
 from node.cli.dev.optional_ports import OPTIONAL_PORTS
 from node.cli.http_client import Target, send_request
-from node.cli.output import counted
+from node.cli.output import Item, counted, printable
+from node.cli.standby_report import advice_for_retired, role_line
+from node.config.primary_urls import without_account
 from node.config.settings import Config
 
 
@@ -30,10 +32,10 @@ def serve_line(child: Child) -> str:
 def welcome(children: list[Child], took_s: float) -> str:
     first, last = children[0].config, children[-1].config
     lines = [
-        f"ready    {counted(len(children), 'node')} after {took_s:.1f} s, data in {first.data.parent}",
+        _ready_line(children, took_s),
+        *_other_site(first),
         "",
-        "connect  "
-        + "\n         ".join(f"{amqp_url(child.config)}  {child.config.name}" for child in children),
+        "connect  " + "\n         ".join(_amqp_lines(children)),
         _page(first),
         *_optional_lines(children),
         *_tls_lines(children),
@@ -52,6 +54,56 @@ def welcome(children: list[Child], took_s: float) -> str:
         "Ctrl-C ends the cluster; the data stays.",
     ]
     return "\n".join(lines)
+
+
+def welcome_on_hold(children: list[Child], site: Item, took_s: float) -> str:
+    """Of a standby, or of a retired cluster."""
+    first = children[0].config
+    lines = [_ready_line(children, took_s), *role_lines(site)]
+    if site["role"] == "standby":
+        primary = site["following"]["primary"]
+        lines += [
+            "",
+            "connect  " + "\n         ".join(["only after a promotion:", *_amqp_lines(children)]),
+            f"page     http://{first.http}  with an administrator of the primary",
+            *_optional_lines(children),
+            *_tls_lines(children),
+            "",
+            "try      send to the primary, look at the copy, switch, take the message here:",
+            f"  {command()} queues declare hello --url {primary}",
+            f"  {command()} publish hello hi --url {primary}",
+            _try(first, "standby status"),
+            _try(first, "standby promote"),
+            _try(first, "get hello --ack"),
+            "",
+            f"back     start the old primary again with --standby-of http://{first.http}, and promote it",
+        ]
+    return "\n".join([*lines, "", "Ctrl-C ends the cluster; the data stays."])
+
+
+def role_lines(site: Item) -> list[str]:
+    lines = [f"role     {role_line(site)}"]
+    if site["role"] == "retired":
+        lines.append(f"         {advice_for_retired(site['retirement'])}")
+    elif site["role"] == "standby" and site["following"]["error"]:
+        lines.append(f"error    {site['following']['error']}")
+    return [printable(line) for line in lines]
+
+
+def _ready_line(children: list[Child], took_s: float) -> str:
+    data = children[0].config.data.parent
+    return f"ready    {counted(len(children), 'node')} after {took_s:.1f} s, data in {data}"
+
+
+def _other_site(config: Config) -> list[str]:
+    if not config.standby_of:
+        return []
+    other = without_account(config.standby_of[0])
+    return [f"role     primary, since it has data; it follows {other} after a planned switch to that"]
+
+
+def _amqp_lines(children: list[Child]) -> list[str]:
+    return [f"{amqp_url(child.config)}  {child.config.name}" for child in children]
 
 
 def _page(config: Config) -> str:
