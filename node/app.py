@@ -429,6 +429,8 @@ class Node:
                 await begin_load(self._core, self._administration, resources.definitions, self._stop)
             )
         await self._ports.start(resources.clients)
+        if not self._siblings.is_supervised:
+            self._tasks.append(_spawn(self._ports.follow_retirement(self._core, self._stop, self._fail)))
         self._status.serving = True
         self._out_of_memory.serve()
         self._links.start()
@@ -586,6 +588,7 @@ class Node:
         if self._participant is not None:
             self._participant.stop()
         self._ports.stop_accepting()
+        self._core.standby_reports.save()
         await self._links.hand_over()
         self._core.frontend.close_all("broker forced connection closure with reason 'shutdown'")
         self._core.host.health.give_up_lease()

@@ -43,7 +43,9 @@ from node.control.queue_moves.policy import MovePolicy
 from node.control.queue_placement import QueuePlacement
 from node.control.quotas import StorageQuotas
 from node.control.reconciler import Reconciler
+from node.control.retiring import Retiring
 from node.control.sightings import SightingReader
+from node.control.standby_reports import StandbyReports
 from node.control.usage_reports import DiskGauges, UsageReports
 from node.relay.endpoint import RelayEndpoint
 from node.relay.frames import FrameCodec
@@ -180,6 +182,8 @@ class NodeCore:
             mover=self.mover,
             is_enabled=moves_queues,
         )
+        self.retiring = Retiring(frontend, host.handles)
+        self.standby_reports = StandbyReports(frontend.context)
         self.survivor = Survivor(
             membership, host.replicas, host.gateways, detector, host.upgrade, host.adopt_roster
         )
@@ -475,6 +479,7 @@ class NodeCore:
             self._reset(turn.resets.pop(0))
         if METADATA_GROUP in self.host.open.active and self.metadata.change_count != self._followed_changes:
             self._followed_changes = self.metadata.change_count
+            self.retiring.follow()
             frontend.context.publish_notes.follow_metadata()
             for service in self._services:
                 service.on_metadata()

@@ -4,7 +4,7 @@ groups:
   - name: warren
     rules:
       - alert: WarrenAlarm
-        expr: max by (job, instance, alarm) (warren_alarm{job="warren", alarm!~"time|move_stuck|few_replicas|placement|link_stalled"}) > 0
+        expr: max by (job, instance, alarm) (warren_alarm{job="warren", alarm!~"time|move_stuck|few_replicas|placement|link_stalled|standby_behind|retired"}) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -27,11 +27,28 @@ groups:
           summary: "a shovel, a federation link or an MQTT bridge carries nothing"
           description: "Its messages wait at their source. `warren links` shows which link it is, and why."
 
-      # A node that joins or leaves is not ready, as it should be.
+      - alert: WarrenStandbyIsBehind
+        expr: max by (job) (warren_alarm{job="warren", alarm=~"standby_behind"}) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "the copy of a standby is too old"
+          description: "A forced switch would lose all that is newer. `warren standby status` at the standby says why."
+
+      - alert: WarrenClusterIsRetired
+        expr: max by (job) (warren_alarm{job="warren", alarm=~"retired"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "the cluster is retired, and does not follow its successor"
+          description: "It serves no clients. `warren status` says what to do."
+
+      # A node that joins or leaves is not ready, as it should be. Nor is one of a standby, or of a retired cluster.
       - alert: WarrenNodeAway
         expr: >-
           up{job="warren"} == 0 or (warren_ready{job="warren"} == 0
-          unless on (job, instance) warren_node_state{job="warren", state!="active"} == 1)
+          unless on (job, instance) warren_node_state{job="warren", state!="active"} == 1
+          unless on (job, instance) warren_site_role{job="warren", role!="primary"} == 1)
         for: 2m
         labels: { severity: critical }
         annotations:

@@ -18,6 +18,12 @@ def forwarded_host(request: web.BaseRequest) -> str | None:
     return host or next((each["host"] for each in request.forwarded if "host" in each), None)
 
 
+def forwarded_scheme(request: web.BaseRequest) -> str | None:
+    """What the caller has spoken to the first proxy, if that says so."""
+    scheme = request.headers.get("X-Forwarded-Proto", "").partition(",")[0].strip()
+    return scheme or next((each["proto"] for each in request.forwarded if "proto" in each), None)
+
+
 def _is_from_plain_nginx(request: web.BaseRequest) -> bool:
     """By default, nginx adds no header. But before 1.29.7 it speaks HTTP/1.0, with a host and `Connection: close`.
 

@@ -12,7 +12,7 @@ from typing import Final
 from aiohttp import web
 
 from node.auth.client_address import is_loopback
-from node.auth.forwarded_headers import forwarded_host, is_forwarded
+from node.auth.forwarded_headers import forwarded_host, forwarded_scheme, is_forwarded
 
 BY_DOMAIN: Final = "this machine, by a name of the Internet"
 """Replaces the address of a loopback request with a domain in `Host`, which may be DNS rebinding."""
@@ -74,6 +74,16 @@ def address_of(request: web.BaseRequest) -> str:
     if is_loopback(request.remote) and is_forwarded(request):
         return VIA_PROXY
     return BY_DOMAIN if is_loopback_with_domain_host(request) else request.remote or ""
+
+
+def is_encrypted(request: web.BaseRequest) -> bool:
+    """Whether a request has crossed no network in the clear, as far as a node can tell.
+
+    A proxy's word counts. That guards against a mistake, and no more: whoever forges it has sent a valid password.
+    """
+    if (scheme := forwarded_scheme(request)) is not None:
+        return scheme.lower() == "https"
+    return request.secure or is_loopback(request.remote)
 
 
 def is_loopback_with_domain_host(request: web.BaseRequest) -> bool:

@@ -39,6 +39,7 @@ UNAUDITED: Final = frozenset(
             ChangeKind.JOIN_SUBSCRIBERS,
             ChangeKind.SAVE_LINK,
             ChangeKind.FORGET_LINK,
+            ChangeKind.SAVE_STANDBY,
         ),
         *(ChangeKind.BEGIN_MOVE, ChangeKind.SWITCH_MOVE, ChangeKind.END_MOVE),
         *(ChangeKind.SKIP_UIDS, ChangeKind.DROP_TOMBSTONES, ChangeKind.DROP_ARCHIVED),

@@ -172,7 +172,7 @@ class Instance:
             local_login=self._local_login,
             message_bytes_max=node.message_bytes_max,
             budget=node.budget,
-            has_lease=lambda: core.lease.is_valid,
+            has_lease=lambda: core.lease.is_valid and not core.metadata.standbys.is_fenced,
             on_stopped=node.link_stopped.fire,
         )
         progress = partial(core.metadata.links.progress, link[:3], link.within_parameter)

@@ -1,6 +1,6 @@
 """Runs the links that this node owns.
 
-The owner of a link is the leader of its shard, unless that node is cut off. For a moment a deposed
+The owner of a link is the leader of its shard, unless that node is cut off or retired. For a moment a deposed
 leader may run it too: a Warren source then fences it, and the metadata ignores what it says about a changed link.
 
 Invariant: on a node, at most one instance of a link carries messages. Its successor starts when it has stopped.
@@ -183,7 +183,8 @@ class LinkManager:
 
     def _led_shards(self) -> frozenset[int]:
         core, now_ms = self._core, self._core.now_ms()
-        is_away = self._is_stopping or core.host.health.availability.readiness.is_cut_off
+        is_stopping = self._is_stopping or core.metadata.standbys.retirement is not None
+        is_away = is_stopping or core.host.health.availability.readiness.is_cut_off
         led = []
         for shard in range(1, core.shard_count + 1):
             if is_away or not core.leads(shard):

@@ -30,7 +30,7 @@ from node.errors import AmqpError, PreconditionFailed, ResourceError
 from node.limits import REQUEST_TIMEOUT_MS
 from node.management.awaiting import NO_QUORUM, run_script
 from node.management.drain_watch import DrainWatch
-from node.management.interfaces import Caller, Command, UnansweredError
+from node.management.interfaces import Caller, Command, RetiredError, UnansweredError
 from node.management.links import await_stopped
 from node.management.queries import Queries
 from node.session.access.token_scopes import Identity
@@ -94,12 +94,18 @@ class Administration:
 
         They change nothing until the lease proves that their rights have not changed.
         """
-        if caller.stale_accounts is None:
-            return
-        if not await self.await_metadata(REQUEST_TIMEOUT_MS / 1000):
-            raise UnansweredError(NOT_CURRENT)
-        if caller.stale_accounts != self._core.metadata.accounts_version:
-            raise UnansweredError(ACCOUNTS_CHANGED)
+        if caller.stale_accounts is not None:
+            if not await self.await_metadata(REQUEST_TIMEOUT_MS / 1000):
+                raise UnansweredError(NOT_CURRENT)
+            if caller.stale_accounts != self._core.metadata.accounts_version:
+                raise UnansweredError(ACCOUNTS_CHANGED)
+        self.check_service(caller)
+
+    def check_service(self, caller: Caller) -> None:
+        """Raises RetiredError. A change is checked again after its commit, which the successor may have missed."""
+        retirement = self._core.metadata.standbys.retirement
+        if caller.needs_service and retirement is not None:
+            raise RetiredError(f"this cluster {retirement.text}: make the change there")
 
     async def require(self, version: Behaviour) -> None:
         """Wait until the cluster has reached a behaviour version, as a new one does once all nodes have connected.
@@ -169,6 +175,7 @@ class Administration:
                 pending.append(self._request_as(caller, IMPORTED, command))
                 await yield_if_due()  # a command with large arguments takes milliseconds
             replies += await asyncio.gather(*pending)
+            self.check_service(caller)
         await self._spread(replies, had_links=had_links)
         return replies
 
@@ -262,11 +269,13 @@ class Administration:
         """
         await self._confirm_rights(caller)
         if group == METADATA_GROUP:
-            return await self._request_as(caller, Detail(text=change), command)
-        reply = await self._request(group, command, caller.name)
-        if not (isinstance(reply, Rejection) or reply is False):
-            detail = subject._replace(text=change)
-            await self.record(caller, detail if count is None else detail._replace(messages=count(reply)))
+            reply = await self._request_as(caller, Detail(text=change), command)
+        else:
+            reply = await self._request(group, command, caller.name)
+            if not (isinstance(reply, Rejection) or reply is False):
+                detail = subject._replace(text=change)
+                await self.record(caller, detail if count is None else detail._replace(messages=count(reply)))
+        self.check_service(caller)
         return reply
 
     async def record(self, caller: Caller, detail: Detail) -> None:

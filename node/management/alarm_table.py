@@ -41,4 +41,6 @@ ALARMS = {
     "time": Severity.INFO,
     "certificate": Severity.CRITICAL,
     "link_stalled": Severity.WARNING,
+    "standby_behind": Severity.WARNING,
+    "retired": Severity.WARNING,
 }

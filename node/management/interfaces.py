@@ -160,7 +160,10 @@ class WarningStatus:
 
 @dataclass(slots=True, frozen=True)
 class NodeStatus:
-    """`/status` without the queues. `failures_tolerated`: how many more nodes can fail without an outage."""
+    """`/status` without the queues. `failures_tolerated`: how many more nodes can fail without an outage.
+
+    `standby`: the answer to `GET /api/standby`.
+    """
 
     node: str
     pid: int
@@ -179,6 +182,7 @@ class NodeStatus:
     moves: list[MoveStatus] = field(default_factory=list)
     last_backup_ms: int | None = None
     warnings: list[WarningStatus] = field(default_factory=list)
+    standby: dict[str, Any] | None = None
 
 
 Samples = list[tuple[dict[str, str], float]]
@@ -255,6 +259,7 @@ class Caller(NamedTuple):
         grant: what its token or a server allows; None: the stored permissions apply.
         stale_accounts: the `accounts_version` by which it was let in, if the node lacked its lease on the metadata.
         address: of its HTTP request; empty if it has made none.
+        needs_service: a retired cluster refuses its request.
     """
 
     name: str
@@ -262,10 +267,15 @@ class Caller(NamedTuple):
     grant: Grant | RemoteGrant | None = None
     stale_accounts: object = None
     address: str = ""
+    needs_service: bool = False
 
 
 Command = Callable[[int], Parts]
 """Builds a command for a request id."""
+
+
+class RetiredError(Exception):
+    """The cluster is retired, so its messages and definitions stay as they are."""
 
 
 class UnansweredError(Exception):

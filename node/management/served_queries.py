@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from functools import partial
 
-from node.management import recovery
+from node.management import recovery, standbys
 from node.management.api.request import ManagedNode
 from node.management.api.resources.messages.keys import ShardKeys, answer_keys
 from node.management.api.resources.messages.remote_search import MessageSearch, answer_search
@@ -34,5 +34,6 @@ def serve_queries(managed: ManagedNode, wake: Callable[[], None]) -> None:
         queries.serve(ListLinks, lambda _query: links.rows())
     queries.serve(LinksBehind, partial(answer_behind, core, links))
     recovery.serve(queries, core, wake)
+    standbys.serve(queries, core)
     for protocol in PROTOCOL_STATS:
         protocol.serve(queries, core, managed.changes, managed.stats.local.name_of)

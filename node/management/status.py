@@ -36,6 +36,7 @@ from node.management.members import Members
 from node.management.membership_alarms import MembershipAlarms
 from node.management.metrics.core import CoreMetrics
 from node.management.processes import fold_replicas
+from node.management.standbys import StandbyStatus, share_instants
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.queue_reader import read_queues
 from node.management.stats.replicas import QueueStats
@@ -110,6 +111,7 @@ class CoreStatus:
         self._membership_alarms = MembershipAlarms(
             core.host.membership, core.host.health, self._members, self._health
         )
+        self._standbys = StandbyStatus(config, core, self._health.onsets)
         self.serving = False
         stats.queries.serve(
             LogSizes, lambda query: [(gid, log_bytes(gid)) for gid in query.shards if gid in core.shards]
@@ -120,8 +122,10 @@ class CoreStatus:
 
     async def full_status(self) -> NodeStatus:
         relayed = self._core.host.handles.keys() - self._core.host.groups.keys()
-        sizes, _ = await asyncio.gather(
-            self._stats.queries.ask_siblings(LogSizes(list(relayed))), self.update_copied()
+        sizes, _, _ = await asyncio.gather(
+            self._stats.queries.ask_siblings(LogSizes(list(relayed))),
+            self.update_copied(),
+            share_instants(self._stats.queries, self._core),
         )
         status, log_bytes = self.status(), dict(chain.from_iterable(sizes.values()))
         shards = [
@@ -152,6 +156,7 @@ class CoreStatus:
             moves=self._members.moves(),
             last_backup_ms=last_backup_ms(core.metadata),
             warnings=self._warnings(),
+            standby=self._standbys.describe(),
         )
 
     def _shard(self, handle: Handle, queues: int) -> ShardStatus:
@@ -187,7 +192,9 @@ class CoreStatus:
 
     def alarms(self) -> list[AlarmStatus]:
         self._health.onsets.begin_round()
-        alarms = [*self._alarms.active(), *self._membership_alarms.active()]
+        alarms = [*self._alarms.active(), *self._membership_alarms.active(), *self._standbys.alarms()]
+        if all(alarm.name != "few_replicas" for alarm in alarms):
+            alarms += self._standbys.promotion_alarms()
         return sorted(alarms, key=lambda alarm: alarm.name != "nodes_down")  # a cause before its effects
 
     def format_divergence(self, divergence: Divergence) -> str:
@@ -248,6 +255,8 @@ class CoreStatus:
             return "is recovering lost data from its peers"
         if not self.serving:
             return "starting"
+        if (retirement := self._core.metadata.standbys.retirement) is not None:
+            return retirement.text
         host, refusals = self._core.host, self._refusals()
         if refusals and not host.health.availability.has_majority:
             return "; ".join([f"node {self._names[node]} {why}" for node, why in refusals.items()])

@@ -1,9 +1,11 @@
 """Opens the ports for clients, with the layers between the socket and the session on each."""
 
+import asyncio
 import socket
 from collections.abc import Callable, Mapping
 
 from node.config.settings import Config
+from node.core import NodeCore
 from node.net.layer import ProtocolFactory
 from node.net.listener import Listener
 from node.net.sockets import listen
@@ -12,6 +14,7 @@ from node.net.websocket.transport import WebSockets
 from node.runtime.protocols import configured_ports
 from node.runtime.protocols.client_protocol import ClientPort
 from node.session.clients.client import SessionFactory
+from node.storage.data_directory import StartupError
 
 BoundPorts = Mapping[ClientPort, list[socket.socket]]
 
@@ -42,6 +45,24 @@ class ClientPorts:
     async def start(self, bound: BoundPorts) -> None:
         for port, listening in bound.items():
             await self._listener.start(listening, self._sessions_of(port), self._layers_of(port))
+
+    async def follow_retirement(
+        self, core: NodeCore, stop: asyncio.Event, on_failure: Callable[[Exception], None]
+    ) -> None:
+        """Keep the ports, which are open now, closed while the cluster is retired. A `Participant` does that itself."""
+        changed, is_open = asyncio.Event(), True
+        core.retiring.on_change = changed.set
+        while not stop.is_set():
+            was_open, is_open = is_open, core.metadata.standbys.retirement is None
+            if was_open and not is_open:
+                self.stop_accepting()
+            elif is_open and not was_open:
+                try:
+                    await self.start(bind_ports(self._config))
+                except StartupError as error:
+                    on_failure(error)
+            await changed.wait()
+            changed.clear()
 
     def stop_accepting(self) -> None:
         self._listener.stop_accepting()

@@ -64,6 +64,7 @@ from node.session.topology.metadata_sync import MetadataSync
 CUT_OFF = "the node is cut off from its cluster; connect to another node"
 GROUP_RESET = "the node lost its place in the cluster; connect again"
 
+_ALL_GROUPS: Final = range(1 << 64)
 _new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
 
@@ -77,8 +78,9 @@ class Frontend:
     """
 
     __slots__ = (
-        "_condemned", "_context", "_held", "_is_cut_off", "_lease", "_node", "_pending_bytes_max", "_revocation",
-        "_sessions", "_undecided", "effect_handlers", "is_draining", "lag_control", "left_over", "moves", "services",
+        "_condemned", "_context", "_held", "_is_cut_off", "_is_retired", "_lapsed", "_lease", "_node",
+        "_pending_bytes_max", "_revocation", "_sessions", "_undecided", "effect_handlers", "is_draining",
+        "lag_control", "left_over", "moves", "services",
     )  # fmt: skip
 
     def __init__(self, options: SessionOptions, node: NodeInterface) -> None:
@@ -97,7 +99,8 @@ class Frontend:
         }
         self.left_over: tuple[Sized, ...] = (self._context.stalled, self._context.closes.waiting)
         self.services: tuple[Service, ...] = ()
-        self._is_cut_off = False
+        self._is_cut_off = self._is_retired = False
+        self._lapsed: Container[int] = ()
         self._pending_bytes_max = options.node_bytes_max
         self.is_draining = False  # the node leaves its cluster, and takes no new clients
 
@@ -130,7 +133,8 @@ class Frontend:
             self._undecided[conn] = UndecidedClient(new_session, certified_user)
         if refusal := self._context.memory.take(session, charges.CONNECTION):
             self._context.outputs.append(RequestRefused(conn, refusal))
-        if refusal or ((self._is_cut_off or self.is_draining) and not session.is_internal):
+        is_away = (self._is_cut_off or self.is_draining) and not session.is_internal
+        if refusal or is_away or self._is_retired:
             # Before the handshake: some clients take an end during the login for a wrong password, and give up.
             self.disconnect(conn)
             self._context.outputs.append(Close(conn))
@@ -325,7 +329,12 @@ class Frontend:
 
     def watch_leases(self, groups: Container[int]) -> None:
         """Deliver no message of a group while it is among these. The caller keeps them up to date."""
-        self._context.locator.lapsed = groups
+        self._lapsed = self._context.locator.lapsed = groups
+
+    def set_retired(self, *, is_retired: bool) -> None:
+        """A node of a retired cluster takes no new client of any kind, and delivers nothing from queues."""
+        self._is_retired = is_retired
+        self._context.locator.lapsed = _ALL_GROUPS if is_retired else self._lapsed
 
     def watch_sockets(self, backlog_of: Callable[[int], SocketBacklog]) -> None:
         """`backlog_of` tells how much the socket of a connection holds for its client."""
@@ -366,10 +375,15 @@ class Frontend:
             self._context.closes.run(self._sessions[conn], partial(self._close, text, RELEASE_TIMEOUT_MS))
 
     def close_all(self, text: str) -> None:
-        """`close` every connection, because the node stops."""
+        """`close` every connection, because the node stops or is retired."""
         self.lag_control.release_all()  # without its confirm, a publisher would send a stored message again
         for session in self.sessions():
             self._context.closes.run(session, partial(self._close, text, SHUTDOWN_RELEASE_TIMEOUT_MS))
+
+    def fail_all(self, text: str) -> None:
+        """Close every connection with 320 in this turn, however many there are: none may get another answer."""
+        for session in self.sessions():
+            session.fail(ConnectionForced(text))
 
     def _close(self, text: str, timeout_ms: int, session: ClientSession) -> None:
         if session.conn in self._sessions:

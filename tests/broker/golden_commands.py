@@ -406,6 +406,19 @@ def _link(rng: random.Random) -> Parts:
     return tuple(part for step in steps if rng.random() < 0.7 for part in step) or steps[0]
 
 
+def _standby(rng: random.Random) -> Parts:
+    name = rng.choice("ab")
+    steps = (
+        changes.add_user(1, name, b"salt", b"hash", rng.choice(((), ("standby",)))),
+        changes.set_standby(1, name, rng.randint(1, 9), 60_000),
+        changes.save_standby(rng.randint(1, 200) << 16, rng.randint(1, 20)),
+        changes.retire(1, name, **_flags(rng, "is_final", "is_forced")),
+        rng.choice((changes.clear_retirement(1), changes.forget_standby(1, name))),
+        changes.note_predecessor_retired(1),
+    )
+    return tuple(part for step in steps if rng.random() < 0.6 for part in step) or steps[0]
+
+
 def _subscribe(rng: random.Random) -> Parts:
     filters = ["a", "a/#", "+/b", "$share/g/a"]
     options = Subscription(rng.randrange(3), rng.random() < 0.5, rng.random() < 0.5, rng.randrange(3))
@@ -473,6 +486,7 @@ CHANGES: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
             1, "/", "shovel", _name(rng), {"uri": "amqp://u:p@h/v?k=s", "token": 1}
         ),
     ),
+    (5, _standby),
     (5, _subscribe),
     (5, _link),
     (1, lambda rng: mqtt_changes.join_mqtt(1, rng.randint(1, 3))),

@@ -39,7 +39,7 @@ LIST_PARAMETERS = {
     "format",
 }
 """Likewise."""
-TAGS = ("management", "policymaker", "monitoring", "administrator")
+TAGS = ("management", "policymaker", "monitoring", "standby", "administrator")
 
 
 def configuration() -> Iterator[str]:

@@ -31,8 +31,10 @@ BOUNDED_BYTES_MAX = 8 << 20
 WITHOUT_A_ROW = {
     "a node has one, or one for each shard or peer": {
         *(RowKind.HEADER, RowKind.UID_GAP, RowKind.MOVE, RowKind.HOME_SHARDS, RowKind.SUBSCRIBER_NODE),
+        *(RowKind.RETIREMENT, RowKind.CLEARED_RETIREMENT, RowKind.PREDECESSOR),
         *("local_transient", "node", "options", "moves", "stopwatch"),
     },
+    "a cluster knows a few standbys, and a user has the tag once": {RowKind.STANDBY, RowKind.STANDBY_TAG},
     "it is a budget itself": {"input_budget", "memory", "output_budget", "pressure", "throttles", "windows"},
     "it has an entry for a thing that has a row, and is measured with that": {
         *("channel_counts", "consumers", "counters", "lag_control", "router"),

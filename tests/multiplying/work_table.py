@@ -347,6 +347,12 @@ METADATA_ROWS = (
     Row(C.SAVE_LINK, lambda _: changes.save_link(1, _RECORD, "s", LinkProgress(1, 0, 0, None, ""))),
     Row(C.FORGET_LINK, lambda _: changes.forget_link(_RECORD, "s")),
     Row(C.END_LINK, lambda _: changes.end_link(1, _RECORD)),
+    Row(C.RETIRE, lambda _: changes.retire(1, "west", is_final=True)),
+    Row(C.CLEAR_RETIREMENT, lambda _: changes.retire(1, "west", is_final=True) + changes.clear_retirement(1)),
+    Row(C.SET_STANDBY, lambda _: changes.set_standby(1, "west", 1, 1)),
+    Row(C.SAVE_STANDBY, lambda _: changes.set_standby(1, "west", 1, 1) + changes.save_standby(1, 2)),
+    Row(C.FORGET_STANDBY, lambda _: changes.set_standby(1, "west", 1, 1) + changes.forget_standby(1, "west")),
+    Row(C.NOTE_PREDECESSOR_RETIRED, lambda _: changes.note_predecessor_retired(1)),
     Row(
         C.ACTOR,
         lambda _: _BY_ANN + changes.delete_vhost(1, "v"),

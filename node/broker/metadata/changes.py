@@ -82,6 +82,12 @@ class ChangeKind(IntEnum):
     ACTOR = 56
     DETAIL = 57
     DROP_ARCHIVED = 58
+    RETIRE = 64
+    CLEAR_RETIREMENT = 65
+    SET_STANDBY = 66
+    SAVE_STANDBY = 67
+    FORGET_STANDBY = 68
+    NOTE_PREDECESSOR_RETIRED = 69
 
 
 FIELDS: dict[int, str] = {
@@ -128,6 +134,12 @@ FIELDS: dict[int, str] = {
     ChangeKind.ACTOR: "Qs",
     ChangeKind.DETAIL: "QsQ",
     ChangeKind.DROP_ARCHIVED: "QQQ",
+    ChangeKind.RETIRE: "QsBB",
+    ChangeKind.CLEAR_RETIREMENT: "Q",
+    ChangeKind.SET_STANDBY: "QsQQ",
+    ChangeKind.SAVE_STANDBY: "QQQ",
+    ChangeKind.FORGET_STANDBY: "Qs",
+    ChangeKind.NOTE_PREDECESSOR_RETIRED: "Q",
 }
 """The fields of each kind, one letter for each: Q u64, B bool, s string, x bytes (for tables see `argument_tables`)."""
 
@@ -469,6 +481,39 @@ def switch_move(request_id: int, uid: int, move: int, *, source: int, target: in
 def end_move(request_id: int, uid: int, move: int) -> Parts:
     """The shard that the record names serves the queue again. Reply: whether this command has ended the move."""
     return command(ChangeKind.END_MOVE, request_id, uid, move)
+
+
+def retire(request_id: int, successor: str, *, is_final: bool, is_forced: bool = False) -> Parts:
+    """Take a step of a retirement (`Behaviour.RELEASE_1_0`, like the next five). No command takes a flag back.
+
+    Reply: the Retirement, or 406 if it has another successor.
+    """
+    return command(ChangeKind.RETIRE, request_id, successor, is_final, is_forced)
+
+
+def clear_retirement(request_id: int) -> Parts:
+    """Reply: None (also if there is no retirement)."""
+    return command(ChangeKind.CLEAR_RETIREMENT, request_id)
+
+
+def set_standby(request_id: int, name: str, instant_ms: int, age_ms_max: int) -> Parts:
+    """Add a standby, or change it. Reply: its Standby, or 406 if there are too many."""
+    return command(ChangeKind.SET_STANDBY, request_id, name, instant_ms, age_ms_max)
+
+
+def save_standby(uid: int, instant_ms: int) -> Parts:
+    """Raise the instant of a standby, unless that is forgotten. No reply."""
+    return command(ChangeKind.SAVE_STANDBY, 0, uid, instant_ms)
+
+
+def forget_standby(request_id: int, name: str) -> Parts:
+    """Reply: None, or 404."""
+    return command(ChangeKind.FORGET_STANDBY, request_id, name)
+
+
+def note_predecessor_retired(request_id: int) -> Parts:
+    """After a forced switch, the old primary has been reached and retired. Reply: None."""
+    return command(ChangeKind.NOTE_PREDECESSOR_RETIRED, request_id)
 
 
 def command(kind: ChangeKind, *values: Any) -> Parts:

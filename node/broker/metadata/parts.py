@@ -10,6 +10,7 @@ from node.broker.metadata.state.links import Links
 from node.broker.metadata.state.moves import Moves
 from node.broker.metadata.state.parameters import Parameters
 from node.broker.metadata.state.policies import Policies
+from node.broker.metadata.state.standbys import Standbys
 from node.broker.metadata.state.tombstones import Tombstones
 from node.broker.metadata.state.topology import Topology
 from node.broker.metadata.state.topology_commands import TopologyCommands
@@ -36,6 +37,7 @@ class MetadataParts:
         self.uid_gaps = UidGaps(context, self.vhosts, self.topology, self.accounts)
         self.subscribers = Subscribers(context, self.topology)
         self.moves = Moves(context, self.topology, is_bound=self.subscribers.is_session_queue)
+        self.standbys = Standbys(context)
         self.audit = AuditTrail(context, self.topology)
         self._parts: tuple[MetadataPart, ...] = (
             self.vhosts,
@@ -49,6 +51,7 @@ class MetadataParts:
             self.uid_gaps,
             self.moves,
             self.subscribers,
+            self.standbys,
             self.audit,
             TopologyCommands(context, self.topology, self.limits),
             MqttCommands(context, self.topology, self.limits, self.subscribers),

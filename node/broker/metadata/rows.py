@@ -58,6 +58,11 @@ class RowKind(IntEnum):
     LINK_PROGRESS = 49
     AUDIT_RECORD = 56
     AUDIT_TALLY = 57
+    RETIREMENT = 64
+    CLEARED_RETIREMENT = 65
+    STANDBY = 66
+    PREDECESSOR = 67
+    STANDBY_TAG = 68
 
 
 BOOKKEEPING = frozenset(
@@ -164,6 +169,11 @@ FIELDS: dict[int, str] = {
     RowKind.LINK_PROGRESS: "ssssQQQQs",
     RowKind.AUDIT_RECORD: "QQs",
     RowKind.AUDIT_TALLY: "sssBQQQQQQQsss",
+    RowKind.RETIREMENT: "QsQBB",
+    RowKind.CLEARED_RETIREMENT: "Q",
+    RowKind.STANDBY: "QsQQ",
+    RowKind.PREDECESSOR: "sQQQB",
+    RowKind.STANDBY_TAG: "s",
 }
 """The fields of each kind of row, in the letters of `changes.FIELDS`."""
 

@@ -14,6 +14,7 @@ from node.auth.remote.backend import Unavailable
 from node.auth.remote.server import decided
 from node.broker.metadata.accounts.permissions import vhost_access_error
 from node.broker.metadata.machine import MetadataMachine
+from node.broker.metadata.state.accounts import STANDBY_TAG
 from node.broker.version import Behaviour
 from node.connection.lifecycle import Login
 from node.core import NodeCore
@@ -54,6 +55,7 @@ class Tag(Enum):
     POLICYMAKER = (frozenset({"policymaker", "administrator"}), "User not authorised to access object")
     MONITORING = (frozenset({"monitoring", "administrator"}), "Not monitor user")
     ADMINISTRATOR = (frozenset({"administrator"}), "Not administrator user")
+    STANDBY = (frozenset({STANDBY_TAG, "administrator"}), "the user needs the tag standby or administrator")
 
     def __init__(self, holders: frozenset[str], error_text: str) -> None:
         self.holders = holders
@@ -157,6 +159,13 @@ class ApiRequest:
         """Raises 401."""
         if not self.has_tag(tag):
             raise errors.not_allowed(tag.error_text)
+        if tag is Tag.STANDBY and not self.has_tag(Tag.ADMINISTRATOR):
+            accounts = self.metadata.accounts
+            user = accounts.user(self.caller.name)
+            if user is None or self.caller.grant is not None:
+                raise errors.not_allowed("the tag standby counts only for a user that the cluster stores")
+            if refusal := accounts.standby_refusal(user):
+                raise errors.not_allowed(f"the tag standby of user {user.name!r} does not count: {refusal}")
 
     def may_enter(self, vhost: str) -> bool:
         if self.has_tag(Tag.ADMINISTRATOR):
@@ -217,6 +226,7 @@ class ApiRequest:
     async def client(self) -> AsyncIterator[QueueClient]:
         """An internal client in the vhost of the path, with the caller's permissions. It raises as `logged_in`."""
         node, login = self.node, Login("PLAIN", self.caller.name, self.password, self.vhost)
+        node.changes.check_service(self.caller._replace(needs_service=True))
         client = QueueClient(node.accept, self.host, node.amqp_options, node.core.now_ms())
         async with logged_in(client, login):
             yield client

@@ -74,6 +74,7 @@ class Resource:
         write_tag: required for the other methods.
         is_long: its responses can take many megabytes, so each user gets one at a time.
         is_bulk: it transfers all definitions: the body limit scales with memory, and there is no timeout.
+        serves_retired: none of its methods changes messages or definitions, so a retired cluster allows them all.
         operation: the OpenAPI operation id without its method; by default the name of the class. Generated clients
             depend on it, so a class that is renamed gives its old name here.
     """
@@ -85,6 +86,7 @@ class Resource:
     is_long: ClassVar[bool]
     is_bulk: ClassVar[bool]
     is_deprecated: ClassVar[bool]
+    serves_retired: ClassVar[bool]
     operation: ClassVar[str]
 
     def __init_subclass__(
@@ -96,6 +98,7 @@ class Resource:
         is_long: bool = False,
         is_bulk: bool = False,
         is_deprecated: bool = False,
+        serves_retired: bool = False,
         operation: str = "",
     ) -> None:
         cls.parts = tuple(path.split("/"))
@@ -104,6 +107,7 @@ class Resource:
         cls.is_long = is_long
         cls.is_bulk = is_bulk
         cls.is_deprecated = is_deprecated
+        cls.serves_retired = serves_retired
         cls.operation = operation or cls.__name__
         # Literal segments match before parameters: `users/without-permissions` is not a user.
         insort(Resource.registered, cls(), key=lambda each: [part.startswith("{") for part in each.parts])

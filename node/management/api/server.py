@@ -16,7 +16,7 @@ from cluster.backup.manager import BackupBusy
 from cluster.backup.stream import BackupFailed
 from cluster.membership.roster_changes import ChangeRefused
 from node.auth.failed_logins import FailedLoginLog
-from node.auth.http_login import address_of, is_from_other_site, parse_login
+from node.auth.http_login import address_of, is_encrypted, is_from_other_site, parse_login
 from node.errors import AccessRefused, AmqpError, ConnectionForced, NotAllowed, NotFound, ResourceError
 from node.management.api import errors
 from node.management.api.parsing.json_reader import SHORT_BYTES
@@ -38,7 +38,7 @@ from node.management.api.responses.json_writer import encode_json, stream_json
 from node.management.api.responses.pagination import Listing, columns_of
 from node.management.api.responses.server_sent_events import stream_events
 from node.management.definitions.section import InvalidDefinitions
-from node.management.interfaces import UnansweredError
+from node.management.interfaces import RetiredError, UnansweredError
 from node.session.access.remote_grant import UNANSWERED
 from node.session.access.token_scopes import TryLater
 from node.session.interfaces import NOT_LOOPBACK
@@ -46,10 +46,15 @@ from node.session.interfaces import NOT_LOOPBACK
 REALM: Final = {"WWW-Authenticate": 'Basic realm="RabbitMQ Management"'}
 UNTIMED: Final = web.AppKey[Callable[[web.Request], None]]("untimed")
 """Lifts the time limit of a connection: a large export or import takes minutes."""
+NEEDS_TLS: Final = (
+    "a standby reads all messages and password hashes, so from another machine this request needs TLS: "
+    "use the port of the setting https, or a proxy that sends X-Forwarded-Proto: https"
+)
 
 REFUSALS: Final[dict[type[Exception], tuple[int, str]]] = {
     NotFound: (404, "not_found"),
     BackupBusy: (409, "conflict"),
+    RetiredError: (409, "retired"),
     **dict.fromkeys((UnansweredError, ResourceError, ConnectionForced, BackupFailed), (503, "unanswered")),
     **dict.fromkeys((AmqpError, ChangeRefused, InvalidDefinitions), (400, "bad_request")),
 }
@@ -98,10 +103,11 @@ class Api:
             if isinstance(identity, TryLater):
                 raise errors.undecided()
             raise errors.ApiError(401, "not_authorized", "Login failed")
-        caller = self._node.changes.caller(identity)._replace(address=address)
+        needs_service = method != "GET" and not resource.serves_retired
+        caller = changes.caller(identity)._replace(address=address, needs_service=needs_service)
         request = ApiRequest(self._node, method, caller, login[1], address, names, http.query, http.headers)
-        request.require_tag(Tag.MANAGEMENT)
-        request.require_tag(resource.read_tag if method == "GET" else resource.write_tag)
+        _require_tags(http, request, resource.read_tag if method == "GET" else resource.write_tag)
+        changes.check_service(caller)
         # The body is read only after authorization.
         if resource.is_bulk:
             http.app.get(UNTIMED, lambda _request: None)(http)
@@ -147,6 +153,16 @@ class Api:
             return None
         request = replace(request, caller=self._node.changes.caller(identity))
         return [await _get_watched(request, target) for target in paths]
+
+
+def _require_tags(http: web.Request, request: ApiRequest, tag: Tag) -> None:
+    """Raises 401. An administrator may look at the standbys in the clear, as at everything else."""
+    if tag is not Tag.STANDBY:
+        request.require_tag(Tag.MANAGEMENT)
+    request.require_tag(tag)
+    is_exempt = request.method == "GET" and request.has_tag(Tag.ADMINISTRATOR)
+    if tag is Tag.STANDBY and not (is_exempt or is_encrypted(http)):
+        raise errors.not_allowed(NEEDS_TLS)
 
 
 async def _get_watched(request: ApiRequest, target: str) -> web.Response:

@@ -3,6 +3,7 @@
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import Any
 
 from cluster.membership.moves import MoveKind
 from cluster.replication.histogram import LATENCIES_MS, Histogram
@@ -12,6 +13,8 @@ from node.broker.queues.state.books import Exit
 from node.core import NodeCore
 from node.management.interfaces import HistogramMetric, Metric, NodeStatus, Samples, ShardStatus, by_label
 from node.management.protocol_stats import PROTOCOL_STATS
+
+SITE_ROLES = ("primary", "standby", "retired")
 
 
 @dataclass(slots=True)
@@ -180,6 +183,23 @@ def _membership(status: NodeStatus) -> list[Metric]:
             "last_backup_timestamp_seconds",
             "Time of the last complete backup; absent before the first.",
             status.last_backup_ms / 1000 if status.last_backup_ms else [],
+        ),
+        *_standbys(status.standby or {}),
+    ]
+
+
+def _standbys(state: dict[str, Any]) -> list[Metric]:
+    ages = {each["name"]: each["age_ms"] / 1000 for each in state.get("standbys", ())}
+    return [
+        Metric.gauge(
+            "standby_age_seconds",
+            "Age of the copy that each `standby` has reported last; absent without one.",
+            by_label("standby", ages),
+        ),
+        Metric.gauge(
+            "site_role",
+            "1 for the role of this node's cluster: primary, standby or retired.",
+            by_label("role", {role: int(role == state.get("role")) for role in SITE_ROLES}),
         ),
     ]
 

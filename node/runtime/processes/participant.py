@@ -85,6 +85,8 @@ class Participant:
         """While no process is ready, the first one treats clients as a node of one process does."""
         if not self.status.serving or self.siblings.process > self.config.processes:
             return False
+        if self.core.metadata.standbys.retirement is not None:
+            return False
         return is_ready or (self.siblings.is_first and not self.siblings.is_any_ready)
 
     async def _set_listening(self, *, is_wanted: bool) -> None:

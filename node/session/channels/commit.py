@@ -27,7 +27,10 @@ def commit(channel: ClientChannel, transaction: Transaction) -> Script:
     submit(channel, transaction, replies.request)
     if replies.awaited:
         channel.session.charge(replies.size_bytes)
-        if (yield):
+        is_partial = yield
+        if not channel.session.node.lease.is_valid:  # like a confirm; see `Receipt`
+            yield from channel.session.context.metadata_sync.await_current(channel)
+        if is_partial:
             raise PreconditionFailed("partial tx completion")
 
 

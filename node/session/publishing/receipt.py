@@ -6,6 +6,7 @@ from node.broker.effects import Overflowed
 from node.broker.queues.commands import Mark
 from node.broker.version import Behaviour
 from node.limits import RUN_BYTES_MAX_DEFAULT
+from node.session.pending_requests import Runner, Script
 from node.session.publishing.bundle import Bundle
 from node.session.publishing.publisher import Publisher
 from node.session.publishing.route_cache import RoutePlan
@@ -84,10 +85,17 @@ class Receipt:
         if self._awaited == 0:
             context = self.session.context
             context.pressure.release(self.session, self.size_bytes)
-            if self.ranges:
+            if not self.ranges:
+                self._finish()
+            elif context.node.lease.is_valid:
                 context.lag_control.confirm_in_time(self.publisher, self.only, self._count, self._finish)
             else:
-                self._finish()
+                context.requests.run(self._finish_when_leased)
+
+    def _finish_when_leased(self, runner: Runner) -> Script:
+        """The cluster may have been retired, and its successor may lack these messages. Then the client is closed."""
+        yield from self.session.context.metadata_sync.await_current(runner)
+        self._finish()
 
     def expired(self) -> None:
         """Messages have no deadline: a confirm comes late rather than wrongly."""

@@ -77,6 +77,10 @@ STEPS: tuple[tuple[str, Any, str], ...] = (
     ("DELETE connections/username/guest", None, "connection closed"),
     ("POST backup", {}, "backup taken"),
     ("PUT backup/last", {"lineage": "c1/0", "time_ms": 1}, "backup created"),
+    ("PUT standby/standbys/west", {"cluster_id": "c1", "instant_ms": 1}, "standby created"),
+    ("DELETE standby/standbys/west", None, "standby deleted"),
+    ("PUT standby/retirement", {"cluster_id": "c1", "successor": "west"}, "retirement created"),
+    ("DELETE standby/retirement", None, "retirement deleted"),
 )
 """A request, its body, and the kind and action of a record that it must leave."""
 
@@ -91,6 +95,7 @@ WITHOUT_A_STEP = {
             "POST whoami/permissions/v",
         ),
         *("POST cluster/recovery/plan", "PUT feature-flags/f/enable", "POST rebalance/queues"),
+        "POST standby/promotion",
     ),
     "it publishes or consumes, as any client does": (
         *("POST exchanges/v/x/publish", "POST mqtt/publish/v", "POST queues/v/q/get"),

@@ -26,6 +26,8 @@ SILENT: Final = BOOKKEEPING | {
     RowKind.SUBSCRIBER_NODE,
     RowKind.SUBSCRIBER_QUEUE,
     RowKind.SUBSCRIPTION,
+    RowKind.CLEARED_RETIREMENT,
+    RowKind.STANDBY_TAG,
 }
 """Rows of any other kind are audited, also if `_SUBJECTS` does not know them."""
 _TARGETS: Final[dict[int, tuple[RowKind | None, str]]] = {
@@ -210,6 +212,12 @@ _SUBJECTS: Final[dict[RowKind, Callable[[Any], Subject]]] = {
     RowKind.POLICY: _policy,
     RowKind.PARAMETER: _parameter,
     RowKind.LINK: _link,
+    RowKind.RETIREMENT: lambda row: (
+        *("retirement", "", row.successor),
+        {"is_final": row.is_final, "is_forced": row.is_forced},
+    ),
+    RowKind.STANDBY: lambda row: ("standby", "", row.name, {"age_ms_max": row.age_ms_max}),
+    RowKind.PREDECESSOR: lambda row: ("predecessor", "", row.cluster_id, {"is_retired": row.is_retired}),
     RowKind.VHOST: lambda name: ("vhost", name, name, {}),
     RowKind.TRACING: lambda vhost: ("firehose", vhost, vhost, {}),
     RowKind.VHOST_METADATA: lambda row: (

@@ -33,17 +33,19 @@ from node.broker.version import Behaviour
 from node.errors import AccessRefused, NotAllowed, NotFound
 
 CHANGES_KEPT: Final = 1024
+STANDBY_TAG: Final = "standby"
 
 
 class Accounts(MetadataPart):
     """`change_count` rises with each change of a user or its permissions. It is not replicated, and never reset."""
 
-    ROW_KINDS = (RowKind.USER, RowKind.PERMISSION, RowKind.TOPIC_PERMISSION)
+    ROW_KINDS = (RowKind.USER, RowKind.PERMISSION, RowKind.TOPIC_PERMISSION, RowKind.STANDBY_TAG)
 
     def __init__(self, context: MetadataContext) -> None:
         self._context = context
         self._users: dict[str, UserRecord] = {}
         self._scrypt_users: set[str] = set()
+        self._standby_users: dict[str, int] = {}  # whose tag counts, with the uid of the row that says so
         self._permissions: dict[str, dict[str, PermissionRow]] = {}  # by user, vhost
         self._topic_permissions: dict[
             tuple[str, str], dict[str, TopicPermissionRow]
@@ -68,6 +70,18 @@ class Accounts(MetadataPart):
     @property
     def has_scrypt_hashes(self) -> bool:
         return bool(self._scrypt_users)
+
+    def standby_refusal(self, user: UserRecord) -> str | None:
+        """Why the tag `standby` of a user does not count.
+
+        It lets a user read everything, and older releases took any word for a tag. So it must have been given since it
+        has had that meaning, and to an account that is good for nothing else.
+        """
+        if user.name not in self._standby_users:
+            return "it was given before all nodes knew its meaning: delete the user, and add it again"
+        if len(user.tags) > 1 or self._permissions[user.name]:
+            return "the user has other tags or permissions: give the standby an account of its own"
+        return None
 
     def permission(self, user: str, vhost: str) -> Permission | None:
         """None if the user has no access to the vhost."""
@@ -171,6 +185,11 @@ class Accounts(MetadataPart):
         current = self._users.get(name)
         uid = current.uid if current is not None else self._context.new_uid(meta)
         self._put_user(uid, name, salt, password_hash, tags)
+        had_tag = current is not None and STANDBY_TAG in current.tags
+        if STANDBY_TAG not in self._users[name].tags:
+            self._drop_standby_tag(name)
+        elif not had_tag and self._context.version >= Behaviour.RELEASE_1_0:
+            self._put_standby_tag(self._context.new_uid(meta), name)
         self._context.effects.append(UserChanged(name, deleted=False))
 
     def apply_set_permissions(self, meta: Meta, user: str, vhost: str, *patterns: str) -> None:
@@ -221,6 +240,7 @@ class Accounts(MetadataPart):
         del self._permissions[record.name]
         del self._users[record.name]
         self._scrypt_users.discard(record.name)
+        self._drop_standby_tag(record.name)
         self._context.rows.drop(RowKind.USER, record.uid)
 
     def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
@@ -228,12 +248,15 @@ class Accounts(MetadataPart):
             self._put_user(uid, *fields)
         elif kind is RowKind.PERMISSION:
             self._put_permission(uid, *fields)
+        elif kind is RowKind.STANDBY_TAG:
+            self._put_standby_tag(uid, *fields)
         else:
             self._put_topic_permission(uid, *fields)
 
     def clear(self) -> None:
         self._users.clear()
         self._scrypt_users.clear()
+        self._standby_users.clear()
         self._permissions.clear()
         self._topic_permissions.clear()
         self._changed.clear()
@@ -252,6 +275,14 @@ class Accounts(MetadataPart):
         self._permissions.setdefault(name, {})
         self._count_change(name)
         self._context.rows.put(RowKind.USER, uid, record)
+
+    def _put_standby_tag(self, uid: int, name: str) -> None:
+        self._standby_users[name] = uid
+        self._context.rows.put(RowKind.STANDBY_TAG, uid, (name,))
+
+    def _drop_standby_tag(self, name: str) -> None:
+        if name in self._standby_users:
+            self._context.rows.drop(RowKind.STANDBY_TAG, self._standby_users.pop(name))
 
     def _put_permission(self, uid: int, user: str, vhost: str, *patterns: str) -> None:
         row = self._permissions[user][vhost] = PermissionRow(uid, user, vhost, Permission(*patterns))

@@ -38,7 +38,7 @@ class CompletedBody(Model):
     time_ms: Count = Field(description="From the same header.")
 
 
-class Backup(Resource, path="backup", write_tag=ADMINISTRATOR):
+class Backup(Resource, path="backup", write_tag=ADMINISTRATOR, serves_retired=True):
     """A backup of the whole cluster."""
 
     @takes(BackupBody)
@@ -59,7 +59,9 @@ class Backup(Resource, path="backup", write_tag=ADMINISTRATOR):
         return ByteStream(await anext(frames), frames, STALLED_MS_MAX / 1000)
 
 
-class LastBackup(Resource, path="backup/last", read_tag=Tag.MONITORING, write_tag=ADMINISTRATOR):
+class LastBackup(
+    Resource, path="backup/last", read_tag=Tag.MONITORING, write_tag=ADMINISTRATOR, serves_retired=True
+):
     """The newest complete backup."""
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:

@@ -63,6 +63,7 @@ NOT_ALLOWED: Final = "Authentication failed, or the user is not authorized."
 ERRORS: Final = {
     "400": "The request is invalid.",
     "404": "Not found.",
+    "409": "The cluster is retired, or the request conflicts with its state.",
     "412": "The virtual host is protected from deletion.",
     "503": "No quorum is reachable.",
 }

@@ -23,7 +23,9 @@ class RecoveryBody(LostBody):
     plan: str
 
 
-class RecoveryPlan(Resource, path="cluster/recovery/plan", write_tag=Tag.ADMINISTRATOR, is_long=True):
+class RecoveryPlan(
+    Resource, path="cluster/recovery/plan", write_tag=Tag.ADMINISTRATOR, is_long=True, serves_retired=True
+):
     """The plan for going on without nodes that are lost for good."""
 
     @takes(LostBody)
@@ -36,7 +38,12 @@ class RecoveryPlan(Resource, path="cluster/recovery/plan", write_tag=Tag.ADMINIS
 
 
 class Recovery(
-    Resource, path="cluster/recovery", read_tag=Tag.ADMINISTRATOR, write_tag=Tag.ADMINISTRATOR, is_long=True
+    Resource,
+    path="cluster/recovery",
+    read_tag=Tag.ADMINISTRATOR,
+    write_tag=Tag.ADMINISTRATOR,
+    is_long=True,
+    serves_retired=True,
 ):
     """Recovery from the loss of a majority."""
 

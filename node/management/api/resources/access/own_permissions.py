@@ -32,7 +32,7 @@ class OwnPermissions(Resource, path="whoami/permissions"):
         return Listing([row for row in rows if row is not None])
 
 
-class OwnPermissionsCheck(Resource, path="whoami/permissions/{vhost}"):
+class OwnPermissionsCheck(Resource, path="whoami/permissions/{vhost}", serves_retired=True):
     """The caller's permissions, applied to names of queues and exchanges."""
 
     @takes(NamesBody)

@@ -72,7 +72,13 @@ class Cluster(Resource, path="cluster", read_tag=Tag.MONITORING):
         return await _describe(request, draining)
 
 
-class ClusterMembers(Resource, path="cluster/members", read_tag=Tag.MONITORING, write_tag=Tag.ADMINISTRATOR):
+class ClusterMembers(
+    Resource,
+    path="cluster/members",
+    read_tag=Tag.MONITORING,
+    write_tag=Tag.ADMINISTRATOR,
+    serves_retired=True,
+):
     """The members."""
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
@@ -99,7 +105,7 @@ class ClusterMembers(Resource, path="cluster/members", read_tag=Tag.MONITORING, 
         return _draining(request, roster, _other_members(roster, names))
 
 
-class DrainMembers(Resource, path="cluster/drain", write_tag=Tag.ADMINISTRATOR):
+class DrainMembers(Resource, path="cluster/drain", write_tag=Tag.ADMINISTRATOR, serves_retired=True):
     """Several members that leave together."""
 
     @takes(NamesBody)
@@ -109,7 +115,9 @@ class DrainMembers(Resource, path="cluster/drain", write_tag=Tag.ADMINISTRATOR):
         return _draining(request, await _drain(request, names), names)
 
 
-class DrainMember(Resource, path="cluster/members/{name}/drain", write_tag=Tag.ADMINISTRATOR):
+class DrainMember(
+    Resource, path="cluster/members/{name}/drain", write_tag=Tag.ADMINISTRATOR, serves_retired=True
+):
     """The drain of one member."""
 
     async def put(self, request: ApiRequest) -> None:
@@ -122,7 +130,13 @@ class DrainMember(Resource, path="cluster/members/{name}/drain", write_tag=Tag.A
         await _change(request, f"undrain the node {name!r}", partial(roster_changes.undrain, name=name))
 
 
-class Replicas(Resource, path="cluster/replicas", read_tag=Tag.MONITORING, write_tag=Tag.ADMINISTRATOR):
+class Replicas(
+    Resource,
+    path="cluster/replicas",
+    read_tag=Tag.MONITORING,
+    write_tag=Tag.ADMINISTRATOR,
+    serves_retired=True,
+):
     """How many nodes vote in each shard."""
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
@@ -191,6 +205,7 @@ async def _describe(request: ApiRequest, draining: Sequence[int] = ()) -> dict[s
         "failures_tolerated": status.failures_tolerated,
         "last_backup_ms": status.last_backup_ms,
         "last_backup_age_s": status.last_backup_ms and max(0, host.clock.ts - status.last_backup_ms) // 1000,
+        "standby": status.standby,
         "members": [
             asdict(member) | {"move": by_name.get(member.name, rebalance)} for member in status.members
         ],

@@ -116,7 +116,9 @@ class OnePolicy(
         return "operator policy" if self.is_operator else "policy"
 
 
-class PolicyDryRun(Resource, path="dry-run/policies/{vhost}/{policy}", write_tag=Tag.POLICYMAKER):
+class PolicyDryRun(
+    Resource, path="dry-run/policies/{vhost}/{policy}", write_tag=Tag.POLICYMAKER, serves_retired=True
+):
     """The `warnings` of a change to a policy: what it would drop or switch off. Nothing is changed."""
 
     is_operator = False

@@ -58,7 +58,7 @@ class TopicReader(NamedTuple):
     client_id: None = None
 
 
-class ExchangeTap(Resource, path="exchanges/{vhost}/{exchange}/tap"):
+class ExchangeTap(Resource, path="exchanges/{vhost}/{exchange}/tap", serves_retired=True):
     """A live view of an exchange. It changes no route, and takes no message from anyone."""
 
     @takes(ExchangeTapBody)

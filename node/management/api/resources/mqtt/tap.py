@@ -29,7 +29,7 @@ class TopicTapBody(TapBody):
     filter: str = Field("#", description="A topic filter.")
 
 
-class MqttTap(Resource, path="mqtt/tap/{vhost}"):
+class MqttTap(Resource, path="mqtt/tap/{vhost}", serves_retired=True):
     """A live view of MQTT topics. It is no subscription: publishers and subscribers notice nothing."""
 
     @takes(TopicTapBody)

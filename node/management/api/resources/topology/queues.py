@@ -166,7 +166,9 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
             )
 
 
-class QueueDryRun(Resource, path="dry-run/queues/{vhost}/{queue}", write_tag=Tag.ADMINISTRATOR):
+class QueueDryRun(
+    Resource, path="dry-run/queues/{vhost}/{queue}", write_tag=Tag.ADMINISTRATOR, serves_retired=True
+):
     """The `warnings` of a change to a queue's arguments: what it would drop or switch off. Nothing is changed."""
 
     @takes(QueuePatchBody)

@@ -46,7 +46,7 @@ class TopologyParams(BindingSearch):
     count: Count = BINDINGS_MAX
 
 
-class ExchangeRoute(Resource, path="exchanges/{vhost}/{exchange}/route"):
+class ExchangeRoute(Resource, path="exchanges/{vhost}/{exchange}/route", serves_retired=True):
     """A routing dry run. Nothing is published."""
 
     @takes(RouteBody)

@@ -280,6 +280,8 @@ class Publishing:
         self._is_storing = True
         reply = yield
         self._is_storing = False
+        if not session.node.lease.is_valid:  # like a confirm; see `Receipt`
+            yield from session.context.metadata_sync.await_current(session.script)
         if not isinstance(reply, Overflowed):
             return
         refused = {header.topic for first, last in reply.ranges for header, _ in latest[first : last + 1]}

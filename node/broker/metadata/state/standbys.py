@@ -1,0 +1,208 @@
+"""`metadata.standbys`: the standbys that follow this cluster, its retirement, and the cluster that it took over from.
+
+These rows describe one site, so no copy of the cluster has them. All commands need `Behaviour.RELEASE_1_0`.
+"""
+
+# ruff: noqa: ARG002 - every handler takes `meta` and the fields of its command, in order
+
+from collections.abc import Iterable
+from typing import Any, Final, NamedTuple
+
+from cluster.replication.state_machine import Meta
+from node.broker.metadata.changes import ChangeKind, pack_fields, unpack_fields
+from node.broker.metadata.rows import FIELDS, RowKind
+from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart, check_name_size
+from node.errors import NotFound, PreconditionFailed
+
+STANDBYS_MAX: Final = 16
+_PREDECESSOR_UID: Final = 0xFFFE
+"""Like the uid in ancestors.py, it stands for the log index 0."""
+
+
+class Retirement(NamedTuple):
+    """The cluster serves no clients, because a standby takes over.
+
+    Args:
+        id: a uid, so a later retirement has a higher one.
+        is_final: False: the nodes are still closing their clients, and may confirm messages.
+        is_forced: the successor began without the newest messages of this cluster.
+    """
+
+    id: int
+    successor: str
+    since_ms: int
+    is_final: bool
+    is_forced: bool
+
+    @property
+    def text(self) -> str:
+        """Phrased to follow its subject."""
+        return f"is retired, and its successor is {self.successor!r}"
+
+
+class Predecessor(NamedTuple):
+    """The cluster from whose copy this one was promoted.
+
+    Args:
+        instant_ms: of that copy.
+        retirement_id: of the retirement after which the copy was made; 0: the switch was forced.
+        is_retired: it has been retired, before the promotion or since.
+    """
+
+    cluster_id: str
+    instant_ms: int
+    promoted_ms: int
+    retirement_id: int
+    is_retired: bool = False
+
+    @property
+    def is_planned(self) -> bool:
+        return self.retirement_id > 0
+
+
+class Standby(NamedTuple):
+    """`instant_ms` is that of its copy, as last saved; see node/control/standby_reports.py."""
+
+    uid: int
+    name: str
+    instant_ms: int
+    age_ms_max: int
+
+
+class _Cleared(NamedTuple):
+    retirement_id: int
+
+
+class Standbys(MetadataPart):
+    ROW_KINDS = (RowKind.RETIREMENT, RowKind.CLEARED_RETIREMENT, RowKind.STANDBY, RowKind.PREDECESSOR)
+
+    def __init__(self, context: MetadataContext) -> None:
+        self._context = context
+        self.retirement: Retirement | None = None
+        self.predecessor: Predecessor | None = None
+        self._standbys: dict[str, Standby] = {}
+        self._cleared_id = self._cleared_uid = (
+            0  # the last retirement that was cleared, and the row that says so
+        )
+
+    @property
+    def is_fenced(self) -> bool:
+        """Whether a retirement is final."""
+        return self.retirement is not None and self.retirement.is_final
+
+    def records(self) -> list[Standby]:
+        return list(self._standbys.values())
+
+    def get(self, name: str) -> Standby | None:
+        return self._standbys.get(name)
+
+    def was_cleared(self, retirement_id: int) -> bool:
+        """Whether the cluster has served again after this retirement."""
+        return 0 < retirement_id <= self._cleared_id
+
+    # -- for the machine
+
+    def handlers(self) -> Handlers:
+        return {
+            ChangeKind.RETIRE: self._apply_retire,
+            ChangeKind.CLEAR_RETIREMENT: self._apply_clear_retirement,
+            ChangeKind.SET_STANDBY: self._apply_set,
+            ChangeKind.SAVE_STANDBY: self._apply_save,
+            ChangeKind.FORGET_STANDBY: self._apply_forget,
+            ChangeKind.NOTE_PREDECESSOR_RETIRED: self._apply_predecessor_retired,
+        }
+
+    def _apply_retire(self, meta: Meta, successor: str, is_final: bool, is_forced: bool) -> Retirement:
+        check_name_size("successor", successor)
+        old = self.retirement
+        if old is None:
+            new = Retirement(self._context.new_uid(meta), successor, meta.ts, is_final, is_forced)
+        elif old.successor != successor:
+            raise PreconditionFailed(f"this cluster {old.text}: only one standby can take over")
+        else:
+            new = old._replace(is_final=old.is_final or is_final, is_forced=old.is_forced or is_forced)
+        if new != old:
+            self._put_retirement(new)
+        return new
+
+    def _apply_clear_retirement(self, meta: Meta) -> None:
+        retirement, self.retirement = self.retirement, None
+        if retirement is None:
+            return
+        self._context.rows.drop(RowKind.RETIREMENT, retirement.id)
+        self._put_cleared(self._cleared_uid or self._context.new_uid(meta), retirement.id)
+
+    def _apply_set(self, meta: Meta, name: str, instant_ms: int, age_ms_max: int) -> Standby:
+        check_name_size("standby", name)
+        old = self._standbys.get(name)
+        if old is None and len(self._standbys) >= STANDBYS_MAX:
+            raise PreconditionFailed(
+                f"this cluster knows {STANDBYS_MAX} standbys, and takes no more: forget one that is gone"
+            )
+        uid = old.uid if old is not None else self._context.new_uid(meta)
+        self._put(Standby(uid, name, max(instant_ms, old.instant_ms if old else 0), age_ms_max))
+        return self._standbys[name]
+
+    def _apply_save(self, meta: Meta, uid: int, instant_ms: int) -> None:
+        for standby in self.records():
+            if standby.uid == uid and standby.instant_ms < instant_ms:
+                self._put(standby._replace(instant_ms=instant_ms))
+
+    def _apply_forget(self, meta: Meta, name: str) -> None:
+        if name not in self._standbys:
+            raise NotFound(f"no standby '{name}'")
+        self._context.rows.drop(RowKind.STANDBY, self._standbys.pop(name).uid)
+
+    def _apply_predecessor_retired(self, meta: Meta) -> None:
+        if self.predecessor is not None and not self.predecessor.is_retired:
+            self._put_predecessor(self.predecessor._replace(is_retired=True))
+
+    def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
+        if kind is RowKind.RETIREMENT:
+            self._put_retirement(Retirement(*fields))
+        elif kind is RowKind.CLEARED_RETIREMENT:
+            self._put_cleared(uid, *fields)
+        elif kind is RowKind.STANDBY:
+            self._put(Standby(*fields))
+        else:
+            self._put_predecessor(Predecessor(*fields))
+
+    def clear(self) -> None:
+        self.retirement = self.predecessor = None
+        self._standbys.clear()
+        self._cleared_id = self._cleared_uid = 0
+
+    def _put_retirement(self, retirement: Retirement) -> None:
+        self.retirement = retirement
+        self._context.rows.put(RowKind.RETIREMENT, retirement.id, retirement)
+
+    def _put_cleared(self, uid: int, retirement_id: int) -> None:
+        self._cleared_uid, self._cleared_id = uid, retirement_id
+        self._context.rows.put(RowKind.CLEARED_RETIREMENT, uid, _Cleared(retirement_id))
+
+    def _put(self, standby: Standby) -> None:
+        self._standbys[standby.name] = standby
+        self._context.rows.put(RowKind.STANDBY, standby.uid, standby)
+
+    def _put_predecessor(self, predecessor: Predecessor) -> None:
+        self.predecessor = predecessor
+        self._context.rows.put(RowKind.PREDECESSOR, _PREDECESSOR_UID, predecessor)
+
+
+def is_site_row(key: bytes) -> bool:
+    """Whether a row of the metadata machine is one that a promotion or a restore leaves out."""
+    return key[0] in Standbys.ROW_KINDS
+
+
+def predecessor_row(predecessor: Predecessor) -> tuple[bytes, bytes]:
+    """The row of the metadata machine that a promotion adds."""
+    key = bytes([RowKind.PREDECESSOR]) + _PREDECESSOR_UID.to_bytes(8, "big")
+    return key, pack_fields(FIELDS[RowKind.PREDECESSOR], predecessor)
+
+
+def retirement_in(rows: Iterable[tuple[bytes, bytes]]) -> Retirement | None:
+    """The retirement among rows of the metadata machine."""
+    for key, value in rows:
+        if key[0] == RowKind.RETIREMENT:
+            return Retirement(*unpack_fields(FIELDS[RowKind.RETIREMENT], value, 0))
+    return None

@@ -1,0 +1,77 @@
+"""What a node does when its cluster is retired. A retirement has two steps, and each is a change of the metadata.
+
+In the first, the node takes no new clients and delivers nothing more. It lets its consumers ack what they hold and its
+links hand over, and then closes all clients as it does when it stops.
+
+The final step ends whatever is left at once. Its reply waits for the metadata lease, and a node confirms nothing
+without that lease. So from then on no node confirms, delivers or takes an ack, even if it has missed both steps.
+"""
+
+from collections.abc import Callable, Mapping
+from typing import Final
+
+from cluster.replication.group import Handle
+from node.broker.metadata.state.standbys import Retirement
+from node.session.frontend import Frontend
+from node.session.interfaces import LINK
+from node.session.pending_requests import Runner, Script
+
+ACKS_MS_MIN: Final = 200
+"""Clients stay for so long even if no consumer holds a message: other answers, such as PUBREL, may be on their way."""
+ACKS_MS_MAX: Final = 2_000
+"""A consumer that needs longer gets its messages again from the successor."""
+
+
+class Retiring:
+    """Attributes: on_change: is called when a retirement has begun or is cleared."""
+
+    def __init__(self, frontend: Frontend, handles: Mapping[int, Handle]) -> None:
+        self._frontend = frontend
+        self._context = frontend.context
+        self._handles = handles
+        self._followed: Retirement | None = None
+        self._closing: Script | None = None
+        self.on_change: Callable[[], None] = lambda: None
+        self.follow()
+
+    @property
+    def is_quiet(self) -> bool:
+        """Whether this node is retired, has closed its clients, and the groups have applied all that these sent."""
+        return (
+            self._followed is not None
+            and all(session.ended for session in self._frontend.sessions())
+            and not self._context.consumers.ack_batcher.by_group
+            and all(each.pipeline.applied == each.pipeline.submitted for each in self._handles.values())
+        )
+
+    def follow(self) -> None:
+        """Call this when the metadata has changed, before any effect of the same turn reaches a client."""
+        retirement = self._context.node.metadata.standbys.retirement
+        if retirement == self._followed:
+            return
+        self._followed = retirement
+        if self._closing is not None:
+            self._closing.close()
+            self._closing = None
+        self._frontend.set_retired(is_retired=retirement is not None)
+        if retirement is not None:
+            text = f"the cluster {retirement.text}; connect to that"
+            if retirement.is_final:
+                self._frontend.fail_all(text)
+            else:
+                self._closing = self._context.requests.run(self._close_clients, text)
+        self.on_change()
+
+    def _close_clients(self, runner: Runner, text: str) -> Script:
+        node = self._context.node
+        ends_ms = node.now_ms() + ACKS_MS_MAX
+        yield from runner.sleep(ACKS_MS_MIN)
+        while node.now_ms() < ends_ms and self._awaits_clients():
+            yield from runner.sleep(0)
+        self._frontend.close_all(text)
+
+    def _awaits_clients(self) -> bool:
+        consumers = self._context.consumers.by_id.values()
+        return any(each.unacked and each.writer is not None for each in consumers) or any(
+            not each.ended and (each.kind is LINK or each.held_input) for each in self._frontend.sessions()
+        )
