@@ -21,6 +21,7 @@ class Cluster:
         self.state: Json = {"node": "mq-0", "is_current": True, "can_change": True, "replicas": 3}
         self.failures: dict[str, int] = {}
         self.changes: list[Json] = []
+        self.error: Json = {"reason": "mq-1 is down"}
         self.port = 0
         self._directory = directory
         (directory / "warren").write_text('#!/bin/sh\necho "warren $* at $WARREN_URL"\n')
@@ -55,9 +56,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
             status = cluster.failures.get(self.path, 200)
             self.send_response_only(status)
             self.end_headers()
-            self.wfile.write(
-                json.dumps(cluster.state if status == 200 else {"reason": "mq-1 is down"}).encode()
-            )
+            self.wfile.write(json.dumps(cluster.state if status == 200 else cluster.error).encode())
 
         def do_PUT(self) -> None:
             cluster.changes.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
@@ -123,6 +122,11 @@ def test_trouble_blocks_only_what_needs_the_cluster(
 
 def test_pods_of_a_bare_scale_up_are_drained_too(cluster: Cluster) -> None:
     assert "warren drain mq-3 mq-4" in cluster.hook(installed=3, count=3)[1]
+
+
+def test_standby_shrinks_without_a_drain(cluster: Cluster) -> None:
+    cluster.failures["/api/cluster"], cluster.error = 503, {"error": "standby", "reason": "it is a standby"}
+    assert (cluster.hook(installed=5, count=3)[0], cluster.changes) == (0, [])
 
 
 def test_first_sync_of_argo_cd_asks_nobody(cluster: Cluster) -> None:

@@ -159,6 +159,21 @@ restore:
   # Empty: the credentials of the nodes' service account, which needs only the right to list and read.
   existingSecret: ""
 
+# Make a new cluster the standby of another one: docs/operations/standby.md. A promotion needs no change of these values.
+# A cluster that has data goes on serving, and follows the other one after a planned switch to that. The users are those of
+# the primary, so `auth` must name one of its administrators.
+standby:
+  # The primary's ports for HTTPS, with the user who follows: [https://follower@east.example.com:15671]. Empty: no standby.
+  of: []
+  # A Secret with that user's password, and the key that has it.
+  existingSecret: ""
+  existingSecretKey: password
+  # A Secret with the CA that verifies the primary, and its key. Empty: the image's trust store.
+  caSecret: ""
+  caSecretKey: ca.crt
+  # A Secret with `tls.crt` and `tls.key`, if the primary or a proxy before it asks for a certificate.
+  certificateSecret: ""
+
 # The pods that scale, back up, test and create Secrets. They also get `labels`, `nodeSelector`, `tolerations` and the security contexts.
 jobs:
   # Empty: {requests: {cpu: 50m, memory: 128Mi}, limits: {memory: 512Mi}}
@@ -254,6 +269,9 @@ networkPolicy:
   # Where the nodes may connect, besides each other and DNS, as Kubernetes writes it: [{to: [...], ports: [...]}]. Empty: anywhere.
   # List the brokers of links, and what else the pods call: login servers, a backup to restore, Kubernetes' API for their zone.
   egress: []
+  # The primary or the standby of this cluster: [{ipBlock: {cidr: 10.2.0.0/16}}]. Whatever `clients` and `egress` say, it
+  # may use the port for HTTPS, and the nodes may connect to it.
+  otherSite: []
 
 # How many nodes Kubernetes may evict at a time, as in a drain. The chart lowers a number that is
 # more than the cluster survives, but not below 1.

@@ -777,10 +777,11 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
           # Clients are sent to nodes that are ready, and a rolling restart and the disruption budget count them. A node
-          # without a majority is not ready.
+          # without a majority is not ready. A standby and a retired primary pass: they must be updated, and reach each
+          # other through their Services. They refuse connections on the ports for clients.
           readinessProbe:
             httpGet:
-              path: /health/ready
+              path: /health/ready?standbyok=true
               port: http
             failureThreshold: 2
             periodSeconds: 2
@@ -1082,7 +1083,8 @@ spec:
         description: '`warren status` says more.'
         summary: '{{ $labels.instance }} shows the alarm {{ $labels.alarm }}'
       expr: max by (job, instance, alarm) (warren_alarm{job="shop-warren-nodes", namespace="sales",
-        alarm!~"time|move_stuck|few_replicas|placement|link_stalled"}) > 0
+        alarm!~"time|move_stuck|few_replicas|placement|link_stalled|standby_behind|retired"})
+        > 0
       for: 1m
       labels:
         severity: critical
@@ -1105,13 +1107,33 @@ spec:
       for: 1m
       labels:
         severity: warning
+    - alert: WarrenStandbyIsBehind
+      annotations:
+        description: A forced switch would lose all that is newer. `warren standby status`
+          at the standby says why.
+        summary: the copy of a standby is too old
+      expr: max by (job) (warren_alarm{job="shop-warren-nodes", namespace="sales", alarm=~"standby_behind"})
+        > 0
+      for: 2m
+      labels:
+        severity: warning
+    - alert: WarrenClusterIsRetired
+      annotations:
+        description: It serves no clients. `warren status` says what to do.
+        summary: the cluster is retired, and does not follow its successor
+      expr: max by (job) (warren_alarm{job="shop-warren-nodes", namespace="sales", alarm=~"retired"})
+        > 0
+      for: 5m
+      labels:
+        severity: warning
     - alert: WarrenNodeAway
       annotations:
         description: Start it. If a majority of the nodes is away, nothing can be published.
         summary: '{{ $labels.instance }} serves no clients'
       expr: up{job="shop-warren-nodes", namespace="sales"} == 0 or (warren_ready{job="shop-warren-nodes",
         namespace="sales"} == 0 unless on (job, instance) warren_node_state{job="shop-warren-nodes",
-        namespace="sales", state!="active"} == 1)
+        namespace="sales", state!="active"} == 1 unless on (job, instance) warren_site_role{job="shop-warren-nodes",
+        namespace="sales", role!="primary"} == 1)
       for: 2m
       labels:
         severity: critical
@@ -1426,6 +1448,10 @@ spec:
                       super().__init__("not all pods run a release that can scale: finish the upgrade with the old values")
               
               
+              class IsStandby(Exception):
+                  """The pods have no cluster yet, so any of them may come and go."""
+              
+              
               class Node(NamedTuple):
                   address: str
                   secret: str
@@ -1453,6 +1479,8 @@ spec:
                           raise NotUpgraded
                       if status == 400:
                           raise Refused(json.loads(text)["reason"])
+                      if status == 503 and re.search(rb'"error": *"standby"', text):
+                          raise IsStandby
                       if status >= 300:
                           raise Unavailable(f"{self.address} answers {status}: {text.decode(errors='replace')}")
                       return json.loads(text or "{}")
@@ -1476,6 +1504,9 @@ spec:
                       # After a `kubectl scale`, more pods may run than the release has.
                       is_required |= any(member["is_up"] for member in surplus(cluster, pods))
                       draining = prepare(node, cluster, pods, options.replicas)
+                  except IsStandby:
+                      print("a standby has no members to prepare; its pods read cluster.replicas when they start")
+                      return
                   except Refused as error:
                       if is_required or (isinstance(error, NotUpgraded) and options.count > installed):
                           sys.exit(f"cannot scale to {options.count} pods with {options.replicas} replicas: {error}")

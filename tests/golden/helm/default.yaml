@@ -483,10 +483,11 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
           # Clients are sent to nodes that are ready, and a rolling restart and the disruption budget count them. A node
-          # without a majority is not ready.
+          # without a majority is not ready. A standby and a retired primary pass: they must be updated, and reach each
+          # other through their Services. They refuse connections on the ports for clients.
           readinessProbe:
             httpGet:
-              path: /health/ready
+              path: /health/ready?standbyok=true
               port: http
             failureThreshold: 2
             periodSeconds: 2
@@ -878,6 +879,10 @@ spec:
                       super().__init__("not all pods run a release that can scale: finish the upgrade with the old values")
               
               
+              class IsStandby(Exception):
+                  """The pods have no cluster yet, so any of them may come and go."""
+              
+              
               class Node(NamedTuple):
                   address: str
                   secret: str
@@ -905,6 +910,8 @@ spec:
                           raise NotUpgraded
                       if status == 400:
                           raise Refused(json.loads(text)["reason"])
+                      if status == 503 and re.search(rb'"error": *"standby"', text):
+                          raise IsStandby
                       if status >= 300:
                           raise Unavailable(f"{self.address} answers {status}: {text.decode(errors='replace')}")
                       return json.loads(text or "{}")
@@ -928,6 +935,9 @@ spec:
                       # After a `kubectl scale`, more pods may run than the release has.
                       is_required |= any(member["is_up"] for member in surplus(cluster, pods))
                       draining = prepare(node, cluster, pods, options.replicas)
+                  except IsStandby:
+                      print("a standby has no members to prepare; its pods read cluster.replicas when they start")
+                      return
                   except Refused as error:
                       if is_required or (isinstance(error, NotUpgraded) and options.count > installed):
                           sys.exit(f"cannot scale to {options.count} pods with {options.replicas} replicas: {error}")

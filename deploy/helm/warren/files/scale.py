@@ -31,6 +31,10 @@ class NotUpgraded(Refused):
         super().__init__("not all pods run a release that can scale: finish the upgrade with the old values")
 
 
+class IsStandby(Exception):
+    """The pods have no cluster yet, so any of them may come and go."""
+
+
 class Node(NamedTuple):
     address: str
     secret: str
@@ -58,6 +62,8 @@ class Node(NamedTuple):
             raise NotUpgraded
         if status == 400:
             raise Refused(json.loads(text)["reason"])
+        if status == 503 and re.search(rb'"error": *"standby"', text):
+            raise IsStandby
         if status >= 300:
             raise Unavailable(f"{self.address} answers {status}: {text.decode(errors='replace')}")
         return json.loads(text or "{}")
@@ -81,6 +87,9 @@ def main(options: argparse.Namespace) -> None:
         # After a `kubectl scale`, more pods may run than the release has.
         is_required |= any(member["is_up"] for member in surplus(cluster, pods))
         draining = prepare(node, cluster, pods, options.replicas)
+    except IsStandby:
+        print("a standby has no members to prepare; its pods read cluster.replicas when they start")
+        return
     except Refused as error:
         if is_required or (isinstance(error, NotUpgraded) and options.count > installed):
             sys.exit(f"cannot scale to {options.count} pods with {options.replicas} replicas: {error}")

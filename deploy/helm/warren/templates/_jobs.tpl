@@ -57,6 +57,14 @@ encode='import os, urllib.parse as u; print(*[u.quote(os.environ[name], "") for 
 export WARREN_URL="http://$(python3 -c "$encode")@$SERVICE"
 {{- end }}
 
+{{/* Lines of a job that run a command in place of the rest on a standby. Takes a list of the root and the command. */}}
+{{- define "warren.onStandby" -}}
+{{- if or ((first .).Values.standby).of ((first .).Values.settings).standby_of -}}
+role=$(warren standby role)
+[ "$role" != standby ] || exec {{ last . }}
+{{- end }}
+{{- end }}
+
 {{/* Not empty if the chart makes an account for backups. With `auto` it does, unless they may depend on cloud rights of
 the nodes' account: these are bound to its name, so a new account would end the backups. */}}
 {{- define "warren.createsBackupAccount" -}}

@@ -87,6 +87,27 @@ name cluster_name peers shards replicas data amqp http cluster default_user defa
 - name: {{ .variable }}
   value: "0.0.0.0:{{ .port }}"
 {{- end }}
+{{- if (.Values.standby).of }}
+{{- with .Values.standby }}
+- name: WARREN_STANDBY_OF
+  value: {{ join "," .of | quote }}
+- name: WARREN_STANDBY_PASSWORD
+  valueFrom:
+    secretKeyRef:
+      name: {{ .existingSecret | quote }}
+      key: {{ .existingSecretKey | default "password" | quote }}
+{{- if .caSecret }}
+- name: WARREN_STANDBY_CA_FILE
+  value: /standby/ca.crt
+{{- end }}
+{{- if .certificateSecret }}
+- name: WARREN_STANDBY_CERTIFICATE_FILE
+  value: /standby/tls.crt
+- name: WARREN_STANDBY_KEY_FILE
+  value: /standby/tls.key
+{{- end }}
+{{- end }}
+{{- end }}
 {{- if include "warren.hasDefinitions" . }}
 - name: WARREN_DEFINITIONS
   value: /definitions/{{ include "warren.definitionsKey" . }}
@@ -189,6 +210,11 @@ name cluster_name peers shards replicas data amqp http cluster default_user defa
   mountPath: /oauth
   readOnly: true
 {{- end }}
+{{- if include "warren.hasStandbyFiles" . }}
+- name: warren-standby
+  mountPath: /standby
+  readOnly: true
+{{- end }}
 {{- with .Values.extraVolumeMounts }}
 {{ toYaml . }}
 {{- end }}
@@ -196,6 +222,10 @@ name cluster_name peers shards replicas data amqp http cluster default_user defa
 
 {{- define "warren.hasDefinitions" -}}
 {{- if or (include "warren.definitionsSecret" .) (.Values.definitions).existingConfigMap }}true{{ end }}
+{{- end }}
+
+{{- define "warren.hasStandbyFiles" -}}
+{{- with .Values.standby }}{{ if and .of (or .caSecret .certificateSecret) }}true{{ end }}{{ end }}
 {{- end }}
 
 {{/* Not empty if an init container may ask the API server for the zone of its machine. */}}

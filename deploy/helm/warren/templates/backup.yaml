@@ -35,6 +35,7 @@ spec:
               args:
                 - |
                   {{- include "warren.exportUrl" . | nindent 18 }}
+                  {{- with include "warren.onStandby" (list . "echo 'a standby takes no backups until it is promoted'") }}{{ . | nindent 18 }}{{ end }}
                   exec warren backup "$@"
                 - backup
                 - {{ include "warren.backupTarget" .Values.backup | quote }}

@@ -19,6 +19,30 @@
 {{- end }}
 {{- end }}
 
+{{- $standby := .Values.standby | default dict }}
+{{- if $standby.of }}
+{{- /* Not in the schema, whose errors repeat the value. */}}
+{{- range $standby.of }}
+{{- if not (regexMatch "^https://([^:@/]+@)?[^@,]+$" .) }}
+{{- fail "each of standby.of is https://user@host:port. The password belongs in the Secret that standby.existingSecret names." }}
+{{- end }}
+{{- end }}
+{{- if not (contains "@" (join "," $standby.of)) }}
+{{- fail "standby.of needs the user who follows the primary, as in https://follower@east.example.com:15671." }}
+{{- else if not $standby.existingSecret }}
+{{- fail "standby.of needs standby.existingSecret, a Secret with the password of its user." }}
+{{- else if (.Values.restore).backup }}
+{{- fail "restore.backup cannot be combined with standby.of, since both fill empty volumes: remove restore." }}
+{{- end }}
+{{- range $setting, $isSet := dict "of" true "password" true "password_file" true "ca_file" $standby.caSecret "certificate_file" $standby.certificateSecret "key_file" $standby.certificateSecret }}
+{{- if and $isSet (hasKey ($.Values.settings | default dict) (print "standby_" $setting)) }}
+{{- printf "settings.standby_%s cannot be combined with the values of standby: remove it." $setting | fail }}
+{{- end }}
+{{- end }}
+{{- else if or $standby.existingSecret $standby.caSecret $standby.certificateSecret }}
+{{- fail "standby.of is empty, so the cluster would start as a primary: name the primary, or remove the other values of standby." }}
+{{- end }}
+
 {{- range $place := list "labels" "podLabels" }}
 {{- $given := include "warren.texts" (get $.Values $place | default dict) | fromYaml }}
 {{- range $key, $value := include "warren.selector" $ | fromYaml }}

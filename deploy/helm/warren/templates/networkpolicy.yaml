@@ -16,6 +16,9 @@ spec:
     - ports:
         - {port: 53, protocol: UDP}
         - {port: 53, protocol: TCP}
+    {{- with $.Values.networkPolicy.otherSite }}
+    - to: {{- toYaml . | nindent 8 }}
+    {{- end }}
     {{- toYaml . | nindent 4 }}
   {{- else }}
   policyTypes: [Ingress]
@@ -43,6 +46,11 @@ spec:
             matchExpressions:
               - {key: app.kubernetes.io/component, operator: In, values: [test, scale, backup]}
       {{- end }}
+    {{- if and .Values.networkPolicy.otherSite (include "warren.tlsSecret" .) }}
+    - ports:
+        - port: https
+      from: {{- toYaml .Values.networkPolicy.otherSite | nindent 8 }}
+    {{- end }}
     - ports:
         - port: metrics
       {{- with .Values.networkPolicy.monitoring }}

@@ -170,10 +170,11 @@ spec:
           {{- end }}
           {{- if ne (toString (.Values.readinessProbe).enabled) "false" }}
           # Clients are sent to nodes that are ready, and a rolling restart and the disruption budget count them. A node
-          # without a majority is not ready.
+          # without a majority is not ready. A standby and a retired primary pass: they must be updated, and reach each
+          # other through their Services. They refuse connections on the ports for clients.
           readinessProbe:
             httpGet:
-              path: /health/ready
+              path: /health/ready?standbyok=true
               port: http
             {{- include "warren.probeTiming" (list .Values.readinessProbe (dict "periodSeconds" 2 "timeoutSeconds" 3 "failureThreshold" 2)) | nindent 12 }}
           {{- end }}
@@ -207,6 +208,22 @@ spec:
         - name: oauth
           configMap:
             name: {{ . }}
+        {{- end }}
+        {{- if include "warren.hasStandbyFiles" . }}
+        - name: warren-standby
+          projected:
+            defaultMode: 0440
+            sources:
+              {{- with .Values.standby.caSecret }}
+              - secret:
+                  name: {{ . | quote }}
+                  items: [{key: {{ $.Values.standby.caSecretKey | default "ca.crt" | quote }}, path: ca.crt}]
+              {{- end }}
+              {{- with .Values.standby.certificateSecret }}
+              - secret:
+                  name: {{ . | quote }}
+                  items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]
+              {{- end }}
         {{- end }}
         {{- if include "warren.readsZone" . }}
         - name: warren-pod

@@ -15,6 +15,7 @@ spec:
       args:
         - |
           {{- include "warren.exportUrl" . | nindent 10 }}
+          {{- with include "warren.onStandby" (list . "warren standby status") }}{{ . | nindent 10 }}{{ end }}
           warren queues declare helm-test
           warren publish helm-test "one message"
           warren get helm-test --take | grep "one message"
