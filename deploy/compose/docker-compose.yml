@@ -28,6 +28,8 @@ x-environment: &environment
   # WARREN_AMQPS: 0.0.0.0:5671
   # WARREN_TLS_CERTIFICATE_FILE: /tls/nodes.pem
   # WARREN_TLS_KEY_FILE: /tls/nodes.key
+  # A standby (standby.yml) follows this cluster through the port 15671, which must then be published too:
+  # WARREN_HTTPS: 0.0.0.0:15671
 
 services:
   # Generates the cluster secret at the first start, and exits.

@@ -11,7 +11,7 @@ from node.cli.http_client import RequestError
 from node.cli.output import print_line, print_note
 from node.config.textfile import TextError, decode
 
-TAGS = ("administrator", "monitoring", "policymaker", "management", "impersonator")
+TAGS = ("administrator", "monitoring", "policymaker", "management", "impersonator", "standby")
 _COLUMNS = {"USER": "name", "TAGS": "tags", "LIMITS": "limits"}
 
 

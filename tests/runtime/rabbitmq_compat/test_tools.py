@@ -41,7 +41,7 @@ class Answers(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         node = self.server
-        self.send_response(200 if node.is_ready else 503)
+        self.send_response(200 if node.is_ready or self.path == node.passing_path else 503)
         self.end_headers()
         status = (
             "".join([f'warren_alarm{{alarm="{alarm.name}"}} 1\n' for alarm in node.alarms]) + "warren_up 1\n"
@@ -55,6 +55,7 @@ class Answers(BaseHTTPRequestHandler):
 
 class Node(HTTPServer):
     is_ready = True
+    passing_path = ""
     alarms: tuple[AlarmStatus, ...] = ()
     root: Path
 
@@ -128,3 +129,10 @@ def test_checks_of_listeners_and_alarms_can_fail(node: Node) -> None:
 def test_other_command_fails_and_says_what_to_use(node: Node, line: str, advice: str) -> None:
     code, output = node.run(line)
     assert (code, output[-len(advice) :]) == (64, advice)
+
+
+def test_health_check_of_the_image_passes_a_standby_only_on_request(node: Node) -> None:
+    node.is_ready, node.passing_path = False, "/health/ready?standbyok=true"
+    files = {"ASK_FILE": DOCKER / "ask.sh", "ADDRESSES_FILE": node.root / "dev/shm/warren-addresses"}
+    checks = [["bash", DOCKER / "bin/warren-ready", *flags] for flags in ([], ["--standby-ok"])]
+    assert [subprocess.run(each, env={**os.environ, **files}).returncode for each in checks] == [1, 0]
