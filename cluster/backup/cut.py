@@ -15,6 +15,7 @@ from enum import Enum, auto
 from cluster.backoff import Backoff
 from cluster.backup.export import Pause
 from cluster.backup.pin_set import AnyPinSet, Step, positions_in
+from cluster.backup.rounds import RoundRequest
 from cluster.backup.stream import BackupFailed, Position
 from cluster.cluster_time import Clock
 from cluster.replication.envelope import FREEZE_MS_MAX, Freeze
@@ -41,12 +42,21 @@ class Phase(Enum):
 class Round:
     """One step of all pin sets. `before`: the positions of the round that has just ended."""
 
-    def __init__(self, pin_sets: Sequence[AnyPinSet], step: Step, before: Mapping[int, Position]) -> None:
+    def __init__(
+        self,
+        pin_sets: Sequence[AnyPinSet],
+        step: Step,
+        before: Mapping[int, Position],
+        request: RoundRequest | None = None,
+    ) -> None:
         self.positions: dict[int, Position] = {}
         self.waiting = list(pin_sets)
         self._before = before
         for pin_set in pin_sets:
-            pin_set.ask(step, [before[gid].index for gid in pin_set.gids] if before else ())
+            if request is not None:
+                pin_set.ask(step, [number for gid in pin_set.gids for number in request.since(gid)])
+            else:
+                pin_set.ask(step, [before[gid].index for gid in pin_set.gids] if before else ())
 
     def poll(self) -> bool:
         """Whether all pin sets have answered."""
@@ -62,13 +72,18 @@ class Round:
 
 
 class CutSearch:
-    """Repeats rounds and freezes until one round succeeds. `pause_ms`: how long the last freeze lasted.
+    """Repeats rounds and freezes until one round succeeds.
 
     Args:
         pin_sets: the search keeps its pin sets in this list. The owner releases those that are left.
         choose: see `choose_holders`.
         open_pin_set: makes a pin set on a node for some groups.
         broadcast: sends to all nodes, also to this one.
+        request: of the standby that the cut is for; None: it is for a backup.
+
+    Attributes:
+        pause_ms: how long the last freeze lasted.
+        instant_ms: the cluster's time when the last round began. The cut has all that was committed by then.
     """
 
     def __init__(
@@ -79,7 +94,9 @@ class CutSearch:
         choose: Callable[[], dict[int, int]],
         open_pin_set: Callable[[int, list[int]], AnyPinSet],
         broadcast: Callable[[Freeze], None],
+        request: RoundRequest | None = None,
     ) -> None:
+        self._request = request
         self._pin_sets = pin_sets
         self._clock = clock
         self._choose = choose
@@ -93,7 +110,11 @@ class CutSearch:
         self._freeze = Backoff(FIRST_FREEZE_MS, FREEZE_MS_MAX)
         self._freeze.grow()
         self._failure = ""  # that has ended the last attempt
-        self.pause_ms = 0
+        self.pause_ms = self.instant_ms = 0
+
+    @property
+    def is_frozen(self) -> bool:
+        return self._phase is Phase.FROZEN
 
     def step(self) -> list[Position] | None:
         """Go on. Returns the cut by group, once the pin sets have pinned it. Raises BackupFailed."""
@@ -142,7 +163,8 @@ class CutSearch:
                 gids = [gid for gid, holder in self._holders.items() if holder == node]
                 self._pin_sets.append(self._open_pin_set(node, gids))
             self._enter(Phase.SAVING)
-            self._round = Round(self._pin_sets, Step.SAVE, {})
+            step = Step.SAVE if self._request is None else Step.FOLLOW
+            self._round = Round(self._pin_sets, step, {}, self._request)
             self._round.poll()
 
     def _end_round(self) -> bool:
@@ -158,6 +180,7 @@ class CutSearch:
             self._enter(Phase.FROZEN)
             self._broadcast(Freeze(self._freeze.delay_ms))
         self._round = Round(self._pin_sets, Step.PROBE, self._round.positions)
+        self.instant_ms = self._clock.ts
         if self._phase is Phase.FROZEN:
             self._limit_freeze()
         return False

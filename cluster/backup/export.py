@@ -8,6 +8,7 @@ only keep the entries up to the cut, which costs at most the disk space that the
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum, auto
 from itertools import islice
+from typing import TypeVar
 
 from cluster.backup.stream import BackupFailed, End, Entries, Header, Live, Lost, Position, Record, Rows
 from cluster.cluster_time import Clock
@@ -15,6 +16,7 @@ from cluster.interfaces import DamagedRow, LogStore, ReadPending, RepairPending
 from cluster.repair.entry_repair import EntryRepair
 from cluster.replication import hollow
 from cluster.replication.group import Group
+from cluster.replication.state_machine import LiveEntries, Row
 from cluster.types import Entry
 
 RECORD_BYTES_MAX = 256 * 1024
@@ -25,6 +27,8 @@ INDEXES_MAX = 16_384
 """Listed or counted in one step."""
 REPAIR_MS_MAX = 30_000
 """How long a backup waits for another node's copy of a damaged entry."""
+
+AnyRow = TypeVar("AnyRow", bound=Row)
 
 
 class Pause(Enum):
@@ -38,24 +42,38 @@ def position_of(group: Group) -> Position:
     return Position(group.applied, group.applied_term, group.last_ts, group.machine.version)
 
 
-class GroupCut:
-    """One replica as it is now. It stays readable until `release`."""
+class Cut:
+    """One replica as it is now. Its `live` entries stay readable until `release`."""
 
-    def __init__(self, group: Group, store: LogStore) -> None:
+    def __init__(self, group: Group, live: LiveEntries) -> None:
         self.group = group
         self.position = position_of(group)._replace(incarnations=group.incarnations.known)
-        self.live = group.machine.live_snapshot()
-        self._store = store
-        self._changed = dict(group.compactor.gather())
+        self.live = live
         self._installs = group.installs
-        self._applied_bytes = group.compactor.applied_bytes
-        group.compactor.pin_checkpoint(self)
         group.compactor.pin_entries(self, group.applied)
 
     @property
     def is_replaced(self) -> bool:
         """Whether a snapshot has replaced the replica, and with it the rows of the cut."""
         return self.group.installing or self.group.installs != self._installs
+
+    @property
+    def pinned_bytes(self) -> int:
+        return 0
+
+    def release(self) -> None:
+        self.group.compactor.unpin_entries(self)
+
+
+class GroupCut(Cut):
+    """A cut with all its rows."""
+
+    def __init__(self, group: Group, store: LogStore) -> None:
+        group.compactor.pin_checkpoint(self)
+        super().__init__(group, group.machine.live_snapshot())
+        self._store = store
+        self._changed = dict(group.compactor.gather())
+        self._applied_bytes = group.compactor.applied_bytes
 
     @property
     def pinned_bytes(self) -> int:
@@ -72,42 +90,44 @@ class GroupCut:
             page: dict[bytes, bytes | None] = dict(stored)
             while changed and changed[-1][0] <= after:
                 page.update([changed.pop()])
-            yield from _paginate(sorted(page.items()))
-        yield from _paginate(reversed(changed))
+            yield from _pages(sorted(page.items()))
+        yield from _pages(reversed(changed))
         self._changed = {}
         self.group.compactor.unpin_checkpoint(self)
 
     def release(self) -> None:
         self.group.compactor.unpin_checkpoint(self)
-        self.group.compactor.unpin_entries(self)
+        super().release()
 
 
-def _paginate(rows: Iterable[tuple[bytes, bytes | None]]) -> Iterator[list[tuple[bytes, bytes]]]:
-    """Leave out the deleted rows, and cut the others into records."""
-    page: list[tuple[bytes, bytes]] = []
+def _pages(rows: Iterable[Row]) -> Iterator[list[tuple[bytes, bytes]]]:
+    return paginate((key, value) for key, value in rows if value is not None)
+
+
+def paginate(rows: Iterable[AnyRow]) -> Iterator[list[AnyRow]]:
+    """Cut rows into records."""
+    page: list[AnyRow] = []
     size = 0
-    for key, value in rows:
-        if value is not None:
-            page.append((key, value))
-            size += len(key) + len(value)
-            if size >= RECORD_BYTES_MAX:
-                yield page
-                page, size = [], 0
+    for row in rows:
+        page.append(row)
+        size += len(row[0]) + len(row[1] or b"")
+        if size >= RECORD_BYTES_MAX:
+            yield page
+            page, size = [], 0
     if page:
         yield page
 
 
 class Export:
-    """The cut of some replicas of this node. `where` is what failures call the node."""
+    """The cut of some replicas of this node, for a backup."""
 
-    def __init__(
-        self, groups: Sequence[Group], store: LogStore, repair: EntryRepair, clock: Clock, where: str
-    ) -> None:
+    def __init__(self, groups: Sequence[Group], store: LogStore, reader: "Reader") -> None:
         self.cuts = [GroupCut(group, store) for group in groups]
         self._store = store
-        self._repair = repair
-        self._clock = clock
-        self._where = where
+        self._reader = reader
+
+    def release(self, cut: Cut) -> None:
+        cut.release()
 
     def records(self, since: Mapping[int, int], time_ms: int) -> Iterator[Record | End | Pause]:
         """The counts, the state of the groups, an `End`, their entries above `since`, and an `End`.
@@ -119,11 +139,11 @@ class Export:
         for cut in self.cuts:
             yield from (Pause.YIELD for _ in cut.live.prepare())
             live = old = newest_old = messages = 0
-            for indexes in _chunks(cut.live.indexes()):
+            for indexes in chunks(cut.live.indexes()):
                 kept = [index for index in indexes if index <= since[cut.group.id]]
                 live, old, newest_old = live + len(indexes), old + len(kept), max([newest_old, *kept[-1:]])
                 yield Pause.YIELD
-            for uses in _chunks(cut.live.uses()):
+            for uses in chunks(cut.live.uses()):
                 messages += sum(uses)
                 yield Pause.YIELD
             positions.append(cut.position._replace(live=live, entries=live - old, messages=messages))
@@ -133,7 +153,7 @@ class Export:
             yield from self._state(cut)
         yield End()
         for cut in self.cuts:
-            yield from self._entries(cut, since[cut.group.id])
+            yield from self._reader.entries(cut, since[cut.group.id])
             cut.release()
         yield End()
 
@@ -145,22 +165,31 @@ class Export:
             return False
 
     def _state(self, cut: GroupCut) -> Iterator[Record]:
-        gid = cut.group.id
+        yield from (Rows(cut.group.id, rows) for rows in self._reader.rows(cut))
+        yield from (Live(cut.group.id, indexes) for indexes in chunks(cut.live.indexes()))
+
+
+class Reader:
+    """Reads cuts from the disk, and has damaged entries repaired. `where` is what failures call the node."""
+
+    def __init__(self, repair: EntryRepair, clock: Clock, where: str) -> None:
+        self._repair = repair
+        self._clock = clock
+        self._where = where
+
+    def rows(self, cut: GroupCut) -> Iterator[list[tuple[bytes, bytes]]]:
         try:
-            for rows in cut.rows():
-                yield Rows(gid, rows)
+            yield from cut.rows()
         except DamagedRow as error:
             raise BackupFailed(
-                f"the checkpoint of group {gid} is damaged on {self._where}: use another node"
+                f"the checkpoint of group {cut.group.id} is damaged on {self._where}: use another node"
             ) from error
-        for indexes in _chunks(cut.live.indexes()):
-            yield Live(gid, indexes)
 
-    def _entries(self, cut: GroupCut, since: int) -> Iterator[Record | Pause]:
+    def entries(self, cut: Cut, since: int) -> Iterator[Record | Pause]:
         gid = cut.group.id
         entries: list[Entry] = []
         size = 0
-        for indexes in _chunks(cut.live.indexes()):
+        for indexes in chunks(cut.live.indexes()):
             for index in [index for index in indexes if index > since]:
                 missed_ms = self._clock.now_ms
                 while (entry := self._read(gid, index, missed_ms)) is None:
@@ -199,6 +228,6 @@ class Export:
             raise BackupFailed(f"{damage}, and its messages have gone since the cut: try again") from None
 
 
-def _chunks(remaining: Iterator[int]) -> Iterator[list[int]]:
+def chunks(remaining: Iterator[int]) -> Iterator[list[int]]:
     while chunk := list(islice(remaining, INDEXES_MAX)):
         yield chunk

@@ -1,15 +1,17 @@
-"""The backups of one node. It serves one at a time, and pins its replicas for those that other nodes serve."""
+"""The backups of one node. It serves one at a time beside the standbys' rounds, and pins replicas for its peers."""
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 
 from cluster.backup import merge
-from cluster.backup.cut import CutSearch
+from cluster.backup.cut import SEARCH_MS_MAX, CutSearch
 from cluster.backup.export import Pause
 from cluster.backup.merge import Base
 from cluster.backup.pin_set import AnyPinSet, PinSet, Replicas, low_on_disk
-from cluster.backup.remote import PinSetServer, RemotePinSet
-from cluster.backup.stream import BackupFailed, Header, Position, Record
+from cluster.backup.remote import ROUNDS_MAX, SLOT_SHIFT, PinSetServer, RemotePinSet
+from cluster.backup.rounds import RoundRequest
+from cluster.backup.stream import AnyRecord, BackupFailed, Header
 from cluster.cluster_time import Clock
 from cluster.interfaces import LogStore
 from cluster.membership.peer import Peer
@@ -24,21 +26,26 @@ from cluster.types import METADATA_GROUP
 
 STALLED_MS_MAX = 900_000
 """A backup ends if its client reads nothing for this long. The client may be waiting out an outage of its target."""
+ROUND_STALLED_MS_MAX = 30_000
+"""The same for a round, which is soon repeated."""
+MARKED_HOLDERS_MS = 3_000
+"""For so long a round's search prefers the replicas that know the standby's marks. One of them may lag."""
 HERE = "this node"
 AILING = Health.LOW_ON_DISK | Health.RECOVERING | Health.DEGRADED
 
 
 class BackupBusy(BackupFailed):
-    """This node serves another backup."""
+    """This node serves another backup, or too many rounds."""
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class Backup:
-    """One backup. It has a `search`, then `records`, and neither once it has ended.
+    """One backup, or one round of a standby. It has a `search`, then `records`, and neither once it has ended.
 
     Args:
         generation: of the roster. Each recovery may give log indexes to other entries.
         on_progress: called when `read` may have more than `Pause.WAIT`.
+        request, slot: only a round has them.
     """
 
     cluster_id: str
@@ -49,8 +56,18 @@ class Backup:
     on_progress: Callable[[], None]
     pin_sets: list[AnyPinSet] = field(default_factory=list)
     search: CutSearch | None = None
-    records: Iterator[Record | Pause] | None = None
+    records: Iterator[AnyRecord | Pause] | None = None
     failure: str = ""
+    request: RoundRequest | None = None
+    slot: int = 0
+
+    @property
+    def lineage(self) -> str:
+        return f"{self.cluster_id}/{self.generation}"
+
+    def release(self) -> None:
+        while self.pin_sets:
+            self.pin_sets.pop().release()
 
 
 class BackupManager:
@@ -85,7 +102,7 @@ class BackupManager:
         self._freezer = Freezer(groups, clock, dispatch)
         self._pin_set_count = 0
         self.served = self._server.served
-        self.running: Backup | None = None
+        self.running: list[Backup] = []
         messenger.on(BackupRequest, self._receive_request)
         messenger.on(BackupReply, self._receive_reply)
         messenger.on(Freeze, self._freezer.receive)
@@ -99,26 +116,53 @@ class BackupManager:
         on_progress: Callable[[], None] = lambda: None,
     ) -> Backup:
         """Begin to search for a cut. The caller must `end` the backup. Raises BackupFailed."""
-        if self.running is not None:
+        if any(backup.request is None for backup in self.running):
             raise BackupBusy("this node is serving another backup: wait for its end, or use another node")
         if self._groups[METADATA_GROUP].version < version.RELEASE_0_4:
             raise BackupFailed("a backup needs all nodes to have run the newest release: finish the upgrade")
+        generation, now_ms = self._roster().generation, self._clock.now_ms
+        return self._start(Backup(cluster_id, cluster_name, base, generation, now_ms, on_progress))
+
+    def begin_round(
+        self,
+        *,
+        cluster_id: str,
+        cluster_name: str,
+        request: RoundRequest,
+        on_progress: Callable[[], None] = lambda: None,
+    ) -> Backup:
+        """Like `begin`, for a standby. Rounds run beside each other, and beside a backup."""
+        slots = set(range(1, ROUNDS_MAX + 1)) - {backup.slot for backup in self.running}
+        if not slots:
+            raise BackupBusy(f"this node is serving {ROUNDS_MAX} standbys: use another node")
+        if self._groups[METADATA_GROUP].version < version.RELEASE_1_0:
+            raise BackupFailed("a standby needs all nodes to have run the newest release: finish the upgrade")
+        roster = self._roster()
+        backup = Backup(cluster_id, cluster_name, None, roster.generation, self._clock.now_ms, on_progress)
+        fits = request.lineage == backup.lineage and len(request.groups) <= len(roster.placements)
+        backup.request, backup.slot = request if fits else RoundRequest(), min(slots)
+        return self._start(backup)
+
+    def _start(self, backup: Backup) -> Backup:
         if self._replicas.is_low_on_disk:
             raise BackupFailed(low_on_disk(HERE))
-        backup = self.running = Backup(
-            cluster_id, cluster_name, base, self._roster().generation, self._clock.now_ms, on_progress
-        )
+        self.running.append(backup)
+        self._search(backup)
+        return backup
+
+    def _search(self, backup: Backup) -> None:
+        backup.records = None
         backup.search = CutSearch(
             backup.pin_sets,
             self._clock,
-            choose=self._choose,
-            open_pin_set=self._open_pin_set,
+            choose=partial(self._choose, backup.request, self._clock.now_ms),
+            open_pin_set=partial(self._open_pin_set, backup.slot),
             broadcast=self._broadcast,
+            request=backup.request,
         )
         self._request_turn()
-        return backup
 
-    def read(self, backup: Backup) -> Record | Pause | None:
+    def read(self, backup: Backup) -> AnyRecord | Pause | None:
         """The next record, or None after the last one. Not during a turn, but one must follow. Raises BackupFailed."""
         self._check(backup)
         if backup.failure:
@@ -128,59 +172,83 @@ class BackupManager:
 
     def end(self, backup: Backup, failure: str = "the backup has ended") -> None:
         """Release all that a backup pins. Nothing happens if it has ended already."""
-        if backup is not self.running:
+        if backup not in self.running:
             return
         if backup.search is not None:
             backup.search.close()
-        while backup.pin_sets:
-            backup.pin_sets.pop().release()
-        backup.search = backup.records = self.running = None
+        backup.release()
+        self.running.remove(backup)
+        backup.search = backup.records = None
         backup.failure = failure
 
     @property
     def is_busy(self) -> bool:
         """Whether `tick` is needed in each tick. If not, it only takes note of the disk."""
-        return bool(self.running is not None or self.served or self._freezer.requesters)
+        return bool(self.running or self.served or self._freezer.requesters)
 
     def tick(self, *, is_low_on_disk: bool) -> None:
         self._replicas.is_low_on_disk = is_low_on_disk
         self._freezer.tick()
         self._server.tick()
-        if self.running is not None:
-            self._check(self.running)
-        for pin_set in self._remote_pin_sets():
+        for backup in self.running[:]:
+            self._check(backup)
+        for _, pin_set in self._remote_pin_sets():
             pin_set.tick()
-        if self._server.is_working or (self.running is not None and self.running.search is not None):
+        if self._server.is_working or any(backup.search is not None for backup in self.running):
             self._request_turn()
 
     def collect(self) -> None:
         """Do the share of a turn, after the groups have done theirs."""
         if self._server.collect():
             self._request_turn()
-        backup = self.running
-        if backup is None or backup.search is None:
-            return
+        for backup in self.running[:]:
+            if backup.search is not None:
+                self._step(backup, backup.search)
+
+    def _step(self, backup: Backup, search: CutSearch) -> None:
         try:
-            positions = backup.search.step()
+            positions = search.step()
         except BackupFailed as error:
             self.end(backup, str(error))
             return
-        if positions is not None:
-            header = self._header(backup, positions, backup.search.pause_ms)
-            backup.search, backup.records = None, merge.records(backup.pin_sets, header, backup.base)
-            backup.on_progress()
-
-    def _header(self, backup: Backup, positions: list[Position], pause_ms: int) -> Header:
-        lineage = f"{backup.cluster_id}/{backup.generation}"
+        if positions is None:
+            return
         time_ms = max(self._clock.ts, *[position.ts for position in positions])
-        return Header(lineage, backup.cluster_name, time_ms, pause_ms, False, tuple(positions))
+        header = Header(
+            backup.lineage, backup.cluster_name, time_ms, search.pause_ms, False, tuple(positions)
+        )
+        if backup.request is None:
+            backup.records = merge.records(backup.pin_sets, header, backup.base)
+        else:
+            header = header._replace(time_ms=search.instant_ms, is_incremental=bool(backup.request.groups))
+            backup.records = self._round_records(backup, header)
+        backup.search = None
+        backup.on_progress()
+
+    def _round_records(self, backup: Backup, header: Header) -> Iterator[AnyRecord | Pause]:
+        # Another node may hold the metadata. Only a roster as new as that of the cut shows that no shard is missing.
+        while self._groups[METADATA_GROUP].applied < header.groups[METADATA_GROUP].index:
+            if self._clock.ts - header.time_ms > SEARCH_MS_MAX:
+                raise BackupFailed("this node lags behind in the metadata: use another node")
+            yield Pause.WAIT
+        if len(self._roster().placements) != len(header.groups):
+            raise BackupFailed("shards were added during the round: try again")
+        if (positions := (yield from merge.count(backup.pin_sets))) is not None:
+            yield header._replace(groups=positions)
+            yield from merge.body(backup.pin_sets)
+        else:  # the logs have gone back, and the pin sets have only what a standby with that past would need
+            backup.release()
+            backup.request = RoundRequest()
+            self._search(backup)
+            yield Pause.WAIT
 
     def _check(self, backup: Backup) -> None:
         try:
             if self._replicas.is_low_on_disk:
                 raise BackupFailed(low_on_disk(HERE))
-            if self._clock.now_ms - backup.read_ms > STALLED_MS_MAX:
-                raise BackupFailed(f"the client has read nothing for {STALLED_MS_MAX // 1000} s")
+            stalled_ms_max = STALLED_MS_MAX if backup.request is None else ROUND_STALLED_MS_MAX
+            if self._clock.now_ms - backup.read_ms > stalled_ms_max:
+                raise BackupFailed(f"the client has read nothing for {stalled_ms_max // 1000} s")
             if self._roster().generation != backup.generation:
                 raise BackupFailed("the cluster was recovered during the backup: try again")
             for pin_set in backup.pin_sets if backup.search is None else ():  # a search chooses other holders
@@ -188,15 +256,29 @@ class BackupManager:
         except BackupFailed as error:
             self.end(backup, str(error))
 
-    def _choose(self) -> dict[int, int]:
-        return choose_holders(self._node, self._roster(), self._handles, self._peers)
+    def _choose(self, request: RoundRequest | None, begun_ms: int) -> dict[int, int]:
+        holders = choose_holders(self._node, self._roster(), self._handles, self._peers)
+        if request is not None and self._clock.now_ms - begun_ms < MARKED_HOLDERS_MS:
+            for gid, since in enumerate(request.groups):
+                if holders.get(gid) and self._still_holds(since.holder, gid):
+                    holders[gid] = since.holder
+        return holders
 
-    def _open_pin_set(self, node: int, gids: list[int]) -> AnyPinSet:
+    def _still_holds(self, node: int, gid: int) -> bool:
+        """So a round follows the changes even if a leader has changed, or a load balancer has chosen another node."""
+        peer, roster = self._peers.get(node), self._roster()
+        if peer is None or not peer.up or (peer.report is not None and peer.report.health & AILING):
+            return False
+        if gid == METADATA_GROUP:
+            return node in roster.members
+        return node in roster.placements[gid].voters and node in self._handles[gid].configuration.voters
+
+    def _open_pin_set(self, slot: int, node: int, gids: list[int]) -> AnyPinSet:
         if node == self._node:
             return PinSet(self._replicas, gids, HERE)
         self._pin_set_count += 1
         return RemotePinSet(
-            self._pin_set_count,
+            slot << SLOT_SHIFT | self._pin_set_count,
             gids,
             self._peers[node],
             self._clock,
@@ -204,19 +286,23 @@ class BackupManager:
             send=lambda request: self._messenger.send(node, request),
         )
 
-    def _remote_pin_sets(self) -> list[RemotePinSet]:
-        pin_sets = self.running.pin_sets if self.running is not None else []
-        return [pin_set for pin_set in pin_sets if isinstance(pin_set, RemotePinSet)]
+    def _remote_pin_sets(self) -> list[tuple[Backup, RemotePinSet]]:
+        return [
+            (backup, each)
+            for backup in self.running
+            for each in backup.pin_sets
+            if isinstance(each, RemotePinSet)
+        ]
 
     def _receive_request(self, node: int, request: BackupRequest) -> None:
         self._server.receive(node, request)
         self._request_turn()
 
     def _receive_reply(self, _node: int, reply: BackupReply) -> None:
-        for pin_set in self._remote_pin_sets():
-            if pin_set.number == reply.pin_set and self.running is not None:
+        for backup, pin_set in self._remote_pin_sets():
+            if pin_set.number == reply.pin_set:
                 pin_set.receive(reply)
-                self.running.on_progress()
+                backup.on_progress()
                 self._request_turn()
 
     def _request_turn(self) -> None:
@@ -227,6 +313,10 @@ class BackupManager:
         return f"node {member.profile.node_name}" if member is not None else "a removed node"
 
     def _broadcast(self, freeze: Freeze) -> None:
+        """The searches of this node share a freeze, which the last of them ends."""
+        frozen = [each for each in self.running if each.search is not None and each.search.is_frozen]
+        if not freeze.duration_ms and len(frozen) > 1:
+            return
         for node, peer in self._peers.items():
             if peer.up:
                 self._messenger.send(node, freeze)

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from cluster.backup.export import Pause
 from cluster.backup.pin_set import Answer, AnyPinSet, Step, positions_in
-from cluster.backup.stream import End, Header, Position, Record
+from cluster.backup.stream import AnyRecord, End, Header, Position
 from cluster.replication.incarnations import incarnation_at
 
 
@@ -23,19 +23,27 @@ class Base(NamedTuple):
     cuts: Mapping[int, tuple[int, int]] = {}
 
 
-def records(pin_sets: list[AnyPinSet], header: Header, base: Base | None) -> Iterator[Record | Pause]:
+_NO_BASE = Base("", 0, {})
+
+
+def records(pin_sets: list[AnyPinSet], header: Header, base: Base | None) -> Iterator[AnyRecord | Pause]:
     """The whole stream but its end. Raises BackupFailed.
 
-    `header` lacks the counts. A pin set is released and taken out of `pin_sets` once it is read.
+    `header` lacks the counts.
     """
     counted = None
     if base is not None and _may_extend(base, header):
-        counted = yield from _count(pin_sets, base)
+        counted = yield from count(pin_sets, base)
     is_incremental = counted is not None
     if counted is None:
-        counted = yield from _count(pin_sets, Base("", 0, {}))
+        counted = yield from count(pin_sets)
     assert counted is not None
     yield header._replace(is_incremental=is_incremental, groups=counted)
+    yield from body(pin_sets)
+
+
+def body(pin_sets: list[AnyPinSet]) -> Iterator[AnyRecord | Pause]:
+    """What follows the header. A pin set is released and taken out of `pin_sets` once it is read."""
     for pin_set in pin_sets:
         yield from _read(pin_set)
     while pin_sets:
@@ -52,8 +60,10 @@ def _may_extend(base: Base, header: Header) -> bool:
     )
 
 
-def _count(pin_sets: list[AnyPinSet], base: Base) -> Generator[Pause, None, tuple[Position, ...] | None]:
-    """None: the logs do not have the entries of the base."""
+def count(
+    pin_sets: list[AnyPinSet], base: Base = _NO_BASE
+) -> Generator[Pause, None, tuple[Position, ...] | None]:
+    """None: the logs do not have the entries of the base. The pin sets of a round know theirs already."""
     for pin_set in pin_sets:
         pin_set.ask(Step.COUNT, [base.indexes.get(gid, 0) for gid in pin_set.gids], base.time_ms)
     positions: dict[int, Position] = {}
@@ -75,7 +85,7 @@ def _has_passed(position: Position | None, index: int, incarnation: int) -> bool
     )
 
 
-def _read(pin_set: AnyPinSet) -> Iterator[Record | Pause]:
+def _read(pin_set: AnyPinSet) -> Iterator[AnyRecord | Pause]:
     """Up to the next `End`. Another node reads the next record while the client gets this one."""
     pin_set.ask(Step.READ)
     while not isinstance(answer := (yield from _answer(pin_set)), End):

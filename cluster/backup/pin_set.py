@@ -7,10 +7,12 @@ directly, and those of other nodes through remote.py.
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
+from itertools import islice
 from typing import Protocol
 
-from cluster.backup.export import Export, Pause, position_of
-from cluster.backup.stream import BackupFailed, End, Header, Position, Record
+from cluster.backup.export import Export, Pause, Reader, position_of
+from cluster.backup.rounds import RoundExport, Since
+from cluster.backup.stream import AnyRecord, BackupFailed, End, Header, Position
 from cluster.cluster_time import Clock
 from cluster.interfaces import LogStore
 from cluster.repair.entry_repair import EntryRepair
@@ -20,11 +22,11 @@ from cluster.replication.read_barriers import Barrier
 PINNED_BYTES_MAX = 1 << 30
 """A backup ends if the logs of a node grow by this much before the client has read the rows."""
 
-Answer = Record | End
+Answer = AnyRecord | End
 
 
 class Step(IntEnum):
-    """The first three are answered with a `Header` that has only the positions of the pin set's groups."""
+    """The first three and the last are answered with a `Header` that has only the positions of the pin set's groups."""
 
     SAVE = 1  # save the changed rows, so that few are left for the freeze
     PROBE = 2  # catch up to a ReadIndex; pin the replicas if they are at the given indexes then
@@ -32,6 +34,9 @@ class Step(IntEnum):
     READ = 4  # the next record. An `End` follows the state of all groups, and another one their entries.
     KEEP = 5  # between nodes: the backup goes on
     RELEASE = 6  # between nodes: it needs the pin set no more
+    FOLLOW = (
+        7  # in the place of SAVE, for a standby's round: the indexes are the numbers of each group's `Since`
+    )
 
 
 class AnyPinSet(Protocol):
@@ -62,6 +67,7 @@ class Replicas:
     repair: EntryRepair
     clock: Clock
     is_low_on_disk: bool = False
+    round_count: int = 0
 
 
 class PinSet:
@@ -73,17 +79,24 @@ class PinSet:
         self._where = where
         self._groups = [replicas.groups[gid] for gid in gids if gid in replicas.groups]
         self._barriers: dict[Group, Barrier] = {}
-        self._export: Export | None = None
+        self._export: Export | RoundExport | None = None
+        self._since: dict[int, Since] | None = None  # None: it is for a backup
         self._work: Iterator[Answer | Pause] = iter(())
 
     def ask(self, step: Step, indexes: Sequence[int] = (), time_ms: int = 0) -> None:
         self.check()
         if step is Step.SAVE:
             self._work = self._save()
+        elif step is Step.FOLLOW:
+            numbers = iter(indexes)
+            self._since = {gid: Since(*islice(numbers, len(Since._fields))) for gid in self.gids}
+            self._work = self._save()
         elif step is Step.PROBE:
             self._barriers = {group: group.read_index() for group in self._groups}
             self._work = self._probe(list(indexes))
-        elif step is Step.COUNT and self._export is not None:
+        elif step is Step.COUNT and isinstance(self._export, RoundExport):
+            self._work = self._export.records()
+        elif step is Step.COUNT and isinstance(self._export, Export):
             self._work = self._export.records(dict(zip(self.gids, indexes, strict=True)), time_ms)
 
     def poll(self) -> Answer | Pause:
@@ -127,14 +140,20 @@ class PinSet:
         return self._replicas.groups.get(group.id) is group
 
     def _unpin(self) -> None:
-        for cut in self._export.cuts if self._export is not None else ():
-            if self._exists(cut.group):
-                cut.release()
+        if self._export is not None:
+            for cut in self._export.cuts:
+                if self._exists(cut.group):
+                    self._export.release(cut)
         self._export = None
 
     def _save(self) -> Iterator[Answer | Pause]:
         for group in self._groups:
-            group.compactor.gather()
+            if self._since is None:
+                group.compactor.gather()
+            elif group.applied != self._since[group.id].index:
+                group.compactor.gather_for_marks()
+            else:
+                continue
             yield Pause.YIELD
         yield self._positions()
 
@@ -147,10 +166,16 @@ class PinSet:
         if not self.is_at(expected):
             self._unpin()
         elif self._export is None:
-            self._export = Export(
-                self._groups, self._replicas.store, self._replicas.repair, self._replicas.clock, self._where
-            )
+            self._export = self._pin()
         yield self._positions()
+
+    def _pin(self) -> Export | RoundExport:
+        replicas = self._replicas
+        reader = Reader(replicas.repair, replicas.clock, self._where)
+        if self._since is None:
+            return Export(self._groups, replicas.store, reader)
+        replicas.round_count += 1
+        return RoundExport(self._groups, replicas.store, reader, self._since, replicas.round_count)
 
     def _positions(self) -> Header:
         return Header.of([position_of(group) for group in self._groups])

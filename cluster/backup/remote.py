@@ -22,13 +22,18 @@ RESEND_MS_MAX = 32 * RESEND_MS
 KEEP_MS = 1_000
 SILENT_MS_MAX = 15 * KEEP_MS
 assert 2 * RESEND_MS_MAX < SILENT_MS_MAX, "one lost request must not end a backup"
+SLOT_SHIFT = 48
+"""The bits of a pin set's number from here on are its slot: 0 for the node's backup, and one for each of its rounds."""
+ROUNDS_MAX = 8
+"""A node serves so many at once."""
+_OPENING = (Step.SAVE, Step.FOLLOW)
 
 
 class RemotePinSet:
     """Implements `AnyPinSet` for the replicas of a peer.
 
     Args:
-        number: greater than that of every earlier pin set of this process.
+        number: greater than that of every earlier pin set of this process in its slot.
         where: what failures call the peer.
     """
 
@@ -56,7 +61,7 @@ class RemotePinSet:
         self._resend = Backoff(RESEND_MS, RESEND_MS_MAX)
 
     def ask(self, step: Step, indexes: Sequence[int] = (), time_ms: int = 0) -> None:
-        gids = tuple(self.gids) if step is Step.SAVE else ()
+        gids = tuple(self.gids) if step in _OPENING else ()
         self._request = BackupRequest(self.number, self._request.seq + 1, step, gids, tuple(indexes), time_ms)
         self._is_waiting = True
         self._resend.reset()
@@ -122,7 +127,7 @@ class _Served:
 
 
 class PinSetServer:
-    """The pin sets of this node for the backups that its peers serve. `served` has at most one for each peer."""
+    """The pin sets of this node for the backups of its peers. `served` has at most one for each slot of a peer."""
 
     def __init__(
         self,
@@ -132,7 +137,7 @@ class PinSetServer:
         where: Callable[[], str],
         send: Callable[[int, BackupReply], None],
     ) -> None:
-        self.served: dict[int, _Served] = {}
+        self.served: dict[tuple[int, int], _Served] = {}
         self._replicas = replicas
         self._peers = peers
         self._where = where
@@ -146,7 +151,9 @@ class PinSetServer:
         """Raises PeerProtocolError."""
         if request.step not in list(Step):
             raise PeerProtocolError(f"a backup has no step {request.step}")
-        served = self._find(node, request)
+        if (slot := request.pin_set >> SLOT_SHIFT) > ROUNDS_MAX:
+            raise PeerProtocolError(f"a node has no slot {slot} for rounds")
+        served = self._find(node, slot, request)
         if served is None:
             if request.step != Step.RELEASE:
                 gone = Aborted(f"{self._where()} does not hold the cut any more: try again")
@@ -154,7 +161,7 @@ class PinSetServer:
             return
         served.heard_ms = self._replicas.clock.now_ms
         if request.step == Step.RELEASE:
-            self.served.pop(node).pin_set.release()
+            self.served.pop((node, slot)).pin_set.release()
         elif served.failure:
             self._fail(node, served, served.failure)
         elif request.step == Step.KEEP:
@@ -164,14 +171,14 @@ class PinSetServer:
         elif request.seq == served.seq and served.reply:
             self._send(node, BackupReply(served.number, served.seq, served.reply))
 
-    def _find(self, node: int, request: BackupRequest) -> _Served | None:
+    def _find(self, node: int, slot: int, request: BackupRequest) -> _Served | None:
         self._expire()
-        served = self.served.get(node)
-        if request.step == Step.SAVE and (served is None or served.number < request.pin_set):
+        served = self.served.get((node, slot))
+        if request.step in _OPENING and (served is None or served.number < request.pin_set):
             if served is not None:
                 served.pin_set.release()
             pin_set = PinSet(self._replicas, request.groups, self._where())
-            served = self.served[node] = _Served(request.pin_set, self._peers[node].boot, pin_set, 0)
+            served = self.served[node, slot] = _Served(request.pin_set, self._peers[node].boot, pin_set, 0)
         return served if served is not None and served.number == request.pin_set else None
 
     def _begin(self, node: int, served: _Served, request: BackupRequest) -> None:
@@ -209,7 +216,7 @@ class PinSetServer:
         return goes_on
 
     def _alive(self) -> Iterator[tuple[int, _Served]]:
-        return ((node, served) for node, served in self.served.items() if not served.failure)
+        return ((node, served) for (node, _), served in self.served.items() if not served.failure)
 
     def _fail(self, node: int, served: _Served, failure: str) -> None:
         served.pin_set.release()
@@ -217,8 +224,8 @@ class PinSetServer:
         self._send(node, BackupReply(served.number, 0, encode(Aborted(failure))))
 
     def _expire(self) -> None:
-        for node, served in list(self.served.items()):
+        for (node, slot), served in list(self.served.items()):
             peer = self._peers.get(node)
             is_silent = self._replicas.clock.now_ms - served.heard_ms > SILENT_MS_MAX
             if peer is None or peer.ended or peer.boot != served.boot or is_silent:
-                self.served.pop(node).pin_set.release()
+                self.served.pop((node, slot)).pin_set.release()

@@ -12,6 +12,8 @@ from cluster.replication.checkpoint import ORIGIN_ROWS, ROSTER_ROW
 from cluster.types import Configuration, Entry, SnapshotMeta
 
 FOUNDER = 1
+NODE_ROWS = (ORIGIN_ROWS, ROSTER_ROW)
+"""How the keys of the rows begin that `first_rows` changes."""
 
 
 class RestoredGroup(NamedTuple):

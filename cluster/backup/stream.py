@@ -2,6 +2,8 @@
 
 `Header`; then `Rows` and `Live` of each group; then `Entries` and `Lost` of each group; then `End` or `Aborted`. Each
 record is one frame: its kind, the size and the CRC-32 of its body, and the body. A stream without `End` is incomplete.
+
+A standby's round has `Marked`, `ChangedRows` and `Dead` in the place of `Rows` and `Live`, and `Cost` before its end.
 """
 
 import json
@@ -9,9 +11,11 @@ import struct
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from enum import IntEnum
+from itertools import accumulate, chain, pairwise
 from typing import NamedTuple
 
 from cluster.replication.incarnations import Incarnation, incarnation_at
+from cluster.replication.state_machine import Row
 from cluster.types import Entry
 
 FORMAT = 1
@@ -23,6 +27,9 @@ _GROUP = struct.Struct(">I")
 _ROW = struct.Struct(">II")
 _ENTRY = struct.Struct(">QQBQI")
 _INDEX = struct.Struct(">Q")
+_MARKED = struct.Struct(">IQ?")
+_DELETED = 0xFFFFFFFF
+"""In the place of the size of a value."""
 _DAMAGED = "the backup was damaged on its way from the node: try again"
 
 
@@ -106,6 +113,43 @@ class Lost(NamedTuple):
     index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
 
 
+class Marked(NamedTuple):
+    """It begins the state of a group in a round.
+
+    Args:
+        mark: names this cut of the replica in the next request.
+        is_whole: the rows that follow are all that the group has.
+    """
+
+    group: int
+    mark: int
+    is_whole: bool
+
+
+class ChangedRows(NamedTuple):
+    """The next rows of a group that the standby must change, in key order."""
+
+    group: int
+    rows: Sequence[Row]
+
+
+Span = tuple[int, int]
+"""The first and the last index."""
+
+
+class Dead(NamedTuple):
+    """Entries of a group that the standby may have, and that have no live message at the cut. They ascend."""
+
+    group: int
+    spans: Sequence[Span]
+
+
+class Cost(NamedTuple):
+    """How long the serving node has worked for a round."""
+
+    work_ms: int
+
+
 class End(NamedTuple):
     """The backup is complete."""
 
@@ -115,6 +159,7 @@ class Aborted(NamedTuple):
 
 
 Record = Header | Rows | Live | Entries | Lost
+AnyRecord = Record | Marked | ChangedRows | Dead | Cost
 
 
 class _Kind(IntEnum):
@@ -125,23 +170,24 @@ class _Kind(IntEnum):
     LOST = 5
     END = 6
     ABORTED = 7
+    MARKED = 8
+    CHANGED_ROWS = 9
+    DEAD = 10
+    COST = 11
 
 
-def encode(record: Record | End | Aborted) -> bytes:
+def encode(record: AnyRecord | End | Aborted) -> bytes:
     kind, parts = _encode_body(record)
     body = b"".join(parts)
     return _FRAME.pack(kind, len(body), zlib.crc32(body, kind)) + body
 
 
-def _encode_body(record: Record | End | Aborted) -> tuple[_Kind, list[bytes]]:
+def _encode_body(record: AnyRecord | End | Aborted) -> tuple[_Kind, list[bytes]]:
     match record:
         case Header():
             return _Kind.HEADER, [json.dumps({"format": FORMAT, **record._asdict()}).encode()]
         case Rows(group, rows):
-            parts = [_GROUP.pack(group)]
-            for key, value in rows:
-                parts += (_ROW.pack(len(key), len(value)), key, value)
-            return _Kind.ROWS, parts
+            return _Kind.ROWS, _encode_rows(group, rows)
         case Live(group, indexes):
             return _Kind.LIVE, [_GROUP.pack(group), struct.pack(f">{len(indexes)}Q", *indexes)]
         case Entries(group, entries):
@@ -155,6 +201,29 @@ def _encode_body(record: Record | End | Aborted) -> tuple[_Kind, list[bytes]]:
             return _Kind.END, []
         case Aborted(reason):
             return _Kind.ABORTED, [reason.encode()]
+        case _:
+            return _encode_round_body(record)
+
+
+def _encode_round_body(record: Marked | ChangedRows | Dead | Cost) -> tuple[_Kind, list[bytes]]:
+    """Entries are not compressed: that would take the primary longer than all the rest of a round."""
+    match record:
+        case Marked():
+            return _Kind.MARKED, [_MARKED.pack(*record)]
+        case ChangedRows(group, rows):
+            return _Kind.CHANGED_ROWS, [zlib.compress(b"".join(_encode_rows(group, rows)), 1)]
+        case Dead(group, spans):
+            steps = [index - before for before, index in pairwise(chain([0], *spans))]
+            return _Kind.DEAD, [zlib.compress(struct.pack(f">I{len(steps)}Q", group, *steps), 1)]
+        case Cost(work_ms):
+            return _Kind.COST, [_INDEX.pack(work_ms)]
+
+
+def _encode_rows(group: int, rows: Sequence[Row]) -> list[bytes]:
+    parts = [_GROUP.pack(group)]
+    for key, value in rows:
+        parts += (_ROW.pack(len(key), _DELETED if value is None else len(value)), key, value or b"")
+    return parts
 
 
 def read_records(read: Callable[[int], bytes]) -> Iterator[Record]:
@@ -169,19 +238,34 @@ def read_records(read: Callable[[int], bytes]) -> Iterator[Record]:
             raise BackupFailed(_DAMAGED)
         if isinstance(record := _decode_frame(kind, checksum, _read_exactly(read, size)), End):
             return
+        if not isinstance(record, Record):
+            raise BackupFailed(_DAMAGED)
         yield record
 
 
-def decode(frame: bytes) -> Record | End:
+def take_records(unread: bytearray) -> Iterator[AnyRecord | End]:
+    """Take the whole frames from the front of a buffer. Raises as `decode`."""
+    while len(unread) >= _FRAME.size:
+        kind, size, _ = _FRAME.unpack_from(unread)
+        if size > BODY_BYTES_MAX or not 0 < kind <= len(_Kind):
+            raise BackupFailed("the answer is no stream of a Warren of this release: check the address")
+        if len(unread) < _FRAME.size + size:
+            return
+        frame = bytes(unread[: _FRAME.size + size])
+        del unread[: len(frame)]
+        yield decode(frame)
+
+
+def decode(frame: bytes) -> AnyRecord | End:
     """Read what `encode` made. Raises BackupFailed, also for `Aborted`."""
     try:
         kind, _, checksum = _FRAME.unpack_from(frame)
         return _decode_frame(kind, checksum, frame[_FRAME.size :])
-    except (struct.error, ValueError, LookupError, TypeError) as error:
+    except (struct.error, ValueError, LookupError, TypeError, zlib.error) as error:
         raise BackupFailed(_DAMAGED) from error
 
 
-def _decode_frame(kind: int, checksum: int, body: bytes) -> Record | End:
+def _decode_frame(kind: int, checksum: int, body: bytes) -> AnyRecord | End:
     if zlib.crc32(body, kind) != checksum:
         raise BackupFailed(_DAMAGED)
     if kind == _Kind.ABORTED:
@@ -200,12 +284,14 @@ def _read_exactly(read: Callable[[int], bytes], size: int) -> bytes:
     return b"".join(parts)
 
 
-def _decode_body(kind: int, body: bytes) -> Record:
+def _decode_body(kind: int, body: bytes) -> AnyRecord:
     match kind:
         case _Kind.HEADER:
             return _decode_header(body)
         case _Kind.ROWS:
-            return Rows(_GROUP.unpack_from(body)[0], list(_decode_rows(body)))
+            return Rows(
+                _GROUP.unpack_from(body)[0], [(key, value or b"") for key, value in _decode_rows(body)]
+            )
         case _Kind.LIVE:
             group, *indexes = struct.unpack(f">I{(len(body) - _GROUP.size) // _INDEX.size}Q", body)
             return Live(group, indexes)
@@ -213,7 +299,32 @@ def _decode_body(kind: int, body: bytes) -> Record:
             return Entries(_GROUP.unpack_from(body)[0], list(_decode_entries(body)))
         case _Kind.LOST:
             return Lost(_GROUP.unpack_from(body)[0], _INDEX.unpack_from(body, _GROUP.size)[0])
+    return _decode_round_body(kind, body)
+
+
+def _decode_round_body(kind: int, body: bytes) -> AnyRecord:
+    match kind:
+        case _Kind.MARKED:
+            return Marked(*_MARKED.unpack(body))
+        case _Kind.CHANGED_ROWS:
+            body = _decompress(body)
+            return ChangedRows(_GROUP.unpack_from(body)[0], list(_decode_rows(body)))
+        case _Kind.DEAD:
+            body = _decompress(body)
+            group, *steps = struct.unpack(f">I{(len(body) - _GROUP.size) // _INDEX.size}Q", body)
+            indexes = list(accumulate(steps))
+            return Dead(group, list(zip(indexes[::2], indexes[1::2], strict=True)))
+        case _Kind.COST:
+            return Cost(*_INDEX.unpack(body))
     raise _newer_node()
+
+
+def _decompress(body: bytes) -> bytes:
+    decompressor = zlib.decompressobj()
+    data = decompressor.decompress(body, BODY_BYTES_MAX)
+    if not decompressor.eof:
+        raise BackupFailed(_DAMAGED)
+    return data
 
 
 def _decode_header(body: bytes) -> Header:
@@ -224,13 +335,14 @@ def _decode_header(body: bytes) -> Header:
     return Header(**{name: fields[name] for name in Header._fields if name in fields})
 
 
-def _decode_rows(body: bytes) -> Iterator[tuple[bytes, bytes]]:
+def _decode_rows(body: bytes) -> Iterator[Row]:
     end = _GROUP.size
     while end < len(body):
         key_size, value_size = _ROW.unpack_from(body, end)
         start = end + _ROW.size
-        end = start + key_size + value_size
-        yield body[start : start + key_size], body[start + key_size : end]
+        is_deleted = value_size == _DELETED
+        end = start + key_size + (0 if is_deleted else value_size)
+        yield body[start : start + key_size], None if is_deleted else body[start + key_size : end]
 
 
 def _decode_entries(body: bytes) -> Iterator[Entry]:

@@ -556,7 +556,7 @@ class Host:
             self.lease.update()
             if self.invalidations.is_busy:
                 self.invalidations.advance()
-        if self.backups.running is not None or self.backups.served:
+        if self.backups.running or self.backups.served:
             self.backups.collect()
         if transients.own.dirty or transients.dirty_proxies:
             transients.collect()

@@ -14,6 +14,8 @@ from cluster.interfaces import GroupWrite, LogStore
 from cluster.raft.core import Raft
 from cluster.replication import checkpoint
 from cluster.replication.checkpoint import GroupState
+from cluster.replication.marks import Marks
+from cluster.replication.state_machine import Row
 from cluster.replication.turn import GroupOutput
 from cluster.types import METADATA_GROUP, SnapshotMeta
 
@@ -25,6 +27,8 @@ IDLE_BYTES = 256 * 1024
 """An idle group gets a checkpoint only if this much was applied since the last one: less is replayed in no time."""
 TRIMS_MAX = 512
 """Rows that one group trims in one turn, which keeps the turn short."""
+GATHERED_ROWS_MAX = 4_096
+"""If a standby's rounds have taken so many changed rows from the state, a checkpoint frees their memory."""
 SWEPT_ROWS_MAX = 64
 """Stored rows that one step of a sweep compares with the live entries. Their keys may have to come from the disk."""
 
@@ -39,6 +43,7 @@ class Compactor:
         applied_bytes: the group adds the size of each entry that it applies.
         checkpoint_pins: the snapshot transfers and backups that read its rows, or wait to. Nothing changes under them.
         is_writing: a checkpoint is on its way to the disk.
+        marks: they get every row that changes, and every entry that a checkpoint finds dead.
     """
 
     def __init__(
@@ -60,6 +65,7 @@ class Compactor:
         self.applied_bytes = self._checkpoint_at_bytes = self._compacted_at_bytes = 0
         self.is_writing = False
         self.checkpoint_pins: set[object] = set()
+        self.marks = Marks()
         self._is_requested = self._is_checkpoint_requested = self._is_idle = False
         self._applied_before = 0  # at the last `check_idle`
         self._trims: list[int] = []
@@ -81,6 +87,7 @@ class Compactor:
         self._sweep(meta.index)
         self._gathered, self._pinned_trims = {}, array("Q")
         self._machine.take_dead()
+        self.marks.clear()
         self._checkpoint_at_bytes = self._compacted_at_bytes = self.applied_bytes
         self._is_requested = False
 
@@ -106,9 +113,22 @@ class Compactor:
 
     def gather(self) -> Mapping[bytes, bytes | None]:
         """The rows in which the present state differs from the newest checkpoint. The next one follows soon."""
-        self._gathered.update(checkpoint.changed_rows(self._state))
-        self._touch()
+        self._gathered.update(self._take_changed_rows())
+        self.request_checkpoint()
         return self._gathered
+
+    def gather_for_marks(self) -> None:
+        """Tell the marks all rows that have changed. The next checkpoint comes no sooner than it would."""
+        is_due = self._machine.is_save_due  # taking the rows clears it
+        self._gathered.update(self._take_changed_rows())
+        self._is_checkpoint_requested |= is_due or len(self._gathered) >= GATHERED_ROWS_MAX
+        self._touch()
+
+    def _take_changed_rows(self) -> list[Row]:
+        rows = checkpoint.changed_rows(self._state)
+        if self.marks:
+            self.marks.note_rows(rows)
+        return rows
 
     def pin_checkpoint(self, reader: object) -> None:
         self.checkpoint_pins.add(reader)
@@ -135,6 +155,8 @@ class Compactor:
         if self._is_idle:
             self._touch()
         self._applied_before = applied
+        if self.marks:
+            self.marks.age()
 
     def step(self, applied: int, term: int, ts: int, output: GroupOutput) -> None:
         """Add what is due to the write of this turn. Args: applied, term, ts: of the last applied entry."""
@@ -151,10 +173,7 @@ class Compactor:
         ):
             self._compact(self._write_checkpoint(applied, term, ts, output))
         elif (
-            self._is_idle
-            or self._is_checkpoint_requested
-            or self._gathered
-            or (self._machine.is_save_due and not self._trims)
+            self._is_idle or self._is_checkpoint_requested or (self._machine.is_save_due and not self._trims)
         ):
             self._write_checkpoint(applied, term, ts, output)
             self._find_trims(self._first_index() - 1)
@@ -205,7 +224,7 @@ class Compactor:
         write.checkpoint = self.checkpoint = SnapshotMeta(
             applied, term, ts, self._raft.configuration, self._machine.version
         )
-        write.checkpoint_rows = checkpoint.changed_rows(self._state)
+        write.checkpoint_rows = self._take_changed_rows()
         if self._gathered:
             write.checkpoint_rows = list((self._gathered | dict(write.checkpoint_rows)).items())
             self._gathered = {}
@@ -230,5 +249,8 @@ class Compactor:
         """
         live = self._machine.live()
         dead = {index for index in range(self._first_index(), compact_to + 1) if index not in live}
-        dead.update(index for index in self._machine.take_dead() if index <= compact_to)
+        died = self._machine.take_dead()
+        if self.marks:
+            self.marks.note_dead(died)
+        dead.update(index for index in died if index <= compact_to)
         self._trims, self._swept = sorted(dead.union(self._trims, self._swept)), []

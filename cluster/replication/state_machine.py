@@ -90,8 +90,8 @@ class StateMachine(Protocol):
     def live(self) -> Mapping[int, int]:
         """Every log entry whose data are still needed, by index, with the number of its uses."""
 
-    def live_snapshot(self) -> LiveEntries:
-        """`live()` as of now. It does not change when the machine goes on."""
+    def live_snapshot(self, after: int = 0) -> LiveEntries:
+        """`live()` as of now. It does not change when the machine goes on. Entries up to `after` may be missing."""
 
     def count_more(self) -> None:
         """Do a short step of the work that `is_counting` stands for. It changes no replicated state."""

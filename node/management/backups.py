@@ -1,19 +1,28 @@
-"""Serves a backup to an HTTP client: paces the pure export (cluster/backup/), and logs how it ends."""
+"""Serves backups and rounds over HTTP: paces the pure export (cluster/backup/), and logs how they end."""
 
 import asyncio
 import logging
 from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from time import perf_counter
 
 from cluster.backup.export import Pause
 from cluster.backup.manager import Backup, BackupManager
 from cluster.backup.merge import Base
-from cluster.backup.stream import Aborted, BackupFailed, End, Header, Lost, Record, encode
+from cluster.backup.rounds import RoundRequest
+from cluster.backup.stream import Aborted, AnyRecord, BackupFailed, Cost, End, Header, Lost, encode
 from cluster.cluster_time import TICK_MS
+from cluster.rate_limited_log import RateLimitedLog
 from node.broker.metadata.ancestors import Ancestor
 from node.system.cooperative import yield_if_due
 
 logger = logging.getLogger(__name__)
+
+ROUND_LOG_PERIOD_S = 600
+"""A line about rounds is not repeated for so long."""
+GONE = "its client has gone, or has stopped reading"
 
 
 class Backups:
@@ -26,6 +35,8 @@ class Backups:
         self._wake = wake
         self._cluster_name = cluster_name
         self.cluster_id = cluster_id
+        self._round_failures = RateLimitedLog(logger, "the rounds of standbys", ROUND_LOG_PERIOD_S)
+        self._full_rounds = RateLimitedLog(logger, "full copies", ROUND_LOG_PERIOD_S, level=logging.INFO)
 
     async def stream(
         self, user: str, base: Base | None, ancestors: Sequence[Ancestor], on_cut: Callable[[str], None]
@@ -39,43 +50,101 @@ class Backups:
         backup = self._manager.begin(
             cluster_id=self.cluster_id, cluster_name=self._cluster_name, base=base, on_progress=progress.set
         )
-        sent_bytes, failure = 0, "its client has gone, or has stopped reading"
+        transfer = _Transfer(self._manager, backup, progress, self._wake, ancestors)
         try:
-            while (record := await self._read(backup, progress)) is not None:
-                _report(record, on_cut)
-                frame = encode(record._replace(ancestors=ancestors) if isinstance(record, Header) else record)
-                sent_bytes += len(frame)
+            while (frame := await transfer.next_frame(partial(_report, on_cut=on_cut))) is not None:
                 yield frame
-            failure = ""
-        except BackupFailed as error:
-            failure = str(error)
-            if not sent_bytes:
-                raise
         finally:
-            self._manager.end(backup, failure)
-            self._wake()
-            if failure:
+            transfer.end()
+            if transfer.failure:
                 logger.warning("the backup of user %r has failed: %s", user, backup.failure)
             else:
-                logger.info("the backup of user %r is sent: %d bytes", user, sent_bytes)
-        yield encode(Aborted(failure) if failure else End())
+                logger.info("the backup of user %r is sent: %d bytes", user, transfer.sent_bytes)
+        yield encode(Aborted(transfer.failure) if transfer.failure else End())
 
-    async def _read(self, backup: Backup, progress: asyncio.Event) -> Record | None:
+    async def round(
+        self, user: str, request: RoundRequest, ancestors: Sequence[Ancestor]
+    ) -> AsyncGenerator[bytes, None]:
+        """Like `stream`, for a standby. Only a full copy and a failure are logged."""
+
+        def report(record: AnyRecord) -> None:
+            if isinstance(record, Header) and not record.is_incremental:
+                self._full_rounds.warn(f"the standby of user {user!r} takes a full copy", user)
+
+        progress = asyncio.Event()
+        backup = self._manager.begin_round(
+            cluster_id=self.cluster_id,
+            cluster_name=self._cluster_name,
+            request=request,
+            on_progress=progress.set,
+        )
+        transfer = _Transfer(self._manager, backup, progress, self._wake, ancestors)
+        try:
+            while (frame := await transfer.next_frame(report)) is not None:
+                yield frame
+        finally:
+            transfer.end()
+            if transfer.failure:
+                text = f"a round of the standby of user {user!r} has failed: {backup.failure}"
+                self._round_failures.warn(text, text)
+        cost = Cost(round(transfer.work_s * 1000))
+        yield encode(Aborted(transfer.failure)) if transfer.failure else encode(cost) + encode(End())
+
+
+@dataclass(slots=True)
+class _Transfer:
+    """Reads and encodes the records of a backup. `failure` is empty once all are read."""
+
+    manager: BackupManager
+    backup: Backup
+    progress: asyncio.Event
+    wake: Callable[[], None]
+    ancestors: Sequence[Ancestor]
+    failure: str = GONE
+    sent_bytes: int = 0
+    work_s: float = 0.0
+
+    async def next_frame(self, report: Callable[[AnyRecord], None]) -> bytes | None:
+        """None at the end, also after a failure. Raises BackupFailed if no frame was sent."""
+        try:
+            record = await self._read()
+        except BackupFailed as error:
+            self.failure = str(error)
+            if not self.sent_bytes:
+                raise
+            return None
+        if record is None:
+            self.failure = ""
+            return None
+        report(record)
+        began_s = perf_counter()
+        frame = encode(record._replace(ancestors=self.ancestors) if isinstance(record, Header) else record)
+        self.work_s += perf_counter() - began_s
+        self.sent_bytes += len(frame)
+        return frame
+
+    def end(self) -> None:
+        self.manager.end(self.backup, self.failure)
+        self.wake()
+
+    async def _read(self) -> AnyRecord | None:
         while True:
             await yield_if_due()
-            progress.clear()
-            record = self._manager.read(backup)
+            self.progress.clear()
+            began_s = perf_counter()
+            record = self.manager.read(self.backup)
+            self.work_s += perf_counter() - began_s
             if record is Pause.YIELD:
                 continue
-            self._wake()
+            self.wake()
             if not isinstance(record, Pause):
                 return record
             with suppress(TimeoutError):
                 async with asyncio.timeout(TICK_MS / 1000):
-                    await progress.wait()
+                    await self.progress.wait()
 
 
-def _report(record: Record, on_cut: Callable[[str], None]) -> None:
+def _report(record: AnyRecord, on_cut: Callable[[str], None]) -> None:
     if isinstance(record, Header):
         kind = "an incremental" if record.is_incremental else "a full"
         on_cut(f"takes {kind} backup; its cut paused publishers for {record.pause_ms} ms")

@@ -1,16 +1,19 @@
-"""Loads a backup into a blank data directory. The node founds a cluster with it when it starts (restored_start.py)."""
+"""Makes the restored store from a backup or a standby's copy. The node founds a cluster with it (restored_start.py)."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing
 from pathlib import Path
 
-from cluster.backup.restore import RestoredGroup, first_rows, first_snapshot
+from cluster.backup.restore import FOUNDER, NODE_ROWS, RestoredGroup, first_rows, first_snapshot
 from cluster.backup.stream import Position
 from cluster.replication.checkpoint import MACHINE_ROWS
+from cluster.standby.copy import Instant
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.ancestors import Ancestor, ancestors_row
 from node.broker.metadata.last_backup import is_last_backup_row
+from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.restored_links import with_links_paused
+from node.broker.metadata.state.standbys import is_site_row
 from node.broker.version import NEWEST
 from node.config.settings import Config
 from node.storage import restored_store
@@ -18,8 +21,21 @@ from node.storage.bulk_load import load_group
 from node.storage.data_directory import StartupError, claim, describe, has_data
 from node.storage.environment import Environment
 from node.storage.errors import StoreError
+from node.storage.standby_copy import DiskCopy
 
-__all__ = ["RestoreRefused", "RestoredGroup", "check_restorable", "is_restore_target", "restore"]
+__all__ = [
+    "RestoreRefused",
+    "RestoredGroup",
+    "check_restorable",
+    "founding_rows",
+    "is_restore_target",
+    "metadata_of",
+    "restore",
+    "restore_copy",
+]
+
+Change = Callable[[dict[bytes, bytes]], None]
+"""Edits the rows of the metadata machine, by key."""
 
 
 class RestoreRefused(Exception):
@@ -40,6 +56,10 @@ def check_restorable(config: Config, positions: Sequence[Position]) -> None:
         )
     if has_data(config.data):
         raise RestoreRefused(f"data directory {config.data} has data already: restore into an empty one")
+    _check_version(positions)
+
+
+def _check_version(positions: Sequence[Position]) -> None:
     if (needed := max(position.version for position in positions)) > NEWEST:
         raise RestoreRefused(
             f"the backup is of a newer Warren (version {needed}, this program knows {NEWEST}): "
@@ -71,21 +91,69 @@ def _load(config: Config, path: Path, groups: Sequence[RestoredGroup], ancestors
     )
     with closing(environment):
         for gid, group in enumerate(groups):
-            rows = first_rows(group.rows)
+            rows: Iterable[tuple[bytes, bytes]] = first_rows(group.rows)
             if gid == METADATA_GROUP:
-                rows = _for_new_cluster(rows, ancestors)
+                rows = founding_rows(rows, ancestors)
             load_group(environment, gid, first_snapshot(group.position), rows, group.entries)
 
 
-def _for_new_cluster(
-    rows: Iterable[tuple[bytes, bytes]], ancestors: Sequence[Ancestor]
-) -> Iterator[tuple[bytes, bytes]]:
-    ancestors_key, ancestors_value = ancestors_row(ancestors)
+def metadata_of(copy: DiskCopy) -> MetadataMachine | None:
+    """The metadata of a standby's copy; None if it has none yet. Raises StoreError."""
+    if (instant := copy.instant) is None:
+        return None
+    machine = MetadataMachine(FOUNDER)
+    machine.version = instant.groups[METADATA_GROUP].version
+    machine.restore(
+        (key.removeprefix(MACHINE_ROWS), value) for key, value in copy.rows(METADATA_GROUP, MACHINE_ROWS)
+    )
+    return machine
+
+
+def restore_copy(config: Config, copy: DiskCopy, *, pause_links: bool, change: Change) -> None:
+    """Close a standby's copy, and make it the restored store. It reads no message. Raises RestoreRefused.
+
+    After a crash, open the copy and call this again, unless the restored store is there. `change` has its effect once.
+    """
+    try:
+        with closing(copy):
+            if (instant := copy.instant) is None:
+                raise RestoreRefused(f"{config.data} has no whole copy yet: wait for the first one")
+            _check_version(instant.groups)
+            copy.discard()
+            if not copy.is_sealed:
+                _stage_first_rows(copy, instant, pause_links=pause_links, change=change)
+                copy.seal()
+            copy.hand_over()
+    except StoreError as error:
+        raise RestoreRefused(str(error)) from error
+
+
+def _stage_first_rows(copy: DiskCopy, instant: Instant, *, pause_links: bool, change: Change) -> None:
+    for gid in range(len(instant.groups)):
+        prefixes = (b"",) if gid == METADATA_GROUP else NODE_ROWS
+        old = [row for prefix in prefixes for row in copy.rows(gid, prefix)]
+        new: Iterable[tuple[bytes, bytes]] = first_rows(old)
+        if gid == METADATA_GROUP:
+            ancestors = (*instant.ancestors, (instant.lineage, instant.groups[gid].index))
+            new = founding_rows(new, ancestors, pause_links=pause_links, change=change)
+        copy.stage_rows(gid, sorted((dict.fromkeys(dict(old)) | dict(new)).items()))
+
+
+def founding_rows(
+    rows: Iterable[tuple[bytes, bytes]],
+    ancestors: Sequence[Ancestor],
+    *,
+    pause_links: bool = True,
+    change: Change = lambda _: None,
+) -> list[tuple[bytes, bytes]]:
+    """The rows of the metadata's group for a new cluster, from those that `first_rows` gives."""
+    others: list[tuple[bytes, bytes]] = []
+    own: dict[bytes, bytes] = {}
     for key, value in rows:
-        if not key.startswith(MACHINE_ROWS):
-            yield key, value
-        elif (row_key := key.removeprefix(MACHINE_ROWS)) != ancestors_key and not is_last_backup_row(
-            row_key, value
-        ):
-            yield key, with_links_paused(row_key, value)
-    yield MACHINE_ROWS + ancestors_key, ancestors_value
+        if (row_key := key.removeprefix(MACHINE_ROWS)) == key:
+            others.append((key, value))
+        elif not (is_last_backup_row(row_key, value) or is_site_row(row_key)):
+            own[row_key] = with_links_paused(row_key, value) if pause_links else value
+    own.update([ancestors_row(ancestors)])
+    change(own)
+    return sorted([*others, *[(MACHINE_ROWS + key, value) for key, value in own.items()]])

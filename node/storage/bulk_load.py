@@ -28,27 +28,30 @@ def load_group(
     """Create a group from a snapshot and its live entries, ascending. Its log begins after them. Raises StoreError."""
     try:
         environment.form(group, meta.configuration)
-        _put_all(environment, _row_puts(environment, group, rows))
-        _put_all(environment, _entry_puts(environment, group, meta, entries), is_ascending=True)
-        _put_all(environment, _position_puts(environment, group, meta))
+        put_all(environment, row_puts(environment, group, rows))
+        put_all(
+            environment, entry_puts(environment, group, _in_order(group, meta, entries)), is_ascending=True
+        )
+        put_all(environment, position_puts(environment, group, meta))
     except lmdb.Error as error:
         raise described(error, environment.path) from error
 
 
-def _put_all(environment: Environment, puts: Iterator[_Put], *, is_ascending: bool = False) -> None:
+def put_all(environment: Environment, puts: Iterator[_Put], *, is_ascending: bool = False) -> None:
     """Appending ascending keys fills the pages, while inserting would split them in half."""
     size = TRANSACTION_BYTES_MAX
     while size >= TRANSACTION_BYTES_MAX:
         size = 0
         with environment.lmdb.begin(write=True) as txn:
             for table, key, value in puts:
-                txn.put(key, value, db=table, append=is_ascending)
+                is_put = txn.put(key, value, db=table, append=is_ascending)
+                assert is_put, "an entry is not at the end of its log"
                 size += len(key) + len(value)
                 if size >= TRANSACTION_BYTES_MAX:
                     break
 
 
-def _row_puts(environment: Environment, group: int, rows: Iterable[tuple[bytes, bytes]]) -> Iterator[_Put]:
+def row_puts(environment: Environment, group: int, rows: Iterable[tuple[bytes, bytes]]) -> Iterator[_Put]:
     for key, value in rows:
         first, further = schema.encode_row(group, key, value)
         yield environment.tables[b"rows"], schema.row_key(group, key), first
@@ -56,19 +59,23 @@ def _row_puts(environment: Environment, group: int, rows: Iterable[tuple[bytes, 
             yield environment.tables[b"row_pieces"], schema.row_piece_key(group, key, number), piece
 
 
-def _entry_puts(
-    environment: Environment, group: int, meta: SnapshotMeta, entries: Iterable[Entry]
-) -> Iterator[_Put]:
-    log, previous = environment.log(group), 0
+def _in_order(group: int, meta: SnapshotMeta, entries: Iterable[Entry]) -> Iterator[Entry]:
+    previous = 0
     for entry in entries:
         if not previous < entry.index <= meta.index:
             raise StoreError(f"entry {entry.index} of group {group} is out of order")
         previous = entry.index
+        yield entry
+
+
+def entry_puts(environment: Environment, group: int, entries: Iterable[Entry]) -> Iterator[_Put]:
+    log = environment.log(group)
+    for entry in entries:
         for number, piece in enumerate(schema.split(b"".join(schema.encode_entry(group, entry)))):
             yield log, schema.log_key(entry.index, number), piece
 
 
-def _position_puts(environment: Environment, group: int, meta: SnapshotMeta) -> Iterator[_Put]:
+def position_puts(environment: Environment, group: int, meta: SnapshotMeta) -> Iterator[_Put]:
     rows = {
         schema.SNAPSHOT: schema.encode_snapshot(group, meta),
         schema.HARD: schema.encode_hard_state(group, HardState(meta.term, 0, meta.index)),

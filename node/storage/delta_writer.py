@@ -235,7 +235,7 @@ class DeltaWriter:
         if changes.snapshot is not None:
             self._put_group(group, schema.SNAPSHOT, schema.encode_snapshot(group, changes.snapshot))
         for key, value in changes.rows.items():
-            self._delete_row(group, key)
+            delete_row(self._txn, self._tables, group, key)
             if value is not None:
                 self._put_row(group, key, value)
                 self._count_bytes(len(value))
@@ -306,12 +306,6 @@ class DeltaWriter:
         for number, piece in enumerate(further, 1):
             txn.put(schema.row_piece_key(group, key, number), piece, db=self._tables[b"row_pieces"])
 
-    def _delete_row(self, group: int, key: bytes) -> None:
-        if self._txn.delete(schema.row_key(group, key), db=self._tables[b"rows"]):
-            piece = 1
-            while self._txn.delete(schema.row_piece_key(group, key, piece), db=self._tables[b"row_pieces"]):
-                piece += 1
-
     def _delete_rows(self, group: int) -> None:
         prefix = schema.group_prefix(group)
         for name in (b"rows", b"row_pieces"):
@@ -319,6 +313,14 @@ class DeltaWriter:
                 more = cursor.set_range(prefix)
                 while more and cursor.key().startswith(prefix):
                     more = cursor.delete()
+
+
+def delete_row(txn: Any, tables: dict[bytes, Any], group: int, key: bytes) -> None:
+    """Delete a row of the snapshot with all its pieces, if it is there."""
+    if txn.delete(schema.row_key(group, key), db=tables[b"rows"]):
+        piece = 1
+        while txn.delete(schema.row_piece_key(group, key, piece), db=tables[b"row_pieces"]):
+            piece += 1
 
 
 def _delete_from(txn: Any, log: Any, index: int) -> None:

@@ -140,6 +140,16 @@ class Environment:
             self.meta.put({b"groups": str(count)}, txn)
         self.tables[name] = table
 
+    def drop(self, group: int) -> None:
+        """Undo `form`, durably. Only for a store that no node runs on, and a group without rows."""
+        count = len(self.groups()) - 1
+        with self.lmdb.begin(write=True) as txn:
+            for kind in (schema.SNAPSHOT, schema.HARD, schema.COMPACTED):
+                txn.delete(schema.group_key(group, kind), db=self.tables[b"groups"])
+            self.meta.put({b"groups": str(count)}, txn)
+            txn.drop(self.log(group), delete=False)  # the empty table stays, and `form` uses it again
+        del self.tables[schema.log_table(group)]
+
     @contextmanager
     def reading(self) -> Iterator[Any]:
         """A read transaction. It returns views, which are valid until its end.

@@ -23,8 +23,13 @@ def writing(data: Path) -> Iterator[Path]:
     except BaseException:
         shutil.rmtree(partial, ignore_errors=True)
         raise
-    sync_directory(partial)
-    partial.rename(data / RESTORED)
+    adopt(partial, data)
+
+
+def adopt(store: Path, data: Path) -> None:
+    """Make a whole, closed store the restored one. Raises OSError."""
+    sync_directory(store)
+    store.rename(data / RESTORED)
     sync_directory(data)
 
 

@@ -180,7 +180,7 @@ class MetadataMachine(MetadataParts):
         """No entry's data is needed once it is applied."""
         return {}
 
-    def live_snapshot(self) -> LiveEntries:
+    def live_snapshot(self, after: int = 0) -> LiveEntries:  # noqa: ARG002 - it has none
         return LiveEntries()
 
     def count_more(self) -> None:

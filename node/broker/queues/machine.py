@@ -229,7 +229,9 @@ class QueueMachine:
         """Return log index -> number of live messages. A message in two queues counts twice. Do not change it."""
         return self._engine.refcounts
 
-    def live_snapshot(self) -> LiveSnapshot:
+    def live_snapshot(self, after: int = 0) -> LiveSnapshot:
+        if after:  # the sum of its uses means nothing, so no queue is looked at
+            return LiveSnapshot(self._engine.refcounts, after=after)
         being_read = sum([reference_count(each) for each in self._queues.values() if stream_of(each)])
         audit_pages = sum([self.counts(uid)[0] for uid in AUDIT_STREAMS])
         return LiveSnapshot(self._engine.refcounts, being_read + audit_pages)

@@ -95,7 +95,7 @@ WITHOUT_A_STEP = {
             "POST whoami/permissions/v",
         ),
         *("POST cluster/recovery/plan", "PUT feature-flags/f/enable", "POST rebalance/queues"),
-        "POST standby/promotion",
+        *("POST standby/promotion", "POST standby/rounds"),
     ),
     "it publishes or consumes, as any client does": (
         *("POST exchanges/v/x/publish", "POST mqtt/publish/v", "POST queues/v/q/get"),

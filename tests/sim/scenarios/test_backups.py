@@ -144,7 +144,7 @@ def test_node_without_a_majority_freezes_nobody_and_says_why() -> None:
     assert all(group.intake.frozen is None for group in cluster.cores[1].host.groups.values())
     with pytest.raises(BackupFailed, match="reaches no leader of, or lags behind in, groups 0, 1, 2, 3"):
         finish(cluster, 1, backup)
-    assert cluster.cores[1].host.backups.running is None
+    assert not cluster.cores[1].host.backups.running
 
 
 def test_cluster_in_an_upgrade_refuses() -> None:

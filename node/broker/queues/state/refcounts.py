@@ -142,11 +142,13 @@ class EntryRefCounts(Mapping[int, int]):
             index: recent[index] for index in range(start, start + (1 << shift)) if index in recent
         }
 
-    def copy(self) -> "EntryRefCounts":
-        """It copies whole pages, and looks at no packed entry."""
-        other = EntryRefCounts()
+    def copy(self, after: int = 0) -> "EntryRefCounts":
+        """It copies whole pages, and looks at no packed entry. Those up to `after` may be left out."""
+        other, first = EntryRefCounts(), 0 if self.is_counting else after >> PAGE_SHIFT
         other.recent.update(self.recent)
-        other.recent.pages = {number: page[:] for number, page in self.recent.pages.items()}
+        other.recent.pages = {
+            number: page[:] for number, page in self.recent.pages.items() if number >= first
+        }
         other.recent.partial_until, other.is_counting = self.recent.partial_until, self.is_counting
         other._uncounted, other._unreleased = self._uncounted.copy(), self._unreleased.copy()
         return other
@@ -239,10 +241,10 @@ class EntryRefCounts(Mapping[int, int]):
 class LiveSnapshot(LiveEntries):
     """The counts at one moment."""
 
-    def __init__(self, counts: EntryRefCounts, surplus: int = 0) -> None:
+    def __init__(self, counts: EntryRefCounts, surplus: int = 0, after: int = 0) -> None:
         """`surplus`: so many references stand for no message of their own."""
         self._surplus = surplus
-        self._counts = counts.copy()
+        self._counts = counts.copy(after)
 
     def prepare(self) -> Iterator[None]:
         while self._counts.is_counting:

@@ -110,7 +110,7 @@ def test_second_backup_on_a_node_is_refused_until_the_first_ends(api: ApiDriver)
     assert (response.status, "another backup" in response.json["reason"]) == (409, True)
     backups.end(first)
     _backup(api)
-    assert backups.running is None
+    assert not backups.running
 
 
 @pytest.mark.parametrize("client_does", ["disconnect", "stall"])
@@ -126,12 +126,11 @@ def test_client_that_goes_away_releases_its_backup(
         login = {"Authorization": f"Basic {b64encode(b'guest:right').decode()}"}
         async with TestClient[Any, Any](TestServer(build(api.node.status, api.node))) as client:
             response = await client.post("/api/backup", headers=login)
-            backup = backups.running
-            assert backup is not None
+            (backup,) = backups.running
             if client_does == "disconnect":
                 response.close()
             async with asyncio.timeout(30):
-                while backups.running is not None:
+                while backups.running:
                     await asyncio.sleep(0.01)
             assert backup.failure == "its client has gone, or has stopped reading"
 

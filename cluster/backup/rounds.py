@@ -1,0 +1,153 @@
+"""A holder's share of a standby's round: what has changed in its replicas since the cut that the standby has.
+
+If the replica still knows the standby's mark (cluster/replication/marks.py), the work and the bytes follow the changes,
+and no checkpoint is written or pinned. Otherwise all its rows are sent, as for a backup. In both cases the entries are
+those that are live at the new cut and above the old one.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import takewhile
+from typing import NamedTuple
+
+import xxhash
+
+from cluster.backup.export import Cut, GroupCut, Pause, Reader, chunks, paginate
+from cluster.backup.stream import AnyRecord, ChangedRows, Dead, End, Header, Marked, Position, Span
+from cluster.interfaces import LogStore
+from cluster.replication.group import Group
+from cluster.replication.incarnations import incarnation_at
+from cluster.replication.marks import Changes
+from cluster.replication.state_machine import LiveEntries
+
+_NODE_BITS = 16
+
+
+class Since(NamedTuple):
+    """The cut of one group that a standby has. All are 0 if it has none, and `mark` alone if it knows no mark."""
+
+    index: int = 0  # type: ignore[assignment]  # the word of the log; tuple.index is not used
+    incarnation: int = 0
+    mark: int = 0
+
+    @property
+    def holder(self) -> int:
+        """The node that gave the mark."""
+        return self.mark & (1 << _NODE_BITS) - 1
+
+
+class RoundRequest(NamedTuple):
+    """What a standby holds: the lineage of its copy, and the cut by group."""
+
+    lineage: str = ""
+    groups: Sequence[Since] = ()
+
+    def as_json(self) -> dict[str, object]:
+        return {"lineage": self.lineage, "groups": [list(since) for since in self.groups]}
+
+    def since(self, gid: int) -> Since:
+        return self.groups[gid] if gid < len(self.groups) else Since()
+
+
+class ChangedCut(Cut):
+    """One replica as it is now, as its differences from an earlier cut."""
+
+    def __init__(self, group: Group, changes: Changes) -> None:
+        is_unmoved = group.applied == changes.index
+        super().__init__(group, LiveEntries() if is_unmoved else group.machine.live_snapshot(changes.index))
+        self.rows, self.dead = dict(changes.rows), changes.dead[:]
+
+
+class RoundExport:
+    """The cut of some replicas of this node, for a standby. `serial` differs for each one of this process."""
+
+    def __init__(
+        self,
+        groups: Sequence[Group],
+        store: LogStore,
+        reader: Reader,
+        since: Mapping[int, Since],
+        serial: int,
+    ) -> None:
+        self._reader = reader
+        self._since = since
+        self.cuts: list[Cut] = []
+        self._unsent: dict[int, int] = {}  # by group, the mark that the standby has not got yet
+        for group in groups:
+            base, marks = since[group.id], group.compactor.marks
+            group.compactor.gather_for_marks()
+            changes = marks.get(base.mark)
+            if changes is not None and changes.index == base.index:
+                self.cuts.append(ChangedCut(group, changes))
+            else:
+                self.cuts.append(GroupCut(group, store))
+            mark = self._unsent[group.id] = _new_mark(group, serial)
+            marks.add(mark, index=group.applied, parent=base.mark)
+
+    def release(self, cut: Cut) -> None:
+        cut.group.compactor.marks.pop(self._unsent.pop(cut.group.id, 0), None)
+        cut.release()
+
+    def records(self) -> Iterator[AnyRecord | End | Pause]:
+        """As `Export.records`. The header says whether the standby's cut is in the past of these replicas."""
+        positions: list[Position] = []
+        for cut in self.cuts:
+            yield from (Pause.YIELD for _ in cut.live.prepare())
+            since, count = self._since[cut.group.id].index, 0
+            for indexes in chunks(cut.live.indexes()):
+                count += sum([index > since for index in indexes])
+                yield Pause.YIELD
+            positions.append(
+                cut.position._replace(entries=count, incarnations=cut.position.incarnations[-1:])
+            )
+        fits = all(_has_passed(cut.position, self._since[cut.group.id]) for cut in self.cuts)
+        yield Header.of(positions)._replace(is_incremental=fits)
+        for cut in self.cuts:
+            yield from self._state(cut)
+        yield End()
+        for cut in self.cuts:
+            yield from self._reader.entries(cut, self._since[cut.group.id].index)
+            cut.release()
+        yield End()
+
+    def _state(self, cut: Cut) -> Iterator[AnyRecord | Pause]:
+        gid = cut.group.id
+        yield Marked(gid, self._unsent.pop(gid), is_whole=isinstance(cut, GroupCut))
+        if isinstance(cut, ChangedCut):
+            yield from (ChangedRows(gid, rows) for rows in paginate(sorted(cut.rows.items())))
+            for indexes in chunks(iter(cut.dead)):
+                yield Dead(gid, _spans(sorted(indexes)))
+        elif isinstance(cut, GroupCut):
+            yield from (ChangedRows(gid, rows) for rows in self._reader.rows(cut))
+            for gaps in _gaps(cut.live.indexes(), self._since[gid].index):
+                yield Dead(gid, gaps) if gaps else Pause.YIELD
+
+
+def _new_mark(group: Group, serial: int) -> int:
+    """The epoch is random for each process. A mark has 53 bits, so that any reader of JSON keeps it exact."""
+    return (
+        xxhash.xxh3_64_intdigest(b"%d %d" % (group.pipeline.epoch, serial)) >> 27 << _NODE_BITS | group.node
+    )
+
+
+def _has_passed(position: Position, since: Since) -> bool:
+    is_same = incarnation_at(position.incarnations, since.index) == since.incarnation
+    return since.index <= position.index and is_same
+
+
+def _spans(ascending: Iterable[int]) -> list[Span]:
+    spans: list[Span] = []
+    for index in ascending:
+        first = spans.pop()[0] if spans and index <= spans[-1][1] + 1 else index
+        spans.append((first, index))
+    return spans
+
+
+def _gaps(live: Iterator[int], last: int) -> Iterator[list[Span]]:
+    """The spans of all indexes up to `last` that are not live, in portions that may be empty."""
+    previous = 0
+    for indexes in chunks(takewhile(last.__ge__, live)):
+        pairs = zip([previous, *indexes], indexes, strict=False)
+        yield [(before + 1, index - 1) for before, index in pairs if index > before + 1]
+        previous = indexes[-1]
+    if previous < last:
+        yield [(previous + 1, last)]

@@ -1,0 +1,80 @@
+"""What has changed in one replica since the cuts that standbys hold (cluster/backup/rounds.py).
+
+Replicas may cut the same state into different rows, so a mark is valid only at the replica that gave it. Marks are in
+memory, and any of them may be forgotten: its standby then gets all rows of the group once more.
+"""
+
+from array import array
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+from cluster.replication.state_machine import Row
+
+MARKS_MAX = 16
+"""A standby has two: that of the cut which it holds, and that of the cut which it is getting."""
+CHANGED_BYTES_MAX = 16 << 20
+"""A mark is forgotten when its changes take so much memory."""
+ROW_COST_BYTES = 150
+"""Charged for each row, beside its size."""
+AGE_MAX = 1_800
+"""A mark is forgotten after so many checks whether the group is idle, which take a quarter of an hour or more."""
+
+
+@dataclass(slots=True)
+class Changes:
+    """The changes since the cut at `index`.
+
+    Args:
+        parent: the mark that the standby had when it asked for this cut.
+        dead: entries up to `index` that have lost their last message, as far as a checkpoint has found them.
+    """
+
+    index: int
+    parent: int
+    rows: dict[bytes, bytes | None] = field(default_factory=dict)
+    dead: "array[int]" = field(default_factory=lambda: array("Q"))
+    size_bytes: int = 0
+    age: int = 0
+
+
+class Marks(dict[int, Changes]):
+    """By mark, oldest first. Without a standby it is empty, and nobody calls it."""
+
+    def add(self, mark: int, *, index: int, parent: int) -> None:
+        """Begin to note changes. The standby has `parent`, so it needs neither the mark before it, nor others after."""
+        if parent:
+            if parent in self:
+                self.pop(self[parent].parent, None)
+            self._forget([other for other, changes in self.items() if changes.parent == parent])
+        self[mark] = Changes(index, parent)
+        self._forget(list(self)[:-MARKS_MAX])
+
+    def note_rows(self, rows: list[Row]) -> None:
+        for changes in self.values():
+            for key, value in rows:
+                if key in changes.rows:
+                    changes.size_bytes -= len(changes.rows[key] or b"")
+                else:
+                    changes.size_bytes += ROW_COST_BYTES + len(key)
+                changes.size_bytes += len(value or b"")
+                changes.rows[key] = value
+        self._forget_large()
+
+    def note_dead(self, indexes: list[int]) -> None:
+        for changes in self.values():
+            dead = [index for index in indexes if index <= changes.index]
+            changes.dead.extend(dead)
+            changes.size_bytes += len(dead) * changes.dead.itemsize
+        self._forget_large()
+
+    def age(self) -> None:
+        for changes in self.values():
+            changes.age += 1
+        self._forget([mark for mark, changes in self.items() if changes.age > AGE_MAX])
+
+    def _forget_large(self) -> None:
+        self._forget([mark for mark, changes in self.items() if changes.size_bytes > CHANGED_BYTES_MAX])
+
+    def _forget(self, marks: Iterable[int]) -> None:
+        for mark in marks:
+            del self[mark]

@@ -1,0 +1,232 @@
+"""Asks a primary for one round after the other, and applies each to the copy so that the copy is always one instant.
+
+New entries go first: they lie above the instant, where no row refers to them. One commit then switches the rows and
+positions of all groups. Only then do the dead entries go.
+"""
+
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from cluster.backoff import Backoff
+from cluster.backup.rounds import RoundRequest, Since
+from cluster.backup.stream import (
+    AnyRecord,
+    BackupFailed,
+    ChangedRows,
+    Cost,
+    Dead,
+    End,
+    Entries,
+    Header,
+    Lost,
+    Marked,
+    take_records,
+)
+from cluster.standby.copy import Copy, Instant, cluster_of
+from cluster.types import METADATA_GROUP
+
+INTERVAL_MS = 2_000
+IDLE_FACTOR_MAX = 3
+"""While no log moves, the pause grows to so many intervals. Each round keeps the primary from resting for a while."""
+PAUSE_PER_FREEZE = 100
+PAUSE_PER_WORK = 20
+"""So freezes take 1 % of the primary's time, and the work of the node that serves the rounds 5 %, up to the bound."""
+PAUSE_MS_MAX = 10_000
+"""A fresh copy is worth more than those shares. A longer interval is kept."""
+RETRY_MS = 500
+REFUSED_PAUSE_MS = 30_000
+
+
+class Refused(BackupFailed):
+    """The standby does not follow this primary, and keeps its copy. The text says what to do."""
+
+
+class Progress(NamedTuple):
+    """Of a round whose header has come."""
+
+    is_full: bool
+    entries: int
+    entries_total: int
+    size_bytes: int
+
+
+class Outcome(NamedTuple):
+    """Of a round that is applied. `lost`: group and index of the live entries that no node of the primary has."""
+
+    instant: Instant
+    is_full: bool
+    has_metadata_changed: bool
+    size_bytes: int
+    lost: tuple[tuple[int, int], ...]
+
+
+@dataclass(slots=True)
+class _Round:
+    """`base`: by group, the index up to which the copy has the entries. `newest`: that of the last one received."""
+
+    header: Header
+    base: list[int]
+    newest: list[int]
+    marks: dict[int, int] = field(default_factory=dict)
+    replaced: list[int] = field(default_factory=list)
+    lost: list[tuple[int, int]] = field(default_factory=list)
+    entries: int = 0
+    work_ms: int = 0
+
+    @property
+    def entries_total(self) -> int:
+        return sum(position.entries for position in self.header.groups)
+
+
+class Follower:
+    """A round is `begin`, and then `feed` until that gives an outcome. If it ends otherwise, call `fail`.
+
+    Args:
+        newest: the newest behaviour version that this program knows.
+        interval_ms: the shortest pause between two rounds that succeed.
+
+    Attributes:
+        pause_ms: how long to wait before the next round.
+    """
+
+    def __init__(self, copy: Copy, newest: int, interval_ms: int = INTERVAL_MS) -> None:
+        self._copy = copy
+        self._newest = newest
+        self._interval_ms = interval_ms
+        # Not stored, and known only after the deletions: a round without marks names all dead entries again.
+        self._marks: dict[int, int] = {}
+        self._round: _Round | None = None
+        self._unread = bytearray()
+        self._size_bytes = self._idle_rounds = self.pause_ms = 0
+        self._retry = Backoff(RETRY_MS, PAUSE_MS_MAX)
+
+    @property
+    def progress(self) -> Progress | None:
+        if (running := self._round) is None:
+            return None
+        is_full = not running.header.is_incremental
+        return Progress(is_full, running.entries, running.entries_total, self._size_bytes)
+
+    def begin(self) -> RoundRequest:
+        self._round, self._unread, self._size_bytes, self.pause_ms = None, bytearray(), 0, 0
+        if (instant := self._copy.instant) is None:
+            return RoundRequest()
+        cuts = enumerate(instant.groups)
+        return RoundRequest(
+            instant.lineage, [Since(cut.index, cut.incarnation, self._marks.get(gid, 0)) for gid, cut in cuts]
+        )
+
+    def feed(self, data: bytes) -> Outcome | None:
+        """Take the next bytes of the answer. Raises BackupFailed, Refused, and what the copy raises."""
+        self._size_bytes += len(data)
+        self._unread += data
+        for record in take_records(self._unread):
+            if self._round is None:
+                self._round = self._open(record)
+            elif isinstance(record, End):
+                return self._finish(self._round)
+            else:
+                self._take(self._round, record)
+        return None
+
+    def fail(self) -> None:
+        """The round has ended without an outcome. Raises what the copy raises."""
+        self.pause_ms = max(self.pause_ms, self._retry.grow())
+        running, self._round, self._unread = self._round, None, bytearray()
+        if running is not None:
+            self._copy.discard()
+
+    def _open(self, header: AnyRecord | End) -> _Round:
+        if not isinstance(header, Header) or not header.groups:
+            raise _malformed("it has no header")
+        instant = self._copy.instant
+        if refusal := _refusal(header, instant, self._newest):
+            self.pause_ms = REFUSED_PAUSE_MS
+            raise Refused(refusal)
+        base = [0] * len(header.groups)
+        if header.is_incremental:
+            if instant is None or instant.lineage != header.lineage or len(instant.groups) > len(base):
+                raise _malformed("it builds on another copy")
+            base[: len(instant.groups)] = [cut.index for cut in instant.groups]
+        self._copy.discard()
+        self._copy.begin(is_full=not header.is_incremental)
+        return _Round(header, base, base[:])
+
+    def _take(self, running: _Round, record: AnyRecord) -> None:
+        match record:
+            case Cost(work_ms):
+                running.work_ms = work_ms
+            case Marked(group, mark, is_whole) if group < len(running.base) and (
+                is_whole or running.base[group]
+            ):
+                running.marks[group] = mark
+                running.replaced += [group] * is_whole
+            case ChangedRows(group, rows) if group in running.marks:
+                self._copy.stage_rows(group, rows)
+            case Dead(group, spans) if group in running.marks and all(
+                last <= running.base[group] for _, last in spans
+            ):
+                self._copy.stage_dead(group, spans)
+            case Entries(group, entries) if group in running.marks:
+                _count(running, group, [entry.index for entry in entries])
+                self._copy.put_entries(group, entries)
+            case Lost(group, index) if group in running.marks:
+                running.entries += 1
+                running.lost.append((group, index))
+            case _:
+                raise _malformed(f"a record of the kind {type(record).__name__} is out of place")
+
+    def _finish(self, running: _Round) -> Outcome:
+        header = running.header
+        if len(running.marks) < len(header.groups) or running.entries != running.entries_total:
+            raise _malformed("it is incomplete")
+        instant, is_full = Instant.of(header), not header.is_incremental
+        self._marks = {}
+        self._copy.commit(instant, running.replaced)
+        self._copy.delete_dead()
+        self._marks, self._round = running.marks, None
+        self._plan_pause(running)
+        has_changed = is_full or running.base[METADATA_GROUP] != header.groups[METADATA_GROUP].index
+        return Outcome(instant, is_full, has_changed, self._size_bytes, tuple(running.lost))
+
+    def _plan_pause(self, running: _Round) -> None:
+        """The work for a full copy says nothing about that for the next round."""
+        header = running.header
+        is_idle = running.base == [cut.index for cut in header.groups]
+        self._idle_rounds = self._idle_rounds + 1 if is_idle else 0
+        wanted_ms = max(
+            self._interval_ms * min(self._idle_rounds, IDLE_FACTOR_MAX),
+            PAUSE_PER_FREEZE * header.pause_ms,
+            PAUSE_PER_WORK * running.work_ms * header.is_incremental,
+        )
+        self.pause_ms = max(self._interval_ms, min(wanted_ms, PAUSE_MS_MAX))
+        self._retry.reset()
+
+
+def _refusal(header: Header, instant: Instant | None, newest: int) -> str:
+    """A cluster that was restored or promoted has another id, and lists the old one among its ancestors."""
+    if (needed := max(cut.version for cut in header.groups)) > newest:
+        return (
+            f"the primary runs a newer Warren (version {needed}, this program knows {newest}): "
+            "upgrade the standby"
+        )
+    lineages = [header.lineage, *[lineage for lineage, _ in header.ancestors]]
+    if instant is not None and instant.cluster_id not in map(cluster_of, lineages):
+        return (
+            f"the primary is cluster {cluster_of(header.lineage)}, which does not descend from cluster "
+            f"{instant.cluster_id} of this copy, so the copy is kept: promote the standby to use it, "
+            "or empty the standby's data directory to follow the other cluster"
+        )
+    return ""
+
+
+def _count(running: _Round, group: int, indexes: list[int]) -> None:
+    for index in indexes:
+        if not running.newest[group] < index <= running.header.groups[group].index:
+            raise _malformed(f"entry {index} of group {group} is out of order")
+        running.newest[group] = index
+    running.entries += len(indexes)
+
+
+def _malformed(why: str) -> BackupFailed:
+    return BackupFailed(f"the primary's answer is not a round, because {why}: check its address")

@@ -1,0 +1,253 @@
+"""A standby's copy on disk: a store like a restored one (bulk_load.py), so that a rename makes it a node's.
+
+The folder has the copy under a number. A full round fills `INCOMING`, which gets the next number when it is whole. So
+the highest number is the copy, and all else in the folder is left over.
+"""
+
+import marshal
+import shutil
+import threading
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from tempfile import SpooledTemporaryFile
+from typing import Any
+
+import lmdb
+
+from cluster.backup.restore import first_snapshot
+from cluster.backup.stream import Position, Span
+from cluster.replication.state_machine import Row
+from cluster.standby.copy import Instant
+from cluster.types import Entry
+from node.storage import bulk_load, copy_tables, restored_store
+from node.storage.environment import MAP_BYTES, Environment
+from node.storage.errors import DiskFull, described
+from node.storage.fsync import sync_directory
+
+FOLDER = "standby.copy"
+INCOMING = "incoming"
+STAGED_BYTES_MAX = 4 << 20
+"""More of the staged rows, or of the staged spans, wait in a file."""
+
+_INSTANT = b"instant"
+_SEALED = b"sealed"
+
+
+class DiskCopy:
+    """Implements `Copy`. All methods block, and raise StoreError. Only `rows` may run beside another one.
+
+    Attributes:
+        is_sealed: the rows are those of a founder (`seal`), and no longer the primary's.
+    """
+
+    def __init__(self, data: Path, *, cluster: str, node: str, map_bytes: int = MAP_BYTES) -> None:
+        self._folder = data / FOLDER
+        self._names = cluster, node
+        self._map_bytes = map_bytes
+        self._lock = threading.Lock()  # the store does not close under `rows`
+        self._store: Environment | None = None
+        self._incoming: Environment | None = None
+        self._entries: list[tuple[int, Sequence[Entry]]] = []
+        self._entry_bytes = 0
+        self._rows, self._dead = _Stage(self._folder), _Stage(self._folder)
+        self.instant: Instant | None = None
+        self.is_sealed = False
+        with self._described():
+            self._folder.mkdir(exist_ok=True)
+            sync_directory(data)
+            if numbers := [int(path.name) for path in self._folder.iterdir() if path.name.isdecimal()]:
+                self._switch_to(self._folder / str(max(numbers)))
+            self._delete_other_stores()
+
+    def close(self) -> None:
+        self._end_round()
+        with self._lock:
+            if self._store is not None:
+                self._store.close()
+            self._store = None
+
+    def rows(self, group: int, prefix: bytes = b"") -> list[tuple[bytes, bytes]]:
+        """The rows of a group whose keys begin so, as of one instant."""
+        with self._lock:
+            return [] if self._store is None else copy_tables.read_rows(self._store, group, prefix)
+
+    # -- a round ---------------------------------------------------------------------------------------
+
+    def discard(self) -> None:
+        with self._described():
+            self._end_round()
+            self._delete_other_stores()
+            if self._store is not None and self.instant is not None:
+                copy_tables.delete_above(self._store, [cut.index for cut in self.instant.groups])
+
+    def begin(self, *, is_full: bool) -> None:
+        if is_full:
+            with self._described():
+                self._incoming = self._open(self._folder / INCOMING)
+
+    def put_entries(self, group: int, entries: Sequence[Entry]) -> None:
+        self._entries.append((group, entries))
+        self._entry_bytes += sum([len(entry.data) + copy_tables.ENTRY_COST_BYTES for entry in entries])
+        if self._entry_bytes >= bulk_load.TRANSACTION_BYTES_MAX:
+            with self._described():
+                self._write_entries()
+
+    def stage_rows(self, group: int, rows: Sequence[Row]) -> None:
+        with self._described():
+            if self._incoming is None:
+                self._rows.add(group, rows)
+            else:  # nobody reads it yet, and one transaction would keep all its pages in memory
+                present = [(key, value) for key, value in rows if value is not None]
+                bulk_load.put_all(self._incoming, bulk_load.row_puts(self._incoming, group, present))
+
+    def stage_dead(self, group: int, spans: Sequence[Span]) -> None:
+        with self._described():
+            self._dead.add(group, spans)
+
+    def commit(self, instant: Instant, replaced: Collection[int]) -> None:
+        with self._described():
+            self._write_entries()
+            self._commit(instant, replaced if self._incoming is None else (), is_sealed=False)
+            if self._incoming is not None:
+                self._adopt(self._incoming)
+
+    def delete_dead(self) -> None:
+        with self._described():
+            spans = ((group, span) for group, spans in self._dead.take() for span in spans)
+            copy_tables.delete_entries(self._target, spans)
+            self._delete_other_stores()
+
+    # -- a promotion -----------------------------------------------------------------------------------
+
+    def seal(self) -> None:
+        """Commit the staged rows as the first ones of a new cluster."""
+        assert self.instant is not None
+        with self._described():
+            self._commit(self.instant, (), is_sealed=True)
+
+    def hand_over(self) -> None:
+        """Close the sealed copy, and make it the restored store of the data directory."""
+        assert self.is_sealed
+        path = self._target.path
+        self.close()
+        with self._described():
+            restored_store.adopt(path, self._folder.parent)
+            delete(self._folder.parent)
+
+    # -- the disk --------------------------------------------------------------------------------------
+
+    @property
+    def _target(self) -> Environment:
+        target = self._incoming or self._store
+        assert target is not None, "the first round is a full one"
+        return target
+
+    def _write_entries(self) -> None:
+        """They must not take the reserve: to delete them again, or to found a cluster, needs some space."""
+        store, entries, size_bytes = self._target, self._entries, self._entry_bytes
+        self._entries, self._entry_bytes = [], 0
+        if not entries:
+            return
+        if store.free_bytes() - size_bytes < store.space.low_bytes:
+            raise DiskFull(
+                f"{self._folder} has no room for the primary's messages: add space, or raise store_size_bytes_max"
+            )
+        self._form(max(group for group, _ in entries) + 1)
+        puts = (put for group, each in entries for put in bulk_load.entry_puts(store, group, each))
+        bulk_load.put_all(store, puts, is_ascending=True)
+
+    def _form(self, count: int) -> None:
+        for group in range(count):
+            if not self._target.has_log(group):
+                self._target.form(group, first_snapshot(Position(0, 0, 0, 0)).configuration)
+
+    def _commit(self, instant: Instant, replaced: Collection[int], *, is_sealed: bool) -> None:
+        store = self._target
+        self._form(len(instant.groups))
+        with store.lmdb.begin(write=True) as txn:
+            copy_tables.write_rows(store, txn, self._rows.take(), replaced)
+            for group, cut in enumerate(instant.groups):
+                for table, key, value in bulk_load.position_puts(store, group, first_snapshot(cut)):
+                    txn.put(key, value, db=table)
+            store.meta.put({_INSTANT: instant.text, _SEALED: "yes" * is_sealed}, txn)
+        if store is self._store:
+            self.instant, self.is_sealed = instant, is_sealed
+
+    def _adopt(self, incoming: Environment) -> None:
+        self._end_round()
+        path = self._folder / str(1 if self._store is None else int(self._store.path.name) + 1)
+        sync_directory(incoming.path)
+        incoming.path.rename(path)
+        sync_directory(self._folder)
+        self._switch_to(path)
+
+    def _switch_to(self, path: Path) -> None:
+        store = self._open(path)
+        try:
+            instant, is_sealed = Instant.parse(store.meta.require(_INSTANT)), bool(store.meta.get(_SEALED))
+        except BaseException:
+            store.close()
+            raise
+        with self._lock:
+            if self._store is not None:
+                self._store.close()
+            self._store, self.instant, self.is_sealed = store, instant, is_sealed
+
+    def _open(self, path: Path) -> Environment:
+        return Environment(path, cluster=self._names[0], node=self._names[1], map_bytes=self._map_bytes)
+
+    def _end_round(self) -> None:
+        self._entries, self._entry_bytes = [], 0
+        self._rows.clear()
+        self._dead.clear()
+        if self._incoming is not None:
+            self._incoming.close()
+        self._incoming = None
+
+    def _delete_other_stores(self) -> None:
+        for path in sorted(self._folder.iterdir(), reverse=True):  # the trash of `discard` comes first
+            if not path.name.isdecimal():
+                shutil.rmtree(path)
+            elif self._store is None or path != self._store.path:
+                restored_store.discard(path)
+
+    @contextmanager
+    def _described(self) -> Iterator[None]:
+        try:
+            yield
+        except (lmdb.Error, OSError) as error:
+            raise described(error, self._folder) from error
+
+
+def delete(data: Path) -> None:
+    """Delete the copy of a data directory, if it has one. It must be closed. Raises OSError."""
+    if (data / FOLDER).exists():
+        restored_store.discard(data / FOLDER)
+
+
+class _Stage:
+    """Lists of rows or spans, each of one group, that wait for a later step of a round."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._sizes: list[int] = []
+        self._file: SpooledTemporaryFile[bytes] | None = None
+
+    def add(self, group: int, items: Sequence[Any]) -> None:
+        if self._file is None:
+            self._file = SpooledTemporaryFile(STAGED_BYTES_MAX, dir=str(self._folder))  # noqa: SIM115 - see `clear`
+        self._sizes.append(self._file.write(marshal.dumps((group, list(items)))))
+
+    def take(self) -> Iterator[tuple[int, list[Any]]]:
+        if self._file is not None:
+            self._file.seek(0)
+            for size in self._sizes:
+                yield marshal.loads(self._file.read(size))  # noqa: S302 - this process has written it
+        self.clear()
+
+    def clear(self) -> None:
+        file, self._file, self._sizes = self._file, None, []
+        if file is not None:
+            with suppress(OSError):  # a full disk takes no buffered bytes, which nobody needs
+                file.close()

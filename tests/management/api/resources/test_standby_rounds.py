@@ -1,0 +1,37 @@
+"""`/api/standby/rounds`: who may ask for a round, and that rounds leave no trace."""
+
+import logging
+from typing import Any
+
+import pytest
+
+from tests.cluster.standby.following import standby
+from tests.management.api.client import ApiDriver
+from tests.management.api.resources.test_backup import _publish
+
+
+def test_rounds_run_beside_a_backup_and_move_no_log(caplog: pytest.LogCaptureFixture) -> None:
+    api, (follower, copy) = ApiDriver(), standby()
+    _publish(api, b"first")
+    api.core.host.backups.begin(cluster_id="c1", cluster_name="warren")
+    applied = [group.applied for group in api.core.host.groups.values()]
+    with caplog.at_level(logging.INFO, "node"):
+        outcomes = [
+            follower.feed(api("POST", "standby/rounds", follower.begin().as_json()).body) for _ in range(3)
+        ]
+    assert [each.is_full for each in outcomes] == [True, False, False]
+    assert [b"first" in entry.data for entry in copy.entries[1].values()] == [True]
+    assert [group.applied for group in api.core.host.groups.values()] == applied
+    assert [each.message for each in caplog.records] == ["the standby of user 'guest' takes a full copy"]
+    assert api("GET", "backup/last").json == {"time_ms": None}
+
+
+def test_other_users_get_no_round() -> None:
+    api = ApiDriver()
+    api.add_user("monitor", "monitoring", "policymaker")
+    assert api("POST", "standby/rounds", user="monitor").status == 401
+
+
+@pytest.mark.parametrize("groups", [[[1, 2]], [[1, 2, -1]], [[1, 2, 1 << 64]], [1], {"0": 1}])
+def test_malformed_request_is_refused(groups: Any) -> None:
+    assert ApiDriver()("POST", "standby/rounds", {"lineage": "c1/0", "groups": groups}).status == 400
