@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from node.backup.errors import BackupError, Damaged, ObjectLocked
 from node.backup.manifest import (
+    ENCRYPTED_SUFFIX,
     MANIFEST_NAME,
     PART_NAME,
     Manifest,
@@ -73,6 +74,11 @@ class Catalog:
                 if not any(_supersedes(newer, manifest) for newer in rivals):
                     rivals.append(manifest)
         return rivals if len(rivals) > 1 else []
+
+    def has_parts(self, *, are_encrypted: bool) -> bool:
+        """The names tell it, so a damaged manifest hides nothing."""
+        parts = filter(PART_NAME.fullmatch, self.files)
+        return any(name.endswith(ENCRYPTED_SUFFIX) == are_encrypted for name in parts)
 
     def require_dedicated(self) -> None:
         """Refuse to begin with backups among somebody's other files."""

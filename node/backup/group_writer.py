@@ -1,7 +1,7 @@
 """Writes one group of a new backup, and takes over the parts of the previous one that are still needed."""
 
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 from typing import NamedTuple
 
@@ -26,14 +26,34 @@ class Base(NamedTuple):
     lost: tuple[int, ...] = ()
 
 
+def count_worth_keeping(parts: Sequence[Part]) -> int:
+    """How many of a group's encrypted parts, from the first, the next backup should build on.
+
+    Their writer cannot read them, so it cannot repack them. But the node sends all that is live above an index. So
+    the last parts are given up if that frees at least as much as it copies, where a file itself counts as
+    `SMALL_PART_BYTES`. Those that stay had more live bytes than dead ones together, and are not small on average.
+    """
+    count, gain, gain_max = len(parts), 0, 0
+    for place, part in reversed(list(enumerate(parts))):
+        dead_bytes = part.records_bytes * part.dead // max(1, part.records)
+        gain += SMALL_PART_BYTES + dead_bytes - (part.records_bytes - dead_bytes)
+        if gain >= gain_max:
+            count, gain_max = place, gain
+    return count
+
+
 class GroupWriter:
-    def __init__(self, target: Target, prefix: str, position: Position, base: Base) -> None:
+    def __init__(
+        self, target: Target, prefix: str, position: Position, base: Base, recipients: Sequence[str]
+    ) -> None:
+        """The parts of `base` must be encrypted to just these `recipients`, or be plain if there are none."""
+        self._is_encrypted = bool(recipients)
         self._reader = PartReader(target)
         self._position = position
         self._base = base
-        self._rows = PartWriter(target, f"{prefix}-rows")
-        self._live = PartWriter(target, f"{prefix}-live")
-        self._entries = PartWriter(target, f"{prefix}-entries")
+        self._rows = PartWriter(target, f"{prefix}-rows", recipients)
+        self._live = PartWriter(target, f"{prefix}-live", recipients)
+        self._entries = PartWriter(target, f"{prefix}-entries", recipients)
         self._lasts = [part.last for part in base.parts]
         self._live_counts = [0] * len(base.parts)
         self._lost_before = set(base.lost)
@@ -82,7 +102,7 @@ class GroupWriter:
         self.flush()
         if self._awaited:
             raise Damaged(f"{self._awaited} log entries that hold messages are missing")
-        kept = self._repack()
+        kept = self._needed() if self._is_encrypted else self._repack()
         position = self._position
         return Group(
             index=position.index,
@@ -116,11 +136,19 @@ class GroupWriter:
         return kept
 
     def _runs(self) -> Iterator[tuple[list[Part], bool]]:
-        """The parts of the base that have a live entry, in order, and whether they are worth copying."""
-        needed = [each for each in zip(self._base.parts, self._live_counts, strict=True) if each[1]]
-        for is_small, neighbours in groupby(needed, lambda each: each[0].records_bytes < SMALL_PART_BYTES):
+        """The needed parts in order, and whether they are worth copying."""
+        for is_small, neighbours in groupby(
+            self._needed(), lambda part: part.records_bytes < SMALL_PART_BYTES
+        ):
             run = list(neighbours)
             if is_small and len(run) >= SMALL_PARTS_MAX:
-                yield [part for part, _ in run], True
+                yield run, True
             else:
-                yield from (([part], live * 2 <= part.records) for part, live in run)
+                yield from (([part], part.dead * 2 >= part.records) for part in run)
+
+    def _needed(self) -> list[Part]:
+        """The parts of the base that have a live entry, as the new manifest describes them."""
+        counted = zip(self._base.parts, self._live_counts, strict=True)
+        return [
+            part.model_copy(update={"dead": max(0, part.records - live)}) for part, live in counted if live
+        ]

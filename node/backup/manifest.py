@@ -15,11 +15,14 @@ from pydantic import AfterValidator, BaseModel, ConfigDict, Field, NonNegativeIn
 from cluster.replication.version import UNRELEASED
 from node.backup.errors import BackupError, Damaged
 
-FORMAT = 1
+FORMAT = 2
+PLAIN_FORMAT = 1
+"""A backup that is not encrypted is written in this one, so that earlier releases read it."""
+ENCRYPTED_SUFFIX = ".age"
 
 _ID = r"[0-9]{8}T[0-9]{6}Z-[0-9]{4,}"
 MANIFEST_NAME = re.compile(rf"manifests/({_ID})\.json")
-PART_NAME = re.compile(rf"parts/({_ID})/[0-9]+-(?:rows|live|entries)-[0-9]+")
+PART_NAME = re.compile(rf"parts/({_ID})/[0-9]+-(?:rows|live|entries)-[0-9]+(?:\.age)?")
 
 
 class NewerFormat(BackupError):
@@ -40,6 +43,7 @@ class Part(_Frozen):
         records_bytes: of its records, before compression.
         etag: what the target has said of the file; see `Stored`.
         first: the index of the first record, and `last` that of the last one. 0 for rows.
+        dead: how many of its entries were no longer live at the cut of the manifest that lists it.
     """
 
     name: Annotated[str, Field(pattern=f"^{PART_NAME.pattern}$")]
@@ -51,6 +55,11 @@ class Part(_Frozen):
     records: NonNegativeInt
     first: NonNegativeInt
     last: NonNegativeInt
+    dead: NonNegativeInt = 0
+
+    @property
+    def is_encrypted(self) -> bool:
+        return self.name.endswith(ENCRYPTED_SUFFIX)
 
 
 class Group(_Frozen):
@@ -85,6 +94,7 @@ class Manifest(_Frozen):
         lineage: within one lineage, a log entry never changes. A restore or a recovery begins a new one.
         ancestors: the `cut` of each backup from which the cluster descends by restores, oldest first.
         pause_ms: for how long the cut has held publishers.
+        recipients: the public keys to which each of its parts is encrypted, sorted. None: no part is encrypted.
         groups: by group id.
     """
 
@@ -96,6 +106,7 @@ class Manifest(_Frozen):
     time_ms: int
     pause_ms: int
     is_incremental: bool
+    recipients: tuple[str, ...] = ()
     groups: Annotated[tuple[Group, ...], Field(min_length=1)]
 
     def parts(self) -> Iterator[Part]:
@@ -161,7 +172,7 @@ def part_folder(backup_id: str) -> str:
 
 
 def encode(manifest: Manifest) -> bytes:
-    fields = {"format": FORMAT, **manifest.model_dump(mode="json")}
+    fields = {"format": FORMAT if manifest.recipients else PLAIN_FORMAT, **manifest.model_dump(mode="json")}
     return json.dumps({**fields, "sha256": _checksum(fields)}, separators=(",", ":")).encode()
 
 
@@ -186,6 +197,8 @@ def decode(data: bytes, backup_id: str) -> Manifest:
         raise Damaged(f"{name} has no valid {'.'.join(map(str, error.errors()[0]['loc']))}") from None
     if manifest.id != backup_id:
         raise Damaged(f"{name} is the manifest of {manifest.id}")
+    if any(part.is_encrypted != bool(manifest.recipients) for part in manifest.parts()):
+        raise Damaged(f"{name} lists files that are not encrypted as it says")
     return manifest
 
 

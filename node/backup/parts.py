@@ -3,11 +3,12 @@
 import hashlib
 import struct
 import zlib
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from cluster.types import Entry
 from node.backup.errors import Damaged
-from node.backup.manifest import Group, Part
+from node.backup.keys import Identities, encrypt
+from node.backup.manifest import ENCRYPTED_SUFFIX, Group, Part
 from node.backup.targets.target import Target
 
 PART_BYTES = 8 << 20
@@ -22,12 +23,16 @@ Row = tuple[bytes, bytes]
 
 
 class PartWriter:
-    """Writes records of one kind, of one group, to files with the names `prefix`-0, `prefix`-1 and so on."""
+    """Writes records of one kind, of one group, to files with the names `prefix`-0, `prefix`-1 and so on.
 
-    def __init__(self, target: Target, prefix: str) -> None:
+    With `recipients`, each file is encrypted before the target sees it.
+    """
+
+    def __init__(self, target: Target, prefix: str, recipients: Sequence[str] = ()) -> None:
         self.parts: list[Part] = []
         self._target = target
         self._prefix = prefix
+        self._recipients = recipients
         self._buffer = bytearray()
         self._records = self._first = self._last = 0
 
@@ -57,7 +62,10 @@ class PartWriter:
             return
         is_compressed = _is_compressible(self._buffer)
         data = zlib.compress(self._buffer, 1) if is_compressed else bytes(self._buffer)
+        records_bytes, self._buffer = len(self._buffer), bytearray()
         name = f"{self._prefix}-{len(self.parts)}"
+        if self._recipients:
+            name, data = name + ENCRYPTED_SUFFIX, encrypt(data, self._recipients)
         self.parts.append(
             Part(
                 name=name,
@@ -65,13 +73,13 @@ class PartWriter:
                 sha256=hashlib.sha256(data).hexdigest(),
                 etag=self._target.write(name, data).etag,
                 compression="zlib" if is_compressed else "none",
-                records_bytes=len(self._buffer),
+                records_bytes=records_bytes,
                 records=self._records,
                 first=self._first,
                 last=self._last,
             )
         )
-        self._buffer, self._records = bytearray(), 0
+        self._records = 0
 
 
 def _is_compressible(data: bytearray) -> bool:
@@ -84,13 +92,19 @@ def _is_compressible(data: bytearray) -> bool:
 class PartReader:
     """Every method raises Damaged before it gives a record of a part that is not as it was written."""
 
-    def __init__(self, target: Target, on_read: Callable[[int], None] = lambda _: None) -> None:
-        """`on_read` gets the size of each part."""
+    def __init__(
+        self,
+        target: Target,
+        on_read: Callable[[int], None] = lambda _: None,
+        identities: Identities | None = None,
+    ) -> None:
+        """`on_read` gets the size of each part. Only the records of encrypted parts need `identities`."""
+        self._identities = identities or Identities()
         self._target = target
         self._on_read = on_read
 
     def read(self, part: Part) -> bytes:
-        """The file, checked."""
+        """The file as it is stored, checked."""
         data = self._target.read(part.name)
         if data is None:
             raise Damaged(f"{part.name} is missing")
@@ -124,7 +138,15 @@ class PartReader:
 
     def _records(self, part: Part) -> bytes:
         data = self.read(part)
-        return zlib.decompress(data) if part.compression == "zlib" else data
+        if part.is_encrypted:
+            data = self._identities.decrypt(data, part.name)
+        try:
+            records = zlib.decompress(data) if part.compression == "zlib" else data
+        except zlib.error:
+            records = b""
+        if len(records) != part.records_bytes:
+            raise Damaged(f"{part.name} does not have the records that the manifest describes")
+        return records
 
 
 def live_entries(reader: PartReader, group: Group) -> Iterator[Entry]:

@@ -5,7 +5,7 @@ at any point leaves the earlier backups whole.
 """
 
 import contextlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from typing import Protocol
 
@@ -13,7 +13,7 @@ import node
 from cluster.backup.stream import Entries, Header, Live, Lost, Record, Rows
 from node.backup.catalog import Catalog, delete_old, delete_unfinished, delete_unused_parts
 from node.backup.errors import BackupError, Damaged, Dropped
-from node.backup.group_writer import Base, GroupWriter
+from node.backup.group_writer import Base, GroupWriter, count_worth_keeping
 from node.backup.manifest import Group, Manifest, encode, make_id, manifest_name, part_folder
 from node.backup.parts import PartReader
 from node.backup.progress import Progress
@@ -38,22 +38,34 @@ class Source(Protocol):
 
 
 def take_backup(
-    source: Source, target: Target, progress: Progress, *, is_full: bool = False, keep: int | None = None
+    source: Source,
+    target: Target,
+    progress: Progress,
+    *,
+    is_full: bool = False,
+    keep: int | None = None,
+    recipients: Sequence[str] | None = None,
 ) -> Manifest:
-    """Add a backup to the target, and then delete all but the newest `keep`."""
+    """Add a backup to the target, and then delete all but the newest `keep`.
+
+    `recipients` are the public keys to encrypt it to. If they are empty, it is plain. None means that the user has
+    not said, which is refused where there are encrypted backups. The keys are never taken from the target, because
+    whoever can write there could then choose who reads the next backup.
+    """
     source.require_access()  # first, so that a wrong URL or password leaves no folder behind
-    Catalog(target).require_dedicated()
+    _check_target(Catalog(target), recipients)
+    keys = tuple(sorted(set(recipients or ())))
     with target.lock() as require_lock:
         delete_unfinished(Catalog(target))
         try:
             catalog = Catalog(target)
-            previous = None if is_full else _previous(catalog, progress)
+            previous = None if is_full else _previous(catalog, keys, progress)
             try:
-                manifest = _copy(source, catalog, previous, progress)
+                manifest = _copy(source, catalog, previous, keys, progress)
             except Damaged as error:
                 progress.note(f"cannot build on the previous backup: {error}; taking a full one")
                 delete_unfinished(Catalog(target))
-                manifest = _copy(source, catalog, None, progress)
+                manifest = _copy(source, catalog, None, keys, progress)
             require_lock()
             _settle(Catalog(target), manifest)
         except BaseException:
@@ -67,20 +79,46 @@ def take_backup(
         if keep is not None:
             require_lock()
             _apply_retention(target, manifest.lineage, keep, progress)
+        if keys and catalog.has_parts(are_encrypted=False) and Catalog(target).has_parts(are_encrypted=False):
+            progress.note(
+                f"{target} still has files of backups that are not encrypted: see warren backup list"
+            )
     return manifest
 
 
-def _previous(catalog: Catalog, progress: Progress) -> Manifest | None:
-    """The backup to build on."""
+def _check_target(catalog: Catalog, recipients: Sequence[str] | None) -> None:
+    catalog.require_dedicated()
+    if recipients is None and catalog.has_parts(are_encrypted=True):
+        raise BackupError(
+            f"{catalog.target} has encrypted backups, and no public key was given: give --recipient, or "
+            "--no-encryption for a backup that anybody with its files can read "
+            "(in the chart: backup.recipients, backup.noEncryption)"
+        )
+
+
+def _previous(catalog: Catalog, recipients: tuple[str, ...], progress: Progress) -> Manifest | None:
+    """The backup to build on. It has the same keys, so that each key of a manifest opens all its parts."""
     for backup_id in reversed(catalog.ids):
         try:
-            return catalog.manifest(backup_id)
+            previous = catalog.manifest(backup_id)
         except Damaged as error:
             progress.note(f"backup {backup_id} is damaged: {error}; the new one does not need it")
+            continue
+        if previous.recipients == recipients:
+            return previous
+        was = f"encrypted to {', '.join(previous.recipients)}" if previous.recipients else "not encrypted"
+        progress.note(f"the keys have changed, so this backup is a full one; backup {backup_id} is {was}")
+        break
     return None
 
 
-def _copy(source: Source, catalog: Catalog, previous: Manifest | None, progress: Progress) -> Manifest:
+def _copy(
+    source: Source,
+    catalog: Catalog,
+    previous: Manifest | None,
+    recipients: tuple[str, ...],
+    progress: Progress,
+) -> Manifest:
     """A node, or a proxy before it, may not wait as long as the target takes. Then a new cut sends only the rest."""
     bases = _bases(catalog, previous, progress) if previous else {}
     earlier: Manifest | Header | None = previous
@@ -95,7 +133,8 @@ def _copy(source: Source, catalog: Catalog, previous: Manifest | None, progress:
             is_incremental &= header.is_incremental
             id_ms = max(header.time_ms, id_ms + 1000)  # each cut has its own folder, whatever the clock does
             backup_id = make_id(time_ms=id_ms, number=catalog.next_number)
-            writers = _writers(catalog.target, backup_id, header, bases if header.is_incremental else {})
+            bases = bases if header.is_incremental else {}
+            writers = _writers(catalog.target, backup_id, header, bases, recipients)
             progress.begin("copying", sum(position.entries for position in header.groups))
             try:
                 _store(records, writers, progress)
@@ -105,10 +144,18 @@ def _copy(source: Source, catalog: Catalog, previous: Manifest | None, progress:
                 progress.note(f"{error}; going on with a new cut, which keeps the messages that are stored")
                 bases = {group: writer.stored() for group, writer in enumerate(writers)}
                 continue
-        return _finish(backup_id, header._replace(is_incremental=is_incremental), writers, progress)
+        return _finish(
+            backup_id, header._replace(is_incremental=is_incremental), writers, recipients, progress
+        )
 
 
-def _finish(backup_id: str, header: Header, writers: list[GroupWriter], progress: Progress) -> Manifest:
+def _finish(
+    backup_id: str,
+    header: Header,
+    writers: list[GroupWriter],
+    recipients: tuple[str, ...],
+    progress: Progress,
+) -> Manifest:
     progress.begin("repacking", len(writers))
     groups = []
     for writer in writers:
@@ -123,13 +170,18 @@ def _finish(backup_id: str, header: Header, writers: list[GroupWriter], progress
         time_ms=header.time_ms,
         pause_ms=header.pause_ms,
         is_incremental=header.is_incremental,
+        recipients=recipients,
         groups=tuple(groups),
     )
 
 
-def _writers(target: Target, backup_id: str, header: Header, bases: Mapping[int, Base]) -> list[GroupWriter]:
+def _writers(
+    target: Target, backup_id: str, header: Header, bases: Mapping[int, Base], recipients: Sequence[str]
+) -> list[GroupWriter]:
     return [
-        GroupWriter(target, f"{part_folder(backup_id)}{group}", position, bases.get(group, Base()))
+        GroupWriter(
+            target, f"{part_folder(backup_id)}{group}", position, bases.get(group, Base()), recipients
+        )
         for group, position in enumerate(header.groups)
     ]
 
@@ -148,9 +200,10 @@ def _bases(catalog: Catalog, previous: Manifest, progress: Progress) -> dict[int
 
 
 def _base(catalog: Catalog, group: Group, progress: Progress) -> Base:
-    """The parts of a group up to the first damaged one. The node sends the rest again."""
-    reader = PartReader(catalog.target)
-    for place, part in enumerate(group.entries):
+    """The parts of a group up to the first that is damaged, or not worth keeping. The node sends the rest again."""
+    reader, parts = PartReader(catalog.target), group.entries
+    count = count_worth_keeping(parts) if parts and parts[0].is_encrypted else len(parts)
+    for place, part in enumerate(parts[:count]):
         if not part.etag or catalog.files.get(part.name) != (part.size_bytes, part.etag):
             try:
                 reader.read(part)
@@ -158,10 +211,11 @@ def _base(catalog: Catalog, group: Group, progress: Progress) -> Base:
                 progress.note(
                     f"{error}: earlier backups that need it are damaged; the new one copies it again"
                 )
-                lost = tuple(index for index in group.lost if index < part.first)
-                return Base(part.first - 1, group.entries[:place], lost)
+                count = place
+                break
         progress.advance(part.size_bytes)
-    return Base(group.index, group.entries, group.lost)
+    since = parts[count].first - 1 if count < len(parts) else group.index
+    return Base(since, parts[:count], tuple(index for index in group.lost if index <= since))
 
 
 def _store(records: Iterator[Record], writers: list[GroupWriter], progress: Progress) -> None:

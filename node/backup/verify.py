@@ -6,6 +6,7 @@ from typing import NamedTuple
 from cluster.replication.checkpoint import GroupState, restore
 from cluster.types import METADATA_GROUP
 from node.backup.errors import BackupError, Damaged
+from node.backup.keys import Identities
 from node.backup.manifest import Group, Manifest
 from node.backup.parts import PartReader, live_entries
 from node.backup.progress import Progress
@@ -25,7 +26,7 @@ class Contents(NamedTuple):
         return f"{messages} in {self.queues:,} queue{'s' * (self.queues != 1)}"
 
 
-def verify(target: Target, manifest: Manifest, progress: Progress) -> Contents:
+def verify(target: Target, manifest: Manifest, progress: Progress, identities: Identities) -> Contents:
     """Read every file of a backup. The state of one group is in memory at a time. Raises Damaged or BackupError."""
     version = max(group.version for group in manifest.groups)
     if version > QueueMachine.version:
@@ -33,10 +34,22 @@ def verify(target: Target, manifest: Manifest, progress: Progress) -> Contents:
             f"backup {manifest.id} is of a newer Warren (behaviour version {version}, and this program knows "
             f"{QueueMachine.version}): use {manifest.written_by} or newer"
         )
+    _require_key(manifest, identities)
     progress.begin("verifying", manifest.size_bytes)
-    reader = PartReader(target, progress.advance)
+    reader = PartReader(target, progress.advance, identities)
     contents = [_verify_group(reader, number, group) for number, group in enumerate(manifest.groups)]
     return Contents(sum(each.queues for each in contents), sum(each.messages for each in contents))
+
+
+def _require_key(manifest: Manifest, identities: Identities) -> None:
+    if not manifest.recipients or identities.matching(manifest.recipients):
+        return
+    needed = (
+        f"backup {manifest.id} is encrypted, and needs the private key of {' or '.join(manifest.recipients)}"
+    )
+    if identities.recipients:
+        raise BackupError(f"{needed}, but was given that of {' and '.join(identities.recipients)}")
+    raise BackupError(f"{needed}: give its file with --identity (in the chart: restore.identitySecret)")
 
 
 def _verify_group(reader: PartReader, number: int, group: Group) -> Contents:

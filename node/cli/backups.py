@@ -12,15 +12,18 @@ from typing import Any
 from cluster.backup.stream import BackupFailed, Header, Position, Record, read_records
 from node.backup.catalog import LATEST, Catalog, delete_backup
 from node.backup.errors import BackupError, Damaged, Dropped
+from node.backup.keys import Identities
 from node.backup.manifest import Group, Manifest, NewerFormat
 from node.backup.progress import Progress
 from node.backup.take import take_backup
 from node.backup.targets.address import open_target
 from node.backup.targets.target import Target
 from node.cli.api_client import ApiClient
+from node.cli.backup_keys import read_identities, read_recipients, write_new_identity
 from node.cli.http_client import RequestError
 from node.cli.output import counted, print_line, print_note, show_json, show_list
 from node.cli.progress_line import ProgressLine
+from node.config.settings import ConfigError
 
 COLUMNS = {
     "ID": "id",
@@ -30,26 +33,42 @@ COLUMNS = {
     "SIZE": "size",
     "ADDED": "added",
     "ERROR": "error",
+    "KEYS": "keys",
 }
+KEY_CHARACTERS = 12
+"""The table shows so much of each public key."""
 LONG_WAIT_S = 10.0
 """A stream that was not read for so long may have ended for that reason. Proxies commonly wait for 30 or 60 s."""
 
 
 def _create(options: argparse.Namespace) -> None:
     started = time.monotonic()
+    recipients = _recipients(options)
     target = open_noting(options.target)
     # A scheduler ends a job with SIGTERM. As after Ctrl-C, the unfinished files and the lock are then deleted.
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     with ProgressLine() as progress:
         source = ApiSource(ApiClient(options.url), progress)
-        manifest = take_backup(source, target, progress, is_full=options.full, keep=options.keep)
+        manifest = take_backup(
+            source, target, progress, is_full=options.full, keep=options.keep, recipients=recipients
+        )
     warn_of_lost(manifest)
+    encryption = f"; encrypted to {', '.join(recipients)}" if recipients else ""
     print_line(
         f"backup {manifest.id}: {_kind(manifest)}, {counted(manifest.messages, 'message')}; "
         f"wrote {_size(manifest.added_bytes)} of "
         f"{_size(manifest.size_bytes)} to {target} in {time.monotonic() - started:.1f} s; "
-        f"publishers waited {manifest.pause_ms} ms"
+        f"publishers waited {manifest.pause_ms} ms{encryption}"
     )
+
+
+def _recipients(options: argparse.Namespace) -> tuple[str, ...] | None:
+    """As `take_backup` wants them."""
+    if not options.no_encryption:
+        return read_recipients(options.recipient, options.recipients_file) or None
+    if options.recipient or options.recipients_file:
+        raise ConfigError("--no-encryption: leave it out, or leave out the public keys")
+    return ()
 
 
 def _list(options: argparse.Namespace) -> None:
@@ -61,6 +80,7 @@ def _list(options: argparse.Namespace) -> None:
         show_json(items)
         return
     for item in items:
+        item["keys"] = ",".join(key[:KEY_CHARACTERS] for key in item.get("recipients", ()))
         if item["error"] is None:
             item |= {"size": _size(item["size_bytes"]), "added": _size(item["added_bytes"])}
     show_list(items, COLUMNS, of=f"backups in {catalog.target}")
@@ -84,6 +104,7 @@ def _item(catalog: Catalog, backup_id: str) -> dict[str, Any]:
         "added_bytes": manifest.added_bytes,
         "pause_ms": manifest.pause_ms,
         "written_by": manifest.written_by,
+        "recipients": manifest.recipients,
         "error": missing and f"{missing} is missing",
     }
 
@@ -91,6 +112,7 @@ def _item(catalog: Catalog, backup_id: str) -> dict[str, Any]:
 def _verify(options: argparse.Namespace) -> None:
     from node.backup.verify import verify, verify_files  # noqa: PLC0415  # taking a backup needs no broker
 
+    identities = read_identities(options.identity)
     catalog = Catalog(open_noting(options.target))
     chosen = catalog.choose(options.backup or LATEST)
     if not options.backup and (doubt := describe_doubt(catalog)):
@@ -102,11 +124,12 @@ def _verify(options: argparse.Namespace) -> None:
         try:
             with ProgressLine() as progress:
                 manifest = catalog.manifest(backup_id)
-                if backup_id == chosen:
-                    result = f"can be restored: {verify(catalog.target, manifest, progress)}"
+                if backup_id == chosen and (identities.recipients or not manifest.recipients):
+                    result = f"can be restored: {verify(catalog.target, manifest, progress, identities)}"
+                    result += describe_decryption(manifest, identities)
                 else:
                     verify_files(catalog.target, manifest, progress, intact)
-                    result = "all checksums match"
+                    result = f"all checksums match{_describe_unopened(manifest, identities)}"
         except Damaged as error:
             failures.append(describe_damage(catalog, backup_id, error))
         else:
@@ -119,11 +142,33 @@ def _verify(options: argparse.Namespace) -> None:
         raise BackupError(failures[-1])
 
 
+def describe_decryption(manifest: Manifest, identities: Identities) -> str:
+    """The end of the line about a backup that was read. Who gives a key expects that the backup needs it."""
+    if manifest.recipients:
+        return f"; decrypted with the private key of {identities.matching(manifest.recipients)}"
+    return "; it is not encrypted" if identities.recipients else ""
+
+
+def _describe_unopened(manifest: Manifest, identities: Identities) -> str:
+    """The end of the line about a backup of which only the checksums were compared."""
+    if not manifest.recipients:
+        return describe_decryption(manifest, identities)
+    if identities.matching(manifest.recipients):
+        return "; not decrypted, which --backup would do"
+    return (
+        f"; not decrypted, which needs --identity with the private key of {' or '.join(manifest.recipients)}"
+    )
+
+
 def _delete(options: argparse.Namespace) -> None:
     print_line(f"deleted backup {delete_backup(open_noting(options.target), options.backup)}")
 
 
-ACTIONS = {"create": _create, "list": _list, "verify": _verify, "delete": _delete}
+def _keygen(options: argparse.Namespace) -> None:
+    write_new_identity(options.file)
+
+
+ACTIONS = {"create": _create, "list": _list, "verify": _verify, "delete": _delete, "keygen": _keygen}
 
 
 def open_noting(address: str) -> Target:

@@ -163,9 +163,9 @@ def _dev(options: argparse.Namespace) -> int:
     if options.restore is not None:
         from node.cli.restore import restore_for_dev
 
-        restore_for_dev(options.data, options.restore, options.backup)
-    elif options.backup is not None:
-        raise ConfigError("--backup: needs --restore")
+        restore_for_dev(options.data, options.restore, options.backup, options.identity)
+    elif options.backup is not None or options.identity:
+        raise ConfigError(f"{'--identity' if options.identity else '--backup'}: needs --restore")
     # Imported here, so that `warren status` does not load what makes certificates.
     from node.cli.dev.command import add_node, restart_node, run_dev
     from node.cli.dev.directory import Ports
@@ -253,7 +253,7 @@ def _restore(options: argparse.Namespace) -> int:
     config = _settings(options)
     from node.cli.restore import run_restore  # as in `_serve`
 
-    return run_restore(config, options.target, options.backup)
+    return run_restore(config, options.target, options.backup, options.identity)
 
 
 def _serve(options: argparse.Namespace) -> int:

@@ -1,15 +1,25 @@
 """`warren restore` and `warren dev --restore`: verify a backup, and only then load it into a data directory."""
 
+from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 from cluster.backup.stream import Position
 from node.backup.catalog import LATEST, Catalog
 from node.backup.errors import BackupError, Damaged
+from node.backup.keys import Identities
 from node.backup.manifest import Group, Manifest
 from node.backup.parts import PartReader, live_entries
 from node.backup.verify import Contents, verify
-from node.cli.backups import describe_damage, describe_doubt, open_noting, warn_of_lost, warn_of_unfinished
+from node.cli.backup_keys import read_identities
+from node.cli.backups import (
+    describe_damage,
+    describe_decryption,
+    describe_doubt,
+    open_noting,
+    warn_of_lost,
+    warn_of_unfinished,
+)
 from node.cli.output import print_line
 from node.cli.progress_line import ProgressLine
 from node.config.settings import Config, ConfigError, load
@@ -21,10 +31,11 @@ class VerifiedBackup(NamedTuple):
     catalog: Catalog
     manifest: Manifest
     contents: Contents
+    identities: Identities
 
 
-def run_restore(config: Config, address: str, wanted: str | None) -> int:
-    """Safe to run before every start of every node: where there is nothing to do, the target is not even read."""
+def run_restore(config: Config, address: str, wanted: str | None, identity_files: Sequence[str] = ()) -> int:
+    """Safe to run before every start of every node: where there is nothing to do, neither target nor key is read."""
     if has_data(config.data):
         print_line(f"nothing was restored: {config.data} has data. To restore, give an empty data directory")
     elif not is_restore_target(config):
@@ -33,11 +44,11 @@ def run_restore(config: Config, address: str, wanted: str | None) -> int:
             f"nothing to restore on {config.name}: restore on {founder}, from which this node will copy"
         )
     else:
-        _load(config, _verify(address, wanted))
+        _load(config, _verify(address, wanted, identity_files))
     return 0
 
 
-def restore_for_dev(data: Path, address: str, wanted: str | None) -> None:
+def restore_for_dev(data: Path, address: str, wanted: str | None, identity_files: Sequence[str] = ()) -> None:
     """Restore into the directory of n1, before `warren dev` writes the settings of its nodes."""
     if any(has_data(home) for home in (data, *data.glob("n[1-9]*"))):
         raise ConfigError(
@@ -48,11 +59,12 @@ def restore_for_dev(data: Path, address: str, wanted: str | None) -> None:
         "data": str(data / "n1"),
         "cluster_name": Config.model_fields["cluster_name"].default,
     }
-    _load(load(None, flags | {"peers": "", "seeds": ""}), _verify(address, wanted))
+    _load(load(None, flags | {"peers": "", "seeds": ""}), _verify(address, wanted, identity_files))
 
 
-def _verify(address: str, wanted: str | None) -> VerifiedBackup:
-    """Writes nothing. Raises BackupError."""
+def _verify(address: str, wanted: str | None, identity_files: Sequence[str]) -> VerifiedBackup:
+    """Writes nothing. Raises BackupError or ConfigError."""
+    identities = read_identities(identity_files)
     catalog = Catalog(open_noting(address))
     backup_id = catalog.choose(wanted or LATEST)
     warn_of_unfinished(catalog)
@@ -61,7 +73,8 @@ def _verify(address: str, wanted: str | None) -> VerifiedBackup:
             manifest = catalog.manifest(backup_id)
             if backup_id != wanted and (doubt := describe_doubt(catalog)):
                 raise BackupError(doubt)
-            return VerifiedBackup(catalog, manifest, verify(catalog.target, manifest, progress))
+            contents = verify(catalog.target, manifest, progress, identities)
+            return VerifiedBackup(catalog, manifest, contents, identities)
     except Damaged as error:
         advice = "; choose another one with --backup" if len(catalog.ids) > 1 else ""
         raise BackupError(describe_damage(catalog, backup_id, error) + advice) from error
@@ -69,10 +82,10 @@ def _verify(address: str, wanted: str | None) -> VerifiedBackup:
 
 def _load(config: Config, backup: VerifiedBackup) -> None:
     """The checksums are compared again, so a file that has changed meanwhile leaves the directory without data."""
-    catalog, manifest, contents = backup
+    catalog, manifest, contents, identities = backup
     with ProgressLine() as progress:
         progress.begin("restoring", manifest.size_bytes)
-        reader = PartReader(catalog.target, progress.advance)
+        reader = PartReader(catalog.target, progress.advance, identities)
         try:
             groups = [_restored(reader, group) for group in manifest.groups]
             restore(config, groups, (*manifest.ancestors, manifest.cut))
@@ -81,7 +94,8 @@ def _load(config: Config, backup: VerifiedBackup) -> None:
         except Damaged as error:
             raise BackupError(describe_damage(catalog, manifest.id, error)) from error
     warn_of_lost(manifest)
-    print_line(f"restored backup {manifest.id} into {config.data}: {contents}")
+    decryption = describe_decryption(manifest, identities)
+    print_line(f"restored backup {manifest.id} into {config.data}: {contents}{decryption}")
 
 
 def _restored(reader: PartReader, group: Group) -> RestoredGroup:

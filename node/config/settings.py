@@ -31,7 +31,9 @@ _SERVICE_LINK = re.compile(
 _LIKE_SERVICE_LINK = re.compile(r".*_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT|PORT_\d+_TCP(_\w+)?)")
 # These are read by the files in deploy/compose and by commands such as `warren queues`, and stand in the same
 # shell as `warren serve`.
-_FOR_OTHERS = re.compile(r"WARREN_(URL|FROM_PASSWORD|IMAGE|PORT_(AMQP|HTTP|(WEB_)?(MQTT|STOMP))_\d)")
+_FOR_OTHERS = re.compile(
+    r"WARREN_(URL|FROM_PASSWORD|BACKUP_(RECIPIENTS|IDENTITY(_FILE)?)|IMAGE|PORT_(AMQP|HTTP|(WEB_)?(MQTT|STOMP))_\d)"
+)
 _Value = TypeVar("_Value")
 _Former = dict[tuple[str, str], str]
 """What earlier releases read from the file of a secret, by the name of the setting and its value."""

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from cluster.backup.stream import Entries, Header, Live, Lost, Position, Record, Rows
 from cluster.types import Entry
 from node.backup.catalog import Catalog
+from node.backup.keys import Identities
 from node.backup.manifest import Manifest
 from node.backup.parts import PartReader, live_entries
 from node.backup.take import take_backup
@@ -35,6 +36,7 @@ class FakeCluster:
         self.lost: set[int] = set()
         self.index = 0
         self.sent = 0
+        self.recipients: Sequence[str] | None = None
         self.notes = Notes()
         self.before_end: Callable[[], object] = lambda: None
         self._random = random.Random(lineage)
@@ -50,7 +52,7 @@ class FakeCluster:
 
     def backup(self, target: Target, *, is_full: bool = False, keep: int | None = None) -> Manifest:
         self.sent = 0
-        return take_backup(self, target, self.notes, is_full=is_full, keep=keep)
+        return take_backup(self, target, self.notes, is_full=is_full, keep=keep, recipients=self.recipients)
 
     def entries(self) -> list[Entry]:
         return [entry for entry in self.live.values() if entry.index not in self.lost]
@@ -76,6 +78,7 @@ class FakeCluster:
         self.before_end()
 
 
-def stored_entries(target: Target, manifest: Manifest) -> list[Entry]:
+def stored_entries(target: Target, manifest: Manifest, identities: Identities | None = None) -> list[Entry]:
     """What a restore would get."""
-    return list(live_entries(PartReader(target), Catalog(target).manifest(manifest.id).groups[1]))
+    reader = PartReader(target, identities=identities)
+    return list(live_entries(reader, Catalog(target).manifest(manifest.id).groups[1]))

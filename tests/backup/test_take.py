@@ -156,9 +156,9 @@ def test_a_damaged_manifest_keeps_its_parts_until_retention_takes_it(
 
 
 def test_a_target_with_a_newer_format_is_left_alone(cluster: FakeCluster, folder: Folder) -> None:
-    folder.write(manifest_name(cluster.backup(folder).id), b'{"format": 2}')
+    folder.write(manifest_name(cluster.backup(folder).id), b'{"format": 3}')
     before = folder.files()
-    with pytest.raises(NewerFormat, match="has format 2, and this program knows 1"):
+    with pytest.raises(NewerFormat, match="has format 3, and this program knows 2"):
         cluster.backup(folder, keep=1)
     assert folder.files() == before
 

@@ -120,8 +120,8 @@ def test_right_checksums_are_not_enough(
 
 def test_a_newer_format_is_refused_and_an_older_backup_can_be_chosen(run: Run, target: Path) -> None:
     older, newer = Catalog(Folder(target)).ids
-    (target / manifest_name(newer)).write_text('{"format": 2}')
-    assert_refused(run, target, "has format 2, and this program knows 1")
+    (target / manifest_name(newer)).write_text('{"format": 3}')
+    assert_refused(run, target, "has format 3, and this program knows 2")
     data = target.parent / "data"
     assert run("restore", target, "--backup", "../other", "--data", data)[0] == 1
     assert run("restore", target, "--backup", older, "--data", data)[1].startswith(f"restored backup {older}")

@@ -13,7 +13,7 @@ def add_backup(commands: Commands) -> None:
         "backup",
         help="back up messages and definitions of a running cluster",
         description="Take, list, verify and delete backups. `warren backup TARGET` is short for "
-        "`warren backup create TARGET`, which takes --url, --keep and --full. "
+        "`warren backup create TARGET`, which takes --url, --keep, --full and --recipient. "
         f"TARGET is {TARGET_HELP}. `warren backup list TARGET` shows the backups there.",
         allow_abbrev=False,
     )
@@ -25,6 +25,7 @@ def add_backup(commands: Commands) -> None:
     create.add_argument("target", help=TARGET_HELP)
     create.add_argument("--keep", type=count, metavar="N", help="then delete all but the newest N backups")
     create.add_argument("--full", action="store_true", help="share no file with earlier backups")
+    _add_recipients(create)
     create.set_defaults(run=_run, action="create")
 
     add_json(_add_offline(group, "list", "list the backups in a target"))
@@ -32,8 +33,39 @@ def add_backup(commands: Commands) -> None:
     verify.add_argument(
         "--backup", metavar="ID", help="only this one (default: the newest, and the checksums of all others)"
     )
+    _add_identity(verify, "; without a key, only checksums are compared")
     delete = _add_offline(group, "delete", "delete a backup, and the files that no other one needs")
     delete.add_argument("--backup", metavar="ID", required=True, help="which one")
+
+    text = "make a key pair for encrypted backups"
+    description = f"{text.capitalize()}: write the private key to a new file, and print the public key."
+    keygen = group.add_parser("keygen", help=text, description=description, allow_abbrev=False)
+    keygen.add_argument("file", help="where the private key is written; - prints it")
+    keygen.set_defaults(run=_run, action="keygen")
+
+
+def _add_recipients(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--recipient", action="append", default=[], metavar="KEY",
+        help="encrypt to this public key of age; may be repeated (default: the keys in WARREN_BACKUP_RECIPIENTS)",
+    )  # fmt: skip
+    parser.add_argument(
+        "--recipients-file", action="append", default=[], metavar="FILE",
+        help="encrypt to the public keys in this file, one a line",
+    )  # fmt: skip
+    parser.add_argument(
+        "--no-encryption",
+        action="store_true",
+        help="do not encrypt, although the target has encrypted backups",
+    )
+
+
+def _add_identity(parser: argparse.ArgumentParser, remark: str = "") -> None:
+    parser.add_argument(
+        "--identity", action="append", default=[], metavar="FILE",
+        help="file with a private key of an encrypted backup; may be repeated "
+        f"(default: WARREN_BACKUP_IDENTITY_FILE, and the keys in WARREN_BACKUP_IDENTITY){remark}",
+    )  # fmt: skip
 
 
 def _add_offline(group: Commands, word: str, text: str) -> argparse.ArgumentParser:
@@ -49,6 +81,7 @@ def add_backup_choice(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--backup", metavar="ID", help="the backup to restore (default: latest, unless that is in doubt)"
     )
+    _add_identity(parser)
 
 
 def _imply_create(words: Sequence[str], subcommands: Sequence[str]) -> Sequence[str]:
