@@ -2,10 +2,11 @@
 
 import pytest
 
+from node.backup import keys
 from tests.helm.api_server import ApiServer, Json
 from tests.helm.installation import install
 from tests.helm.test_lifecycle import release
-from tests.helm.tool import helm, needs_helm
+from tests.helm.tool import CHART, helm, needs_helm, refusal
 
 pytestmark = needs_helm
 
@@ -43,6 +44,36 @@ def test_account_of_the_job(values: str, account: str, accounts: Json) -> None:
     assert {each["name"]: each["annotations"].get("role") for each in made} == accounts
     assert pod_of(installed.objects["CronJob/shop-warren-backup"])["serviceAccountName"] == account
     assert ("the nodes can too" in installed.notes) == (account == installed.pod["serviceAccountName"])
+
+
+def test_job_gets_the_public_keys_and_only_the_restore_gets_the_private_one() -> None:
+    first, second = (keys.generate()[1] for _ in range(2))
+    restore = "restore.backup=latest,restore.url=s3://mq/shop,restore.identitySecret=key"
+    installed = install("--set", f"{TO_S3},backup.recipients={{{first},{second}}},{restore}")
+    job, pod = pod_of(installed.objects["CronJob/shop-warren-backup"]), installed.pod
+    assert job["containers"][0]["args"][-2:] == [f"--recipient={first}", f"--recipient={second}"]
+    (volume,) = [each for each in pod["volumes"] + job["volumes"] if "key" in each.get("secret", {}).values()]
+    ((container, mount),) = [
+        (container, mount)
+        for container in pod["initContainers"] + pod["containers"] + job["containers"]
+        for mount in container["volumeMounts"]
+        if mount["name"] == volume["name"]
+    ]
+    assert (container["name"], volume["secret"]["optional"]) == ("restore", True)
+    assert container["command"][-1] == f"--identity={mount['mountPath']}/identity"
+
+
+def test_encryption_is_switched_off_only_by_name() -> None:
+    job = pod_of(install("--set", f"{TO_S3},backup.noEncryption=true").objects["CronJob/shop-warren-backup"])
+    assert job["containers"][0]["args"][-1] == "--no-encryption"
+    both = f"{TO_S3},backup.noEncryption=true,backup.recipients={{{keys.generate()[1]}}}"
+    assert "set only one" in refusal("template", str(CHART), "--set", both)
+
+
+def test_a_private_key_in_the_values_is_refused_and_not_repeated() -> None:
+    private = keys.generate()[0].split()[-1]
+    error = refusal("template", str(CHART), "--set", f"{TO_S3},backup.recipients={{{private}}}")
+    assert ("takes only public keys" in error, private in error) == (True, False)
 
 
 def test_upgrade_keeps_the_account_to_which_a_cloud_may_have_bound_rights(server: ApiServer) -> None:

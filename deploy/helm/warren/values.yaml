@@ -136,6 +136,10 @@ backup:
   # needed. Its keys are also files in /s3: for a private CA, add ca.crt, and AWS_CA_BUNDLE with the value /s3/ca.crt.
   # Empty: the credentials of the service account below, as EKS injects them.
   existingSecret: ""
+  # Public keys (age1...) to which backups are encrypted; `warren backup keygen` makes a pair. Empty: no encryption.
+  recipients: []
+  # true: go on without `recipients`, although the place has encrypted backups.
+  noEncryption: false
   # A backup that takes longer is ended, so that the next one can start. 0: never.
   activeDeadlineSeconds: 21600
   # An account of its own, so that the nodes have no right to delete backups.
@@ -158,6 +162,8 @@ restore:
   url: ""
   # Empty: the credentials of the nodes' service account, which needs only the right to list and read.
   existingSecret: ""
+  # For an encrypted backup: a Secret whose key `identity` has the file of the private key. It may go after the restore.
+  identitySecret: ""
 
 # Make a new cluster the standby of another one: docs/operations/standby.md. A promotion needs no change of these values.
 # A cluster that has data goes on serving, and follows the other one after a planned switch to that. The users are those of

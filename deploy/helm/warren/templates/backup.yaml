@@ -42,6 +42,12 @@ spec:
                 {{- with dig "keep" 7 .Values.backup | int }}
                 - --keep={{ . }}
                 {{- end }}
+                {{- range .Values.backup.recipients }}
+                - {{ printf "--recipient=%s" (trim .) | quote }}
+                {{- end }}
+                {{- if .Values.backup.noEncryption }}
+                - --no-encryption
+                {{- end }}
               volumeMounts: {{- include "warren.backupMount" .Values.backup | nindent 16 }}
           volumes: {{- include "warren.backupVolume" .Values.backup | nindent 12 }}
 {{- if include "warren.createsBackupAccount" . }}

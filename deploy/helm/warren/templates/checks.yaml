@@ -43,6 +43,15 @@
 {{- fail "standby.of is empty, so the cluster would start as a primary: name the primary, or remove the other values of standby." }}
 {{- end }}
 
+{{- /* Not in the schema, whose errors repeat the value: it may be a private key. */}}
+{{- range (.Values.backup).recipients }}
+{{- if not (regexMatch "^age1[a-z0-9]{58}$" (trim .)) }}
+{{- fail "backup.recipients takes only public keys, which begin with age1 and have 62 characters. Keep the private key out of the values." }}
+{{- else if $.Values.backup.noEncryption }}
+{{- fail "backup.noEncryption cannot be combined with backup.recipients: set only one." }}
+{{- end }}
+{{- end }}
+
 {{- range $place := list "labels" "podLabels" }}
 {{- $given := include "warren.texts" (get $.Values $place | default dict) | fromYaml }}
 {{- range $key, $value := include "warren.selector" $ | fromYaml }}

@@ -94,6 +94,9 @@ spec:
             {{- if ne .Values.restore.backup "latest" }}
             - {{ printf "--backup=%s" .Values.restore.backup | quote }}
             {{- end }}
+            {{- if .Values.restore.identitySecret }}
+            - --identity=/var/run/backup-key/identity
+            {{- end }}
           env: {{- include "warren.nodeEnv" . | nindent 12 }}
           {{- if or $envFrom .Values.restore.existingSecret }}
           envFrom:
@@ -104,6 +107,11 @@ spec:
           volumeMounts:
             {{- include "warren.nodeMounts" . | nindent 12 }}
             {{- include "warren.backupMount" .Values.restore | nindent 12 }}
+            {{- if .Values.restore.identitySecret }}
+            - name: warren-backup-key
+              mountPath: /var/run/backup-key
+              readOnly: true
+            {{- end }}
         {{- end }}
       {{- end }}
       containers:
@@ -232,6 +240,13 @@ spec:
         {{- end }}
         {{- if (.Values.restore).backup }}
         {{- include "warren.backupVolume" .Values.restore | nindent 8 }}
+        {{- with .Values.restore.identitySecret }}
+        - name: warren-backup-key
+          secret:
+            secretName: {{ . | quote }}
+            # So that pods still start when the key has been removed after the restore.
+            optional: true
+        {{- end }}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
