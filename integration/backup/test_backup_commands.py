@@ -8,6 +8,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -24,7 +25,9 @@ from integration.backup.commands import (
     warren,
 )
 from integration.docs.test_operations_pages import commands
-from integration.harness import HOST, Cluster, Node, claim_ports
+from integration.harness import HOST, Cluster, Node, claim_ports, wait_for
+from node.backup.catalog import Catalog
+from node.backup.targets.folder import Folder
 from node.storage.data_directory import has_data
 from tests.backup.golden import GOLDEN, MESSAGES, PASSWORD, WITHOUT_MQTT
 from tests.backup.s3_server import ABSENT, BUCKET, find, s3_server
@@ -125,6 +128,14 @@ def test_streams_and_links_in_the_backup_of_a_release_go_on(tmp_path: Path, rele
         released_streams.check(cluster.nodes[0], 2)
 
 
+def has_recorded_restore(node: Node, backup_id: str) -> bool:
+    """The newest such record counts: the trail has those of the cluster's ancestors too."""
+    texts = [each["text"] for each in node.api("GET", "audit?action=restored")["items"]]
+    return bool(texts) and texts[0].startswith(
+        f"cluster 'restored': restored (from backup {backup_id} of cluster"
+    )
+
+
 def test_restored_cluster_goes_on_in_the_target_of_its_original(tmp_path: Path) -> None:
     target = shutil.copytree(GOLDEN / WITHOUT_MQTT, tmp_path / "backups")
     for name in ("child", "grandchild"):
@@ -133,6 +144,8 @@ def test_restored_cluster_goes_on_in_the_target_of_its_original(tmp_path: Path) 
             with channel_of(node.url) as channel:
                 channel.queue_declare(name, durable=True)
             assert "ancestors" not in json.dumps(node.api("GET", "definitions"))
+            origin = Catalog(Folder(target)).ids[-1]
+            assert wait_for(partial(has_recorded_restore, node, origin), RUN_S_MAX)
             succeed("backup", target, "--url", api_url(node))
     assert "in 5 queues" in succeed("restore", target, "--data", tmp_path / "last")
 

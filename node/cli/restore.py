@@ -88,7 +88,8 @@ def _load(config: Config, backup: VerifiedBackup) -> None:
         reader = PartReader(catalog.target, progress.advance, identities)
         try:
             groups = [_restored(reader, group) for group in manifest.groups]
-            restore(config, groups, (*manifest.ancestors, manifest.cut))
+            source = f"backup {manifest.id} of cluster {manifest.cluster_name}, id {manifest.cluster_id[:8]}"
+            restore(config, groups, (*manifest.ancestors, manifest.cut), source)
         except RestoreRefused as error:
             raise BackupError(str(error)) from error
         except Damaged as error:

@@ -14,7 +14,8 @@ from node.broker.metadata.audit.commands import PREFIXES, Actor, Detail
 from node.broker.metadata.audit.facts import Fact
 from node.broker.metadata.audit.trail import STREAMS, Audited, Record, stored_fields
 from node.broker.metadata.audit.wording import log_line
-from node.broker.metadata.changes import ChangeKind, Parts, decode_commands, request_id_of
+from node.broker.metadata.changes import ChangeKind, Parts, clear_parameter, decode_commands, request_id_of
+from node.broker.metadata.founding import FOUNDING
 from node.broker.queues import commands
 from node.broker.queues.commands.special_ids import AUDIT_STREAMS
 from node.broker.version import Behaviour
@@ -122,11 +123,23 @@ class Auditor:
         before, self._roster = self._roster, roster
         if not (self._node.leads(METADATA_GROUP) and self.is_recording):
             return
+        self._note_founding()
         if before is not None and before.revision != roster.revision:
             self._note_members(before, roster)
         if not self._is_archiving and self._due_stream() is not None:
             self._is_archiving = True
             self._requests.run(self._archive)
+
+    def _note_founding(self) -> None:
+        """Each pass tries it until the row is gone. A repetition changes no row, and so leaves no record."""
+        metadata = self._node.metadata
+        if (founding := metadata.parameters.get(*FOUNDING)) is None:
+            return
+        cause = founding.value["cause"]
+        if (predecessor := metadata.standbys.predecessor) is not None:
+            cause += f", by a {'planned' if predecessor.is_planned else 'forced'} switch"
+        prefixes = audit.by(Actor(self._node.node_name)) + audit.detailed(Detail(cause=cause))
+        self._node.submit(METADATA_GROUP, prefixes + clear_parameter(0, *FOUNDING))
 
     def _note_members(self, before: Roster, roster: Roster) -> None:
         actor, causes = Actor(self._node.node_name), {each.name: each.departure for each in roster.tombstones}

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing
+from datetime import UTC, datetime
 from pathlib import Path
 
 from cluster.backup.restore import FOUNDER, NODE_ROWS, RestoredGroup, first_rows, first_snapshot
@@ -10,6 +11,7 @@ from cluster.replication.checkpoint import MACHINE_ROWS
 from cluster.standby.copy import Instant
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.ancestors import Ancestor, ancestors_row
+from node.broker.metadata.founding import Founding
 from node.broker.metadata.last_backup import is_last_backup_row
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.restored_links import with_links_paused
@@ -67,10 +69,15 @@ def _check_version(positions: Sequence[Position]) -> None:
         )
 
 
-def restore(config: Config, groups: Sequence[RestoredGroup], ancestors: Sequence[Ancestor] = ()) -> None:
+def restore(
+    config: Config,
+    groups: Sequence[RestoredGroup],
+    ancestors: Sequence[Ancestor] = (),
+    source: str = "a backup",
+) -> None:
     """Load the groups, by group id: all of them, or nothing. Raises RestoreRefused, and what the iterables raise.
 
-    `ancestors` are those of the new cluster, so this backup is the last of them.
+    `ancestors` are those of the new cluster, so this backup is the last of them. `source` names it in the audit trail.
     """
     positions = [group.position for group in groups]
     check_restorable(config, positions)
@@ -78,14 +85,26 @@ def restore(config: Config, groups: Sequence[RestoredGroup], ancestors: Sequence
         with closing(claim(config)):
             check_restorable(config, positions)  # a node or another restore may have come first
             with restored_store.writing(config.data) as path:
-                _load(config, path, groups, ancestors)
+                _load(
+                    config,
+                    path,
+                    groups,
+                    ancestors,
+                    Founding("restored", config.cluster_name, f"from {source}"),
+                )
     except (StartupError, StoreError) as error:
         raise RestoreRefused(str(error)) from error
     except OSError as error:
         raise RestoreRefused(f"{error.filename or config.data}: {describe(error)}") from error
 
 
-def _load(config: Config, path: Path, groups: Sequence[RestoredGroup], ancestors: Sequence[Ancestor]) -> None:
+def _load(
+    config: Config,
+    path: Path,
+    groups: Sequence[RestoredGroup],
+    ancestors: Sequence[Ancestor],
+    founding: Founding,
+) -> None:
     environment = Environment(
         path, cluster=config.cluster_name, node=config.name, map_bytes=config.store_size_bytes_max
     )
@@ -93,7 +112,7 @@ def _load(config: Config, path: Path, groups: Sequence[RestoredGroup], ancestors
         for gid, group in enumerate(groups):
             rows: Iterable[tuple[bytes, bytes]] = first_rows(group.rows)
             if gid == METADATA_GROUP:
-                rows = founding_rows(rows, ancestors)
+                rows = founding_rows(rows, ancestors, founding=founding)
             load_group(environment, gid, first_snapshot(group.position), rows, group.entries)
 
 
@@ -121,21 +140,29 @@ def restore_copy(config: Config, copy: DiskCopy, *, pause_links: bool, change: C
             _check_version(instant.groups)
             copy.discard()
             if not copy.is_sealed:
-                _stage_first_rows(copy, instant, pause_links=pause_links, change=change)
+                founding = Founding("promoted", config.cluster_name, _describe_copy(instant))
+                _stage_first_rows(copy, instant, founding, pause_links=pause_links, change=change)
                 copy.seal()
             copy.hand_over()
     except StoreError as error:
         raise RestoreRefused(str(error)) from error
 
 
-def _stage_first_rows(copy: DiskCopy, instant: Instant, *, pause_links: bool, change: Change) -> None:
+def _describe_copy(instant: Instant) -> str:
+    at = f"{datetime.fromtimestamp(instant.time_ms // 1000, UTC):%Y-%m-%dT%H:%M:%SZ}"
+    return f"from its copy of cluster {instant.cluster_name}, id {instant.cluster_id[:8]}, as of {at}"
+
+
+def _stage_first_rows(
+    copy: DiskCopy, instant: Instant, founding: Founding, *, pause_links: bool, change: Change
+) -> None:
     for gid in range(len(instant.groups)):
         prefixes = (b"",) if gid == METADATA_GROUP else NODE_ROWS
         old = [row for prefix in prefixes for row in copy.rows(gid, prefix)]
         new: Iterable[tuple[bytes, bytes]] = first_rows(old)
         if gid == METADATA_GROUP:
             ancestors = (*instant.ancestors, (instant.lineage, instant.groups[gid].index))
-            new = founding_rows(new, ancestors, pause_links=pause_links, change=change)
+            new = founding_rows(new, ancestors, founding=founding, pause_links=pause_links, change=change)
         copy.stage_rows(gid, sorted((dict.fromkeys(dict(old)) | dict(new)).items()))
 
 
@@ -143,6 +170,7 @@ def founding_rows(
     rows: Iterable[tuple[bytes, bytes]],
     ancestors: Sequence[Ancestor],
     *,
+    founding: Founding | None = None,
     pause_links: bool = True,
     change: Change = lambda _: None,
 ) -> list[tuple[bytes, bytes]]:
@@ -155,5 +183,7 @@ def founding_rows(
         elif not (is_last_backup_row(row_key, value) or is_site_row(row_key)):
             own[row_key] = with_links_paused(row_key, value) if pause_links else value
     own.update([ancestors_row(ancestors)])
+    if founding is not None:
+        own.update([founding.row()])
     change(own)
     return sorted([*others, *[(MACHINE_ROWS + key, value) for key, value in own.items()]])

@@ -10,6 +10,7 @@ from node.broker.argument_tables import decode_table
 from node.broker.metadata.audit.commands import SUBSCRIBER_PREFIXES
 from node.broker.metadata.audit.redaction import redacted
 from node.broker.metadata.changes import ChangeKind
+from node.broker.metadata.founding import FOUNDING
 from node.broker.metadata.graph import Binding
 from node.broker.metadata.policies.parameter import Parameter
 from node.broker.metadata.policies.policy import Policy
@@ -106,6 +107,8 @@ def is_temporary(entity: object) -> bool:
 
 def _fact(row: RowChange) -> Fact:
     kind, old, new = row
+    if kind is RowKind.PARAMETER and new is None and old[1:4] == FOUNDING:
+        return Fact("cluster", old.value["action"], "", old.value["name"])
     subject = _SUBJECTS.get(kind, lambda entity: _unknown(kind, entity))
     *names, view = subject(new or old)
     if old is None or new is None:

@@ -7,6 +7,7 @@ import pytest
 
 from node.broker.metadata import changes
 from node.broker.metadata.audit.trail import LASTING, ROUTINE
+from node.broker.metadata.founding import FOUNDING, Founding
 from node.broker.queues.commands.special_ids import AUDIT_STREAMS
 from node.broker.version import NEWEST
 from node.control import auditor
@@ -100,6 +101,17 @@ def test_broker_says_why_it_has_deleted_a_queue(api: ApiDriver) -> None:
     assert unused.startswith("queue 'auto' in vhost '/': deleted") and unused.endswith("(auto-delete)")
     assert found(api, "action=deleted", "user") == [None, None]
     assert found(api, "temporary=false", "name") == ["old", "old"]
+
+
+def test_founding_gets_one_record_however_often_it_is_submitted(api: ApiDriver) -> None:
+    founding = Founding("restored", "shop", "from backup 7")
+    api.core.submit(0, changes.set_parameter(0, *FOUNDING, founding._asdict()))
+    assert any(api.core.metadata.parameters.get(*FOUNDING) or api.alone.wait(1) for _ in range(20))
+    for _ in range(3):
+        api.core.auditor.start_pass(api.core.host.roster)
+    api.alone.wait(100)
+    assert found(api, "kind=cluster") == ["cluster 'shop': restored (from backup 7)"]
+    assert api.core.metadata.parameters.get(*FOUNDING) is None
 
 
 def test_refused_change_has_a_line_and_no_record(api: ApiDriver, caplog: pytest.LogCaptureFixture) -> None:

@@ -1,0 +1,31 @@
+"""How this cluster began from another one, until the audit trail has that. It is a parameter of the broker.
+
+A restore or a promotion writes its row. The command that clears the row makes the record, so there is exactly one,
+whichever node dies. A cluster whose version has no audit trail keeps the row until it has one.
+"""
+
+from typing import Final, Literal, NamedTuple
+
+from node.broker.metadata.changes import pack_fields
+from node.broker.metadata.policies.parameter import write_value
+from node.broker.metadata.rows import FIELDS, RowKind
+
+FOUNDING: Final = ("", "backup", "founding")
+"""The names of the parameter."""
+_UID: Final = 0xFFFD
+"""Like the uid in ancestors.py, it stands for the log index 0."""
+
+
+class Founding(NamedTuple):
+    """The fields of its record. `name` is that of the new cluster."""
+
+    action: Literal["restored", "promoted"]
+    name: str
+    cause: str
+
+    def row(self) -> tuple[bytes, bytes]:
+        """Of the metadata machine."""
+        fields = (*FOUNDING, write_value(self._asdict()))
+        return bytes([RowKind.PARAMETER]) + _UID.to_bytes(8, "big"), pack_fields(
+            FIELDS[RowKind.PARAMETER], fields
+        )
