@@ -1,9 +1,11 @@
 /** The frame around every page, and the routing from the URL to a page. */
+import { ApiError } from "./api/client";
 import { loadOverview, type ClusterOverview } from "./api/overview";
 import { Alarms } from "./components/alarms";
 import { alarmsOf } from "./components/alarms/merge";
 import { Header } from "./components/header";
 import { LoadStatus } from "./components/load-status";
+import { RetirementBanner } from "./components/retirement-banner";
 import { AdminPage } from "./pages/admin";
 import { CLUSTER_TABS, ClusterPage } from "./pages/cluster";
 import { ConnectionPage } from "./pages/connection";
@@ -16,6 +18,7 @@ import { MqttPage } from "./pages/mqtt";
 import { OverviewPage } from "./pages/overview";
 import { QueuePage } from "./pages/queue";
 import { QueuesPage } from "./pages/queues";
+import { StandbyPage } from "./pages/standby";
 import { TopologyPage } from "./pages/topology";
 import { TracePage } from "./pages/trace";
 import { route } from "./state/router";
@@ -39,15 +42,22 @@ export function Layout() {
   const hasMqtt = overview.value?.mqtt_enabled ?? false;
   const alarms = overview.value && alarmsOf(overview.value, t.value.alarms);
   const page = pageFor(path, hasMqtt, overview.value);
+  // The overview is asked for again and again, so the page follows a promotion.
+  const isStandby = overview.error instanceof ApiError && overview.error.kind === "standby";
   return (
     <OwnPermissions.Provider value={permissions}>
       <a class="skip" href="#main" onClick={focusMain}>{t.value.skip}</a>
-      <Header cluster={overview.value?.cluster_name ?? ""} hasMqtt={hasMqtt} />
+      <Header cluster={overview.value?.cluster_name ?? ""} hasMqtt={hasMqtt} isStandby={isStandby} />
       <main id="main" tabIndex={-1}>
-        <LoadStatus of={overview} />
-        {hasNoVhost && <p class="stale">{t.value.noVhost}</p>}
-        {page !== null && alarms !== null && <Alarms alarms={alarms} isExpanded={false} />}
-        {page ?? <OverviewPage overview={overview.value} alarms={alarms} />}
+        {isStandby ? <StandbyPage /> : (
+          <>
+            <LoadStatus of={overview} />
+            {overview.value?.retirement && <RetirementBanner of={overview.value.retirement} />}
+            {hasNoVhost && <p class="stale">{t.value.noVhost}</p>}
+            {page !== null && alarms !== null && <Alarms alarms={alarms} isExpanded={false} />}
+            {page ?? <OverviewPage overview={overview.value} alarms={alarms} />}
+          </>
+        )}
       </main>
     </OwnPermissions.Provider>
   );

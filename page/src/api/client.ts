@@ -2,9 +2,9 @@
 import { cachedResponse } from "../state/subscriptions";
 import { expire, awaitLogin } from "../state/session";
 
-/** An error response, or status 0 if the node is unreachable. `fields` has validation errors by field name. */
+/** An error response, or status 0 if the node is unreachable. `fields` has validation errors by field name, `kind` is the answer's `error`. */
 export class ApiError extends Error {
-  constructor(readonly status: number, reason: string, readonly fields: Readonly<Record<string, string>> = {}) {
+  constructor(readonly status: number, reason: string, readonly fields: Readonly<Record<string, string>> = {}, readonly kind = "") {
     super(reason);
   }
 }
@@ -41,7 +41,7 @@ export async function fetchResponse(path: readonly string[], options: RequestOpt
     const { error, reason, fields } = await parseError(response);
     // A missing permission is "not_authorised", with an s; bad credentials are "not_authorized".
     if (response.status !== 401 || error !== "not_authorized" || login === null) {
-      throw new ApiError(response.status, reason, fields);
+      throw new ApiError(response.status, reason, fields, error);
     }
     expire(login);
   }

@@ -1,5 +1,6 @@
 /** The members of the cluster, and their moves. */
 import { request } from "./client";
+import type { Site } from "./standby";
 
 export interface Member {
   name: string;
@@ -32,6 +33,8 @@ export interface Cluster {
   replicas: number;
   failures_tolerated: number;
   last_backup_ms: number | null;
+  /** An older release has none. */
+  standby?: Site | null;
   members: Member[];
   moves: Move[];
 }

@@ -6,6 +6,7 @@ import { request } from "./client";
 import type { Cluster } from "./cluster";
 import type { Consumer } from "./queues";
 import { seed } from "./samples";
+import type { Retirement } from "./standby";
 import { rate, type Latencies, type Latency, type MessageStats } from "./stats";
 
 export interface Overview extends Latencies {
@@ -23,6 +24,7 @@ export interface Overview extends Latencies {
   mqtt_enabled?: boolean;
   /** Those whose messages and consumers are missing in the totals. */
   unreachable_shards?: number[];
+  retirement?: Retirement | null;
 }
 
 /** A node that does not run has only its name. */

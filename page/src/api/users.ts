@@ -30,7 +30,7 @@ export interface TopicPermission {
   read: string;
 }
 
-export const TAGS = ["administrator", "monitoring", "policymaker", "management", "impersonator"] as const;
+export const TAGS = ["administrator", "monitoring", "policymaker", "management", "impersonator", "standby"] as const;
 
 export const USERS = listOf<User>("users", ["name", "tags", "vhosts"]);
 

@@ -11,7 +11,8 @@ const TABS: Readonly<Record<string, readonly string[]>> = { connections: ["conne
 /** Of a cluster. It would only repeat the brand. */
 const DEFAULT_NAME = "warren";
 
-export function Header({ cluster, hasMqtt }: { cluster: string; hasMqtt: boolean }) {
+/** A standby has no pages to offer. */
+export function Header({ cluster, hasMqtt, isStandby }: { cluster: string; hasMqtt: boolean; isStandby: boolean }) {
   const current = route.value.path[0] ?? "overview";
   const user = login.value?.user ?? "";
   const isShown: Record<string, boolean> = { mqtt: hasMqtt, links: maySeeLinks(), cluster: isMonitor(), admin: isPolicymaker() };
@@ -19,12 +20,12 @@ export function Header({ cluster, hasMqtt }: { cluster: string; hasMqtt: boolean
     <header class="top">
       <a class="brand" href={linkTo([])}>Warren {cluster.toLowerCase() !== DEFAULT_NAME && <span>{cluster}</span>}</a>
       <nav aria-label={t.value.pages.name}>
-        {PAGES.filter((page) => isShown[page] ?? true).map((page) => {
+        {PAGES.filter((page) => !isStandby && (isShown[page] ?? true)).map((page) => {
           const tabs = TABS[page] ?? [page];
           return <a key={page} href={linkTo(tabs.slice(0, 1))} aria-current={tabs.includes(current) ? "page" : undefined}>{t.value.pages[page]}</a>;
         })}
       </nav>
-      <TraceBox />
+      {!isStandby && <TraceBox />}
       <button type="button" class="quiet user" popovertarget="user-menu" aria-label={t.value.userMenu(user)}><span>{user}</span></button>
       <div id="user-menu" class="card" popover="auto">
         <Preferences />

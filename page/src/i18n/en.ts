@@ -7,6 +7,7 @@ import { live } from "./live/en";
 import { log } from "./log/en";
 import { members } from "./members/en";
 import { mqtt } from "./mqtt/en";
+import { standby } from "./standby/en";
 import { keys, replay, streams } from "./streams/en";
 import { attention, audit, books, latency, reasons, trace } from "./tracing/en";
 
@@ -107,6 +108,7 @@ export const en = {
     units: { m: "minutes", h: "hours", d: "days" },
   },
   members,
+  standby,
   nodes: {
     title: "Nodes",
     name: "Node",
@@ -340,6 +342,7 @@ export const en = {
       nodes_down: "Queues keep working while their shards have a majority. Start what is down; if it is lost for good, the text above names the one step that works.",
       move_stuck: "Remove the cause, and the move goes on by itself.",
       link_stalled: "Its messages wait at their source. The page Links shows each link and its last error.",
+      standby_behind: "Queues work. A forced switch would lose all that the copy lacks.",
       few_replicas: "The cluster survives fewer failures than it should.",
       placement: "Add a node elsewhere. Replicas move there by themselves.",
       node_down: "Check its log, and restart it. Queues keep working while their shards have a majority.",

@@ -8,6 +8,7 @@ import { live } from "./live/ko";
 import { log } from "./log/ko";
 import { members } from "./members/ko";
 import { mqtt } from "./mqtt/ko";
+import { standby } from "./standby/ko";
 import { keys, replay, streams } from "./streams/ko";
 import { attention, audit, books, latency, reasons, trace } from "./tracing/ko";
 
@@ -104,6 +105,7 @@ export const ko: Texts = {
     units: { m: "분", h: "시간", d: "일" },
   },
   members,
+  standby,
   nodes: {
     title: "노드",
     name: "노드",
@@ -334,6 +336,7 @@ export const ko: Texts = {
       nodes_down: "샤드에 과반수가 있는 동안 큐는 계속 작동합니다. 멈춘 노드를 시작하십시오. 영구히 잃었다면 위 문구에 나온 조치를 따르십시오.",
       move_stuck: "원인을 해결하면 자동으로 계속됩니다.",
       link_stalled: "메시지는 원본에 남아 있습니다. 링크 페이지에서 각 링크와 마지막 오류를 볼 수 있습니다.",
+      standby_behind: "큐는 계속 작동합니다. 강제로 전환하면 사본에 없는 내용은 모두 사라집니다.",
       few_replicas: "클러스터가 견딜 수 있는 장애 수가 목표보다 적습니다.",
       placement: "다른 곳에 노드를 추가하십시오. 복제본은 자동으로 이동합니다.",
       node_down: "로그를 확인하고 노드를 다시 시작하십시오. 샤드에 과반수가 있는 동안 큐는 계속 작동합니다.",

@@ -33,6 +33,7 @@ export const admin = {
       policymaker: "manages policies",
       management: "sees what the permissions allow",
       impersonator: "may publish with another user's user_id",
+      standby: "lets a standby copy everything and retire this cluster; needs a user without other tags or permissions",
     },
     passwordTitle: "Password",
     newPassword: "New password",

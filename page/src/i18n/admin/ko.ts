@@ -35,6 +35,7 @@ export const admin: AdminTexts = {
       policymaker: "정책을 변경할 수 있습니다",
       management: "권한이 있는 항목을 볼 수 있습니다",
       impersonator: "다른 사용자의 이름으로 발행할 수 있습니다",
+      standby: "대기 클러스터가 모든 데이터를 복사하고 이 클러스터의 서비스를 종료할 수 있습니다. 다른 태그나 권한이 없어야 합니다",
     },
     passwordTitle: "비밀번호",
     newPassword: "새 비밀번호",

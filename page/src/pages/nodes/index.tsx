@@ -2,6 +2,7 @@
 import type { ClusterOverview } from "../../api/overview";
 import { t } from "../../i18n";
 import { Shards } from "./shards";
+import { Standbys } from "./standbys";
 import { Nodes } from "./table";
 
 export function NodesPage({ overview }: { overview: ClusterOverview | null }) {
@@ -11,6 +12,7 @@ export function NodesPage({ overview }: { overview: ClusterOverview | null }) {
     <>
       <h1>{t.value.pages.cluster}</h1>
       <Nodes cluster={cluster} nodes={nodes} shards={shards} />
+      {cluster.standby && <Standbys site={cluster.standby} />}
       <Shards shards={shards} nodes={nodes} cluster={cluster} />
     </>
   );

@@ -56,6 +56,7 @@ class Overview(Resource, path="overview"):
             ],
             "message_stats": stats,
             "churn_rates": churn_rates(traffic.churn),
+            "retirement": (status.standby or {}).get("retirement"),
         }
         for protocol in PROTOCOL_STATS:
             overview |= protocol.overview(request.node.core, [each.protocol for each in request.node.ports])

@@ -1,0 +1,32 @@
+/** Korean texts of standbys and of a retired cluster. */
+import type { standby as en } from "./en";
+
+export const standby: typeof en = {
+  title: "대기 클러스터",
+  none: "이 클러스터를 복제하는 대기 클러스터가 없습니다.",
+  name: "이름",
+  age: "사본의 지연",
+  ageMax: "경보 기준",
+  instant: "복제된 시점",
+  tooOld: "너무 오래됨",
+  forget: "등록 해제",
+  forgetOf: (name) => `${name} 등록 해제`,
+  forgetQuestion: (name) => `대기 클러스터 ${name}의 등록을 해제하시겠습니까? 경보가 종료됩니다. 아직 실행 중이면 다음 보고 때 다시 등록됩니다.`,
+  planned: (when) => `이 클러스터는 계획된 전환으로 승격되었습니다: ${when}.`,
+  forced: (when, instant) => `이 클러스터는 강제 전환으로 승격되었습니다: ${when}. 이전 클러스터가 ${instant} 이후에 확인한 메시지는 없습니다.`,
+  fewReplicas: "노드들이 아직 복제본을 복사하고 있습니다.",
+  retired: (successor) => `이 클러스터는 서비스를 종료했습니다. 후속 클러스터는 ${successor}입니다.`,
+  readOnly: "클라이언트를 받지 않으며, 메시지와 정의는 읽기만 할 수 있습니다.",
+  ownTitle: "대기 클러스터",
+  about: "이 클러스터는 주 클러스터의 사본을 유지하며 클라이언트를 받지 않습니다. 승격하려면 `warren standby promote`를 실행하십시오.",
+  state: "상태",
+  states: { copying: "복사 중", following: "복제 중", stopped: "중지됨", promoting: "승격 중", unknown: "알 수 없음" },
+  noCopy: "아직 사본 없음",
+  copied: "지금까지 복사됨",
+  received: "수신량",
+  details: "세부 정보",
+  ownName: "주 클러스터에 등록된 이름",
+  primary: "주 클러스터",
+  node: "사본이 있는 노드",
+  error: "마지막 오류:",
+};
