@@ -76,7 +76,7 @@ class StandbyStatus:
             text = f"this cluster {retirement.text}: {_advice(retirement)}"
             yield AlarmStatus("retired", text, retirement.since_ms)
         elif old := [each for each in self._core.standby_reports.standbys() if self._is_too_old(each)]:
-            ages = ", ".join([f"{each.name!r} is {self._age_ms(each) // 1000} s behind" for each in old])
+            ages = ", ".join([f"{each.name!r} is over {each.age_ms_max // 1000} s behind" for each in old])
             text = (
                 f"the standby {ages}: `warren standby status` there says why; "
                 f"if it is gone for good, run `warren standby forget {old[0].name}`"

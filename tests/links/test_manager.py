@@ -41,6 +41,16 @@ def test_counts_last_through_pause_restart_and_change(site):
     assert site.here.bodies("out") == numbered(2)
 
 
+def test_links_of_a_retired_cluster_stop_until_that_is_cleared(site):
+    site.shovel(src_uri="amqp://there")
+    site.submit(changes.retire(0, "west", is_final=False))
+    site.there.client().publish("in", b"waits")
+    site.wait(2)
+    assert site.network.wires == []
+    site.submit(changes.clear_retirement(0), seconds=4)
+    assert (site.row["state"], site.here.bodies("out")) == ("running", [b"waits"])
+
+
 def test_the_same_value_disturbs_nothing(site):
     site.shovel()
     wires = list(site.network.wires)

@@ -14,7 +14,7 @@ from node.broker.version import Behaviour
 from node.control.retiring import ACKS_MS_MAX
 from node.errors import PreconditionFailed
 from node.management.api import errors
-from node.management.api.parsing.models import Count, Model, takes
+from node.management.api.parsing.models import Count, Flag, LongCount, Model, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.standbys import HasClients, share_instants
@@ -27,13 +27,13 @@ CLOSING_S_MAX: Final = ACKS_MS_MAX / 1000 + 3
 class ReportBody(Model):
     cluster_id: str = Field(description="Of the cluster that the standby has a copy of.")
     instant_ms: Count = Field(description="The instant that its copy holds.")
-    age_ms_max: Count = Field(60_000, description="An older copy raises the alarm `standby_behind`.")
+    age_ms_max: LongCount = Field(60_000, description="An older copy raises the alarm `standby_behind`.")
 
 
 class RetirementBody(Model):
     cluster_id: str = Field(description="Of the cluster that is meant.")
     successor: str = Field(description="The name of the standby that takes over.")
-    is_forced: bool = Field(False, description="The successor has been promoted already.")
+    is_forced: Flag = Field(False, description="The successor has been promoted already.")
 
 
 class StandbyState(Resource, path="standby", read_tag=STANDBY):
