@@ -321,6 +321,7 @@ class Node:
             ],
             log_bytes=self._store.log_bytes,
             refusals=self._network.refusals,
+            cluster_id=self._resources.directory.identity.cluster_id,
             flushes_ms=self._writer.flushes_ms,
             warnings=self._guest.active,
         )

@@ -39,7 +39,9 @@ async def share_instants(queries: Queries, core: NodeCore) -> None:
 
 
 class StandbyStatus:
-    def __init__(self, config: Config, core: NodeCore, onsets: Onsets) -> None:
+    def __init__(self, config: Config, core: NodeCore, onsets: Onsets, cluster_id: str) -> None:
+        """`cluster_id` is that of backups and rounds. Clients see only a hash of it."""
+        self._cluster_id = cluster_id
         self._config = config
         self._core = core
         self._onsets = onsets
@@ -52,7 +54,7 @@ class StandbyStatus:
         replicas = self._replicas()
         return {
             "role": "primary" if retirement is None else "retired",
-            "cluster_id": core.cluster_id,
+            "cluster_id": self._cluster_id,
             "cluster_name": self._config.cluster_name,
             "predecessor": predecessor and predecessor._asdict() | {"is_planned": predecessor.is_planned},
             "retirement": retirement and retirement._asdict(),

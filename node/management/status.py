@@ -77,6 +77,7 @@ class CoreStatus:
         refusals: Callable[[], Mapping[int, str]],
         flushes_ms: Histogram,
         warnings: Callable[[], list[WarningStatus]] = list,
+        cluster_id: str = "",
     ) -> None:
         """Args:
         login: authenticates a user; slow.
@@ -111,7 +112,7 @@ class CoreStatus:
         self._membership_alarms = MembershipAlarms(
             core.host.membership, core.host.health, self._members, self._health
         )
-        self._standbys = StandbyStatus(config, core, self._health.onsets)
+        self._standbys = StandbyStatus(config, core, self._health.onsets, cluster_id)
         self.serving = False
         stats.queries.serve(
             LogSizes, lambda query: [(gid, log_bytes(gid)) for gid in query.shards if gid in core.shards]
