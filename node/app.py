@@ -61,8 +61,11 @@ from node.runtime.protocols import configured_ports, protocol_of, sessions_of
 from node.runtime.protocols.amqp091 import amqp_options
 from node.runtime.rabbitmq_compat.image import announce_start, local_login, publish_addresses
 from node.runtime.resource_alarms import ResourceAlarms
-from node.runtime.resync import restart, resync
+from node.runtime.resync import resync
 from node.runtime.roster_follower import RosterFollower, admit
+from node.runtime.standby.blank_node import Standby
+from node.runtime.standby.other_site import POLL_MS, OtherSite
+from node.runtime.standby.primary_client import PrimaryClient
 from node.runtime.startup import Resources, claim_resources
 from node.session.access.token_scopes import Identity
 from node.session.interfaces import CheckLogin
@@ -72,6 +75,7 @@ from node.storage.errors import DamagedStore, StoreError
 from node.storage.writer import Writer
 from node.system.file_descriptors import clients_max
 from node.system.memory import tune_gc, usable_bytes
+from node.system.restart import restart
 
 logger = logging.getLogger(__name__)
 
@@ -142,7 +146,8 @@ class Node:
         self._tasks: list[asyncio.Task[None]] = []  # cancelled at shutdown
         self._out_of_memory = OutOfMemory(resources.directory.path)
         self._bootstrap = Bootstrap(config, resources.directory, resources.tls)
-        self.must_restart = False  # the next process deals with a removal, or with a boot epoch
+        self._other_site: OtherSite | None = None
+        self.must_restart = False  # the next process deals with a removal, a successor, or a boot epoch
         self._later_boot = 0  # see `Turn.later_boot`
 
     @property
@@ -165,8 +170,9 @@ class Node:
         for number in (signal.SIGTERM, signal.SIGINT):
             asyncio.get_running_loop().add_signal_handler(number, self._on_signal, number)
         self._siblings.start()
-        resources, status = self._resources, BootstrapStatus(self._config, self._siblings)
-        if not await self._bootstrap.join(status, resources.http, resources.https, self._stop):
+        resources, standby = self._resources, self._build_sites()
+        status = BootstrapStatus(self._config, self._siblings) if standby is None else standby.status
+        if not await self._bootstrap.join(status, resources.http, resources.https, self._stop, standby):
             return
         self._build()
         try:
@@ -186,6 +192,22 @@ class Node:
         logger.info("node %s stops: %s", self._config.name, number.name)
         self.must_restart = False
         self._stop.set()
+
+    def _build_sites(self) -> Standby | None:
+        """Begin to watch the site in `standby_of`. Returns what the node runs first, if it is blank."""
+        config, bootstrap, resources = self._config, self._bootstrap, self._resources
+        if not config.standby_of:
+            return None
+        client = PrimaryClient(config)
+        self._other_site = OtherSite(
+            config,
+            client,
+            cluster_id=lambda: resources.directory.identity.cluster_id,
+            is_stranded=bootstrap.is_stranded,
+            on_leave=self._on_leave,
+        )
+        self._tasks.append(_spawn(self._other_site.run()))
+        return Standby(config, resources, self._siblings, client) if bootstrap.is_standby else None
 
     def _build(self) -> None:
         """Wire the parts; nothing runs yet."""
@@ -323,7 +345,7 @@ class Node:
             refusals=self._network.refusals,
             cluster_id=self._resources.directory.identity.cluster_id,
             flushes_ms=self._writer.flushes_ms,
-            warnings=self._guest.active,
+            warnings=lambda: self._guest.active() + (self._other_site.warnings() if self._other_site else []),
         )
         self._administration = Administration(core, self._driver.wake, self._queries)
         managed = ManagedNode(
@@ -383,6 +405,9 @@ class Node:
         await self._start_network()
         self._alarms.start(self._driver)
         self._driver.start()
+        if self._other_site is not None:
+            self._other_site.attach(self._core, self._administration)
+            self._driver.repeat(POLL_MS, self._other_site.poll)
         resources = self._resources
         if self._bootstrap.is_new:
             # A signal does not cancel this, or the default user would never be created. A failure does.
@@ -570,6 +595,12 @@ class Node:
                 boot,
             )
             self.must_restart = True
+            self._stop.set()
+
+    def _on_leave(self) -> None:
+        """A supervisor sees that in the data directory, and restarts the whole node."""
+        if not self._stop.is_set():
+            self.must_restart = not self._siblings.is_supervised
             self._stop.set()
 
     def _on_resync(self, reason: str) -> None:

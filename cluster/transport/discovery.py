@@ -31,8 +31,8 @@ class Discovery:
         """Raises TransportError if the port cannot be bound."""
         await self._server.start(host, port)
 
-    async def close(self) -> None:
-        await self._server.close()
+    async def close(self, grace_s: float | None = None) -> None:
+        await self._server.close(grace_s)
 
     async def query(self) -> dict[int, DiscoveryReply | str]:
         """Query all peers concurrently. Returns the reply of each, or why there is none."""

@@ -3,7 +3,7 @@
 With the hello, two authenticated nodes (authentication.py) check that they are compatible members of one cluster.
 """
 
-from collections.abc import Callable, Container
+from collections.abc import Awaitable, Callable, Container
 from dataclasses import dataclass, field
 
 from cluster.membership.bootstrap import BootstrapRecord, DiscoveryReply
@@ -111,6 +111,7 @@ class PeerIdentity:
         roster: returns the newest roster of this node, if it has one.
         on_roster: gets a newer roster that a node of the same cluster has shown.
         on_address: gets the id and the `address` of a peer that this node has accepted.
+        answer: answers the question in a join call. The nodes of a standby have no other way to talk.
     """
 
     cluster: str
@@ -128,6 +129,7 @@ class PeerIdentity:
     roster: Callable[[], Roster | None] = lambda: None
     on_roster: Callable[[Roster], None] = lambda _: None
     on_address: Callable[[int, str], None] = lambda _node, _address: None
+    answer: Callable[[bytes], Awaitable[bytes]] | None = None
 
     @property
     def revision(self) -> int:

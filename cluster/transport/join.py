@@ -33,6 +33,7 @@ class JoinReply:
         node, address: its id, and where it wants to be reached.
         roster: None if it belongs to no cluster.
         admitted: the id of the caller, if that has asked for one.
+        answer: to the caller's question; empty if it has none.
     """
 
     node: int
@@ -40,6 +41,7 @@ class JoinReply:
     discovery: DiscoveryReply
     roster: Roster | None
     admitted: int = 0
+    answer: bytes = b""
 
     @property
     def cluster(self) -> str:
@@ -52,7 +54,11 @@ async def admit_nobody(_profile: Profile) -> int:
 
 
 async def call_join(
-    identity: PeerIdentity, channel: grpc.aio.Channel, profile: Profile | None = None, cluster: str = ""
+    identity: PeerIdentity,
+    channel: grpc.aio.Channel,
+    profile: Profile | None = None,
+    cluster: str = "",
+    question: bytes = b"",
 ) -> JoinReply:
     """Inquire, or ask for admission to the cluster that has the identity `cluster`.
 
@@ -71,6 +77,7 @@ async def call_join(
         lane=JOIN,
         version=identity.version,
         cluster_id=cluster,
+        question=question,
     )
     if profile is not None:
         hello.profile.CopyFrom(pb.Profile(**asdict(profile)))
@@ -83,7 +90,9 @@ async def call_join(
         roster = Roster.decode(reply.roster) if reply.cluster_id else None
     except ValueError as error:
         raise RefusedError(f"answers with {error}") from error
-    return JoinReply(reply.node, reply.address, discovery_reply_in(reply), roster, reply.admitted)
+    return JoinReply(
+        reply.node, reply.address, discovery_reply_in(reply), roster, reply.admitted, reply.answer
+    )
 
 
 async def reply_to_join(identity: PeerIdentity, hello: pb.Hello, admit: Admit) -> pb.HelloReply:
@@ -100,6 +109,8 @@ async def reply_to_join(identity: PeerIdentity, hello: pb.Hello, admit: Admit) -
     reply.admitted, reply.remembered_mark, reply.remembered_boot = node, own.mark, own.boot
     if own.record is not None and roster is not None:
         reply.roster = roster.encode()
+    if hello.question and identity.answer is not None:
+        reply.answer = await identity.answer(hello.question)
     return reply
 
 

@@ -46,15 +46,21 @@ class Seeds:
         self._resolvers: dict[str, Resolver] = {}
         self._resolved = asyncio.Event()
 
-    async def inquire(self, endpoints: Iterable[Endpoint]) -> Answers:
+    async def inquire(self, endpoints: Iterable[Endpoint], question: bytes = b"") -> Answers:
         """Ask all addresses concurrently what they know."""
         endpoints = list(dict.fromkeys(endpoints))
         await self._resolve([host for host, _ in endpoints])
         seeds = [
             Seed(host, port, ip) for host, port in endpoints for ip in self._resolvers[host].addresses or [""]
         ]
-        answers = await asyncio.gather(*[self._call(seed, CONNECT_TIMEOUT_MS / 1000) for seed in seeds])
+        answers = await asyncio.gather(
+            *[self.ask(seed, question, CONNECT_TIMEOUT_MS / 1000) for seed in seeds]
+        )
         return dict(zip(seeds, answers, strict=True))
+
+    async def ask(self, seed: Seed, question: bytes, timeout_s: float) -> JoinReply | str:
+        """Inquire at one seed. See `PeerIdentity.answer` for the question, which may be empty."""
+        return await self._call(seed, timeout_s, question=question)
 
     async def request_admission(self, seed: Seed, profile: Profile, cluster: str) -> JoinReply | str:
         """It is idempotent by the store in the profile."""
@@ -74,7 +80,12 @@ class Seeds:
                     await self._resolved.wait()
 
     async def _call(
-        self, seed: Seed, timeout_s: float, profile: Profile | None = None, cluster: str = ""
+        self,
+        seed: Seed,
+        timeout_s: float,
+        profile: Profile | None = None,
+        cluster: str = "",
+        question: bytes = b"",
     ) -> JoinReply | str:
         if not seed.ip:
             resolver = self._resolvers[seed.host]
@@ -83,7 +94,7 @@ class Seeds:
         channel = open_channel(self._identity, seed.ip, seed.port, JOIN, name=seed.host)
         try:
             async with channel, asyncio.timeout(timeout_s):
-                return await call_join(self._identity, channel, profile, cluster)
+                return await call_join(self._identity, channel, profile, cluster, question)
         except RefusedError as error:
             return str(error)
         except CONNECTION_ERRORS:

@@ -88,7 +88,8 @@ class PeerServer:
     def has_stream_from(self, node: int) -> bool:
         return self._servicer.has_stream_from(node)
 
-    async def close(self) -> None:
+    async def close(self, grace_s: float | None = None) -> None:
+        """`grace_s`: how long the calls that run may go on."""
         with contextlib.suppress(grpc.aio.UsageError):
-            await self._server.stop(grace=None)
+            await self._server.stop(grace=grace_s)
         self._servicer.close()

@@ -51,7 +51,7 @@ class Piece(_message.Message):
     def __init__(self, item: _Optional[int] = ..., size: _Optional[int] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("cluster", "protocol", "node", "boot", "target", "lane", "mark", "cluster_id", "version", "revision", "roster", "address", "profile")
+    __slots__ = ("cluster", "protocol", "node", "boot", "target", "lane", "mark", "cluster_id", "version", "revision", "roster", "address", "profile", "question")
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     PROTOCOL_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
@@ -65,6 +65,7 @@ class Hello(_message.Message):
     ROSTER_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     PROFILE_FIELD_NUMBER: _ClassVar[int]
+    QUESTION_FIELD_NUMBER: _ClassVar[int]
     cluster: str
     protocol: int
     node: int
@@ -78,7 +79,8 @@ class Hello(_message.Message):
     roster: bytes
     address: str
     profile: Profile
-    def __init__(self, cluster: _Optional[str] = ..., protocol: _Optional[int] = ..., node: _Optional[int] = ..., boot: _Optional[int] = ..., target: _Optional[int] = ..., lane: _Optional[_Union[Lane, str]] = ..., mark: _Optional[int] = ..., cluster_id: _Optional[str] = ..., version: _Optional[int] = ..., revision: _Optional[int] = ..., roster: _Optional[bytes] = ..., address: _Optional[str] = ..., profile: _Optional[_Union[Profile, _Mapping]] = ...) -> None: ...
+    question: bytes
+    def __init__(self, cluster: _Optional[str] = ..., protocol: _Optional[int] = ..., node: _Optional[int] = ..., boot: _Optional[int] = ..., target: _Optional[int] = ..., lane: _Optional[_Union[Lane, str]] = ..., mark: _Optional[int] = ..., cluster_id: _Optional[str] = ..., version: _Optional[int] = ..., revision: _Optional[int] = ..., roster: _Optional[bytes] = ..., address: _Optional[str] = ..., profile: _Optional[_Union[Profile, _Mapping]] = ..., question: _Optional[bytes] = ...) -> None: ...
 
 class Profile(_message.Message):
     __slots__ = ("name", "address", "host", "zone", "store")
@@ -95,7 +97,7 @@ class Profile(_message.Message):
     def __init__(self, name: _Optional[str] = ..., address: _Optional[str] = ..., host: _Optional[str] = ..., zone: _Optional[str] = ..., store: _Optional[str] = ...) -> None: ...
 
 class HelloReply(_message.Message):
-    __slots__ = ("node", "boot", "rejection", "remembered_mark", "remembered_boot", "store", "cluster_id", "bootstrap_stores", "version", "revision", "roster", "address", "admitted")
+    __slots__ = ("node", "boot", "rejection", "remembered_mark", "remembered_boot", "store", "cluster_id", "bootstrap_stores", "version", "revision", "roster", "address", "admitted", "answer")
     NODE_FIELD_NUMBER: _ClassVar[int]
     BOOT_FIELD_NUMBER: _ClassVar[int]
     REJECTION_FIELD_NUMBER: _ClassVar[int]
@@ -109,6 +111,7 @@ class HelloReply(_message.Message):
     ROSTER_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     ADMITTED_FIELD_NUMBER: _ClassVar[int]
+    ANSWER_FIELD_NUMBER: _ClassVar[int]
     node: int
     boot: int
     rejection: str
@@ -122,7 +125,8 @@ class HelloReply(_message.Message):
     roster: bytes
     address: str
     admitted: int
-    def __init__(self, node: _Optional[int] = ..., boot: _Optional[int] = ..., rejection: _Optional[str] = ..., remembered_mark: _Optional[int] = ..., remembered_boot: _Optional[int] = ..., store: _Optional[str] = ..., cluster_id: _Optional[str] = ..., bootstrap_stores: _Optional[_Iterable[str]] = ..., version: _Optional[int] = ..., revision: _Optional[int] = ..., roster: _Optional[bytes] = ..., address: _Optional[str] = ..., admitted: _Optional[int] = ...) -> None: ...
+    answer: bytes
+    def __init__(self, node: _Optional[int] = ..., boot: _Optional[int] = ..., rejection: _Optional[str] = ..., remembered_mark: _Optional[int] = ..., remembered_boot: _Optional[int] = ..., store: _Optional[str] = ..., cluster_id: _Optional[str] = ..., bootstrap_stores: _Optional[_Iterable[str]] = ..., version: _Optional[int] = ..., revision: _Optional[int] = ..., roster: _Optional[bytes] = ..., address: _Optional[str] = ..., admitted: _Optional[int] = ..., answer: _Optional[bytes] = ...) -> None: ...
 
 class Envelope(_message.Message):
     __slots__ = ("to_boot", "messages", "batches", "expects", "mark", "clock_ms", "peer_messages", "reports", "beats")

@@ -271,7 +271,10 @@ class Config(BaseSettings):
         "", description="name under which the primary lists this standby; empty: the user in standby_of"
     )
     standby_interval_ms: int = Field(
-        3000, ge=100, le=3_600_000, description="milliseconds from one round of a standby to the next"
+        2000,
+        ge=100,
+        le=3_600_000,
+        description="shortest pause between two rounds of a standby; idle or costly rounds lengthen it",
     )
     standby_age_s_max: int = Field(
         60,

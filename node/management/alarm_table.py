@@ -42,5 +42,6 @@ ALARMS = {
     "certificate": Severity.CRITICAL,
     "link_stalled": Severity.WARNING,
     "standby_behind": Severity.WARNING,
+    "standby_stopped": Severity.CRITICAL,
     "retired": Severity.WARNING,
 }

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from cluster.backup.restore import FOUNDER
-from cluster.membership.bootstrap import DiscoveryReply, offered_store
+from cluster.membership.bootstrap import NO_STORE, DiscoveryReply, offered_store
 from cluster.membership.peer import Peer
 from cluster.membership.placement import first_configurations
 from cluster.multiraft.host import Host
@@ -37,15 +37,18 @@ from node.runtime.local_roster import LocalRoster
 from node.runtime.removal import set_store_aside, wait_until_welcome
 from node.runtime.restored_start import RestoredStart
 from node.runtime.resync import TRUST, ResyncTask, history_of
+from node.runtime.standby.blank_node import Promoted, Standby
+from node.storage import standby_copy
 from node.storage.cluster_records import ClusterRecords
 from node.storage.crash_marker import FAULTS
-from node.storage.data_directory import DataDirectory, StartupError
+from node.storage.data_directory import STANDBY_COPY, DataDirectory, StartupError, describe
 from node.storage.disk_space import release_reserve
 from node.storage.environment import Environment
 from node.storage.errors import DiskFull
 from node.storage.fsync import sync_directory
 from node.storage.log_store import LmdbStore
 from node.storage.quarantine import quarantined
+from node.storage.site_record import end_promotion
 
 logger = logging.getLogger(__name__)
 
@@ -78,11 +81,33 @@ class Bootstrap:
         self.local = LocalRoster(config, directory)
         if self._history.member_of:
             self.local.recall(self._history.member_of, 0)
+        if (
+            self._history.member_of is None
+            and not config.standby_of
+            and (config.data / STANDBY_COPY).exists()
+        ):
+            raise StartupError(
+                f"data directory {config.data} has the copy of a standby, and this node would start empty beside it: "
+                f"set standby_of again, and run `warren standby promote` to use the copy; or delete {STANDBY_COPY}"
+            )
+        self._is_open = False
+        self._standby: Standby | None = None
         self.peer_states: Mapping[int, Peer] = {}
         self.is_new = False
         self._address: Address | None = None
         self._reached: Callable[[], int] = lambda: 0  # highest version that a group has reached
         self._newest_boot: Callable[[int], int] = lambda _: 0
+
+    @property
+    def is_standby(self) -> bool:
+        """Whether the node forms no cluster: it has the setting, and has never been a member."""
+        return bool(self._config.standby_of) and self._history.member_of is None
+
+    def is_stranded(self) -> bool:
+        """Whether it has been a member, and cannot run without the help of one."""
+        if not self._is_open or self._history.member_of is None:
+            return False
+        return self._records.bootstrap_record is None or self.local.is_removed
 
     async def join(
         self,
@@ -90,14 +115,18 @@ class Bootstrap:
         http: list[socket.socket],
         https: list[socket.socket],
         stop: asyncio.Event,
+        standby: Standby | None = None,
     ) -> bool:
         """Open the store and find the cluster, while health checks are served. False: the node was stopped.
+
+        With `standby`, the node is one until it is promoted, or finds a living cluster.
 
         Raises:
             DamagedStore: another node remembers more of this store than it holds.
             StartupError, StoreError, TransportError
         """
-        admin = AdminServer(build(status, trusts_loopback=self._config.trust_loopback))
+        self._standby, api = standby, standby.api.answer if standby is not None else None
+        admin = AdminServer(build(status, trusts_loopback=self._config.trust_loopback, standby_api=api))
         await admin.start([each.dup() for each in http], [each.dup() for each in https], self._tls.for_http)
         try:
             while (result := await self._find_cluster(status.set_reason, stop)) and self.local.is_removed:
@@ -111,6 +140,7 @@ class Bootstrap:
             await admin.close()
         if result is not None:
             await self._apply_discovery(result)
+            self._end_standby()
         return result is not None
 
     def attach(self, host: Host) -> ResyncTask:
@@ -151,14 +181,9 @@ class Bootstrap:
             return None
         if (record := self._records.bootstrap_record) is not None:
             return DiscoveryResult(record, await self._query_members())
-        result = await Discoverer(
-            self._config,
-            self.identity(),
-            self.local,
-            store=self.environment.uuid,
-            set_reason=set_reason,
-            history=self._history,
-        ).find(stop)
+        result = await self._discover(set_reason, stop)
+        if isinstance(result, Promoted):
+            return self._found_from_backup(result.cluster)
         if result is not None and self._restored.is_pending:
             if result.record.is_founder(FOUNDER, self.environment.uuid):
                 return self._found_from_backup(result.record.cluster)
@@ -167,8 +192,34 @@ class Bootstrap:
             return result
         return replace(result, replies=result.replies + await self._query_members())
 
+    async def _discover(
+        self, set_reason: Callable[[str], None], stop: asyncio.Event
+    ) -> DiscoveryResult | Promoted | None:
+        standby = self._standby if self.is_standby else None
+        identity = replace(self.identity(), answer=standby.answer_peer if standby is not None else None)
+        discoverer = Discoverer(
+            self._config,
+            identity,
+            self.local,
+            store=self.environment.uuid,
+            set_reason=set_reason,
+            history=self._history,
+        )
+        if standby is not None:
+            return await standby.run(discoverer, Seeds(identity), stop)
+        return await discoverer.find(stop)
+
+    def _end_standby(self) -> None:
+        """A member has no use for a copy, nor for the record of a promotion."""
+        self._standby = None
+        try:
+            end_promotion(self._config.data)
+            standby_copy.delete(self._config.data)
+        except OSError as error:
+            logger.warning("what this node had as a standby stays until its next start: %s", describe(error))
+
     def _found_from_backup(self, cluster: str) -> DiscoveryResult:
-        """Discovery has let this node bootstrap. It does so alone, with the restored store, and the others join."""
+        """The node bootstraps alone, with the restored store, and the others join."""
         self.environment.close()
         record = self._restored.found(cluster)
         self._history = history_of(self._directory)
@@ -223,7 +274,8 @@ class Bootstrap:
         peer = self.peer_states.get(node, Peer())
         store, record = self.environment.uuid, self._records.bootstrap_record
         if record is None:
-            store = offered_store(store, self._history.member_of)
+            # No peer that lacks the setting may form an empty cluster with a standby.
+            store = NO_STORE if self.is_standby else offered_store(store, self._history.member_of)
         return DiscoveryReply(store, record, peer.mark, self._newest_boot(node))
 
     @property
@@ -256,7 +308,7 @@ class Bootstrap:
             trusted.close_and_drop_journal(trusted.mark + TRUSTED_MARK_GAP)
         self.store = self._open_store()
         self.environment = self.store.environment
-        self._records = ClusterRecords(self.environment)
+        self._records, self._is_open = ClusterRecords(self.environment), True
         self.peer_states = {node: Peer(mark=mark) for node, mark in self._records.marks().items()}
         if (record := self._records.bootstrap_record) is not None:
             self.local.recall(record.cluster, self._records.node)

@@ -8,13 +8,13 @@ disk. This module does the IO; cluster/membership/bootstrap.py decides on a boot
 import asyncio
 import contextlib
 import uuid
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable, Collection
 from dataclasses import dataclass
 
 from cluster.membership.bootstrap import NO_STORE, BootstrapRecord, DiscoveryReply, decide
 from cluster.roster import Profile
 from cluster.transport.discovery import Discovery
-from cluster.transport.hello import ANYBODY, PeerIdentity
+from cluster.transport.hello import ANYBODY, PeerIdentity, TransportError
 from cluster.transport.join import NO_JOIN_CALL, JoinReply
 from cluster.transport.seeds import NO_ADDRESS, NO_ANSWER, Answers, Seed, Seeds
 from node.config.addresses import Address
@@ -25,6 +25,8 @@ from node.storage.data_directory import DirectoryHistory
 from node.storage.errors import DamagedStore
 
 RETRY_S = 0.3
+GRACE_S = 1.0
+"""For the answer to a promotion, which is on its way to another node when the discovery of a standby ends."""
 NAMED_MAX = 8
 """Seeds that one line of the log names."""
 OTHER_FORMATION = "refuses this node: it is of cluster"
@@ -54,6 +56,9 @@ class Discoverer:
         store: identity of the empty store.
         set_reason: receives what the node waits for.
         history: what the data directory shows of earlier memberships.
+
+    Attributes:
+        silent_peers: the names of those that did not answer the last `find_living`.
     """
 
     def __init__(
@@ -76,6 +81,7 @@ class Discoverer:
         self._names = {node: local.name_of(node) for node in self._peers}
         self._discovery = Discovery(identity, self._peers)
         self._seeds = Seeds(identity)
+        self.silent_peers: list[str] = []
 
     async def find(self, stop: asyncio.Event) -> DiscoveryResult | None:
         """None: the node was stopped first. Raises TransportError if the cluster's port cannot be bound."""
@@ -83,7 +89,7 @@ class Discoverer:
             if self._peers or self._config.seeds:
                 await self._discovery.listen(*self._config.cluster)
             while not stop.is_set():
-                outcome = await self._try()
+                outcome = await self._try(await self._inquire())
                 if isinstance(outcome, DiscoveryResult):
                     return outcome
                 self._set_reason(outcome)
@@ -92,10 +98,42 @@ class Discoverer:
             await self._discovery.close()
         return None
 
-    async def _try(self) -> DiscoveryResult | str:
+    @contextlib.asynccontextmanager
+    async def listening(self) -> AsyncIterator[None]:
+        """For `find_living`. A single node can do without its port. Raises TransportError for any other."""
+        try:
+            try:
+                if self._config.cluster_secret:
+                    await self._discovery.listen(*self._config.cluster)
+            except TransportError:
+                if self._peers or self._config.seeds:
+                    raise
+            yield
+        finally:
+            await self._discovery.close(GRACE_S)
+
+    async def find_living(self, left: Collection[str]) -> DiscoveryResult | str | None:
+        """One round of a node that bootstraps nothing, and shuns the clusters with the ids `left`.
+
+        None: no node has another cluster. A text says why this node has not joined the one that there is.
+        """
+        answers = await self._inquire()
+        heard = {(seed.host, seed.port) for seed, reply in answers.items() if isinstance(reply, JoinReply)}
+        others = [peer for peer in self._config.peers if peer.name != self._config.name]
+        self.silent_peers = [peer.name for peer in others if tuple(peer.address) not in heard]
+        kept = {
+            seed: reply
+            for seed, reply in answers.items()
+            if not (isinstance(reply, JoinReply) and reply.cluster in left)
+        }
+        if not (members := self._members_among(kept)):
+            return None
+        # A founder's query could get the record of a cluster that it has left.
+        return await (self._join(members) if left else self._try(answers))
+
+    async def _try(self, answers: Answers) -> DiscoveryResult | str:
         """One round. Returns what the node waits for, unless it has a cluster now."""
         local = self._local
-        answers = await self._inquire()
         members = self._members_among(answers)
         # A cluster with other founders, such as a restored one, would reject a founder's query.
         formations = {reply.roster.formation for reply in members.values() if reply.roster is not None}

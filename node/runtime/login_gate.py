@@ -71,13 +71,16 @@ class LoginGate:
         return is_checked and isinstance(self._admit(Identity("guest"), address), Identity)
 
     def _admit(self, answer: Identity | str, address: str) -> Identity | str:
-        """Every login of every protocol ends here."""
-        config = self._config
-        if isinstance(answer, str):
-            return answer
-        if answer.grant is None and not config.stored_user_login:
-            return STORED_USERS_OFF
-        is_closed = config.opens_guest_while_alone and not self._host.roster.is_one_node
-        must_be_local = answer.user in config.loopback_users or (is_closed and answer.user == "guest")
-        is_local = config.trust_loopback and is_loopback(address)
-        return NOT_LOOPBACK if must_be_local and not is_local else answer
+        return admit(self._config, answer, address, is_alone=self._host.roster.is_one_node)
+
+
+def admit(config: Config, answer: Identity | str, address: str, *, is_alone: bool) -> Identity | str:
+    """Every login of every protocol ends here."""
+    if isinstance(answer, str):
+        return answer
+    if answer.grant is None and not config.stored_user_login:
+        return STORED_USERS_OFF
+    is_closed = config.opens_guest_while_alone and not is_alone
+    must_be_local = answer.user in config.loopback_users or (is_closed and answer.user == "guest")
+    is_local = config.trust_loopback and is_loopback(address)
+    return NOT_LOOPBACK if must_be_local and not is_local else answer

@@ -1,4 +1,4 @@
-"""The first start of a node on which a backup was restored (restore.py).
+"""The first start of a node on which a backup was restored, or a standby's copy promoted (restore.py).
 
 The node runs discovery with an empty store, as any blank node does. It uses the restored store only if it may then
 bootstrap a cluster. So a restore that is repeated after the loss of a disk cannot begin a second cluster beside the

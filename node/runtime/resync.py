@@ -6,8 +6,6 @@ If the other nodes cannot supply the data, an operator can put the quarantined s
 import asyncio
 import contextlib
 import logging
-import os
-import sys
 import time
 from collections.abc import Callable, Mapping
 from itertools import islice
@@ -24,6 +22,7 @@ from node.storage.errors import DamagedStore, DiskFull, StoreError
 from node.storage.log_store import LmdbStore
 from node.storage.quarantine import cluster_of, discard, quarantine, quarantined
 from node.storage.salvage import salvage
+from node.system.restart import restart
 
 logger = logging.getLogger(__name__)
 
@@ -152,9 +151,3 @@ def resync(config: Config, damage: DamagedStore, *, is_alone: bool) -> NoReturn:
         raise StartupError(f"{damage}; {error}") from error
     logger.warning("%s; this node resyncs from the other nodes, and keeps %s until then", damage, directory)
     restart()
-
-
-def restart() -> NoReturn:
-    """Re-execute this program."""
-    logging.shutdown()
-    os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 - the very same command

@@ -19,6 +19,7 @@ from node.runtime.client_ports import BoundPorts, bind_ports
 from node.runtime.load_definitions import DefinitionsFile, read_definitions
 from node.runtime.processes.siblings import Siblings
 from node.storage.data_directory import DataDirectory, claim, open_claimed
+from node.storage.site_record import finish_leaving
 from node.system import logs
 from node.system.file_descriptors import raise_limit
 from node.system.log_buffer import LogBuffer, install_log_buffer
@@ -74,5 +75,7 @@ def claim_resources(config: Config, siblings: Siblings) -> Resources:
     if len(config.members) > 1 or not config.may_bootstrap:
         for probe in listen(config.cluster, "cluster"):
             probe.close()  # gRPC binds the port itself, but its errors are less clear
+    if not is_supervised:
+        finish_leaving(config.data)
     directory = open_claimed(config) if is_supervised and is_first else claim(config)
     return Resources(directory, clients, http, https, metrics, tls, tokens, chain, definitions, levels, lines)

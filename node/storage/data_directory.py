@@ -25,6 +25,7 @@ FORMAT = 1
 IDENTITY = "identity.json"
 OPEN_TO_GUEST = "warren.open-to-guest"
 """In the directory of a single node that has let guest in from other machines ever since its first start."""
+STANDBY_COPY = "standby.copy"
 NO_SPACE = (errno.ENOSPC, errno.EDQUOT)
 
 
@@ -221,7 +222,7 @@ def _stored_identity(path: Path) -> DirectoryIdentity | None:
     if file.exists():
         with contextlib.suppress(ValueError, TypeError, KeyError):
             return _read_identity(file)
-    own = ("warren.", "lost+found", ".", "store", IDENTITY)
+    own = ("warren.", "lost+found", ".", "store", IDENTITY, STANDBY_COPY)
     foreign_files = [entry for entry in sorted(os.listdir(path)) if not entry.startswith(own)]
     if foreign_files:
         raise StartupError(
@@ -245,7 +246,7 @@ def _read_identity(file: Path) -> DirectoryIdentity:
 def has_data(path: Path) -> bool:
     """Whether a node has used a directory. One that exists and may not be read counts as used."""
     try:
-        return any(name.startswith(("store", IDENTITY)) for name in os.listdir(path))
+        return any(name.startswith(("store", IDENTITY, STANDBY_COPY)) for name in os.listdir(path))
     except PermissionError:
         return os.access(path, os.F_OK)
     except OSError:

@@ -21,11 +21,12 @@ from cluster.replication.state_machine import Row
 from cluster.standby.copy import Instant
 from cluster.types import Entry
 from node.storage import bulk_load, copy_tables, restored_store
+from node.storage.data_directory import STANDBY_COPY
 from node.storage.environment import MAP_BYTES, Environment
 from node.storage.errors import DiskFull, described
 from node.storage.fsync import sync_directory
 
-FOLDER = "standby.copy"
+FOLDER = STANDBY_COPY
 INCOMING = "incoming"
 STAGED_BYTES_MAX = 4 << 20
 """More of the staged rows, or of the staged spans, wait in a file."""

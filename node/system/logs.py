@@ -47,7 +47,13 @@ AREAS = {
     "links": Area("shovels, federation and MQTT bridges", ("node.runtime.links", "node.net.outbound")),
     "cluster": Area(
         "members, leaders, alarms, and the links between nodes",
-        ("cluster", "node.runtime.bootstrap_status", "node.runtime.monitor", "node.runtime.removal"),
+        (
+            "cluster",
+            "node.runtime.bootstrap_status",
+            "node.runtime.monitor",
+            "node.runtime.removal",
+            "node.runtime.standby",
+        ),
     ),
     "disk": Area(
         "disk faults, and recovery from them",

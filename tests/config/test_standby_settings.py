@@ -39,7 +39,7 @@ def test_password_may_come_from_a_file(tmp_path: Path) -> None:
             {"standby_of": "https://dr:hush@a", "standby_key_file": "key"},
             "standby_certificate_file: is missing",
         ),
-        ({"standby_of": "https://dr:hush@a", "standby_age_s_max": "3"}, "must be longer"),
+        ({"standby_of": "https://dr:hush@a", "standby_age_s_max": "2"}, "must be longer"),
         ({"standby_name": "a b"}, "is not a name"),
     ],
 )

@@ -32,6 +32,10 @@ LOGGERS = {
         "node.runtime.bootstrap_status",
         "node.runtime.monitor",
         "node.runtime.removal",
+        "node.runtime.standby.blank_node",
+        "node.runtime.standby.following",
+        "node.runtime.standby.other_site",
+        "node.runtime.standby.promotion",
     ],
     "disk": [
         "node.runtime.resync",
@@ -40,6 +44,7 @@ LOGGERS = {
         "node.storage.prefetcher",
         "node.storage.roster_file",
         "node.storage.salvage",
+        "node.storage.site_record",
     ],
     "links": ["node.net.outbound.receiver", "node.runtime.links"],
     "logins": [

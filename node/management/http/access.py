@@ -40,6 +40,7 @@ class AccessGuard:
         public_paths: public, in addition to the metrics.
         managed: None during bootstrap, when there are neither users nor queues.
         trusts_loopback: False: every request from this machine counts as one that a proxy has forwarded.
+        has_api: something under `/api` answers, and checks the logins there.
     """
 
     source: StatusSource
@@ -47,6 +48,7 @@ class AccessGuard:
     public_paths: Set[str]
     managed: ManagedNode | None
     trusts_loopback: bool
+    has_api: bool
 
     @property
     def check(self) -> Middleware:
@@ -60,7 +62,7 @@ class AccessGuard:
 
     def _is_public(self, request: web.Request) -> bool:
         path = request.path
-        if path in self.public_paths or (self.managed is not None and path.startswith("/api/")):
+        if path in self.public_paths or (self.has_api and path.startswith("/api/")):
             return True
         if self.trusts_loopback and is_loopback(address_of(request)):
             return True

@@ -200,13 +200,23 @@ def build_metrics(
 
 
 def build(
-    source: StatusSource, managed: ManagedNode | None = None, *, trusts_loopback: bool = True
+    source: StatusSource,
+    managed: ManagedNode | None = None,
+    *,
+    trusts_loopback: bool = True,
+    standby_api: Handler | None = None,
 ) -> web.Application:
-    """Make the application of the port for HTTP. Args: managed: None during bootstrap."""
+    """Make the application of the port for HTTP.
+
+    Args:
+        managed: None during bootstrap.
+        standby_api: answers under `/api` on a standby.
+    """
     failed_logins = FailedLoginLog()
     page = Page()
     resources = _Resources(source)
-    guard = AccessGuard(source, failed_logins, PROBED | page.paths, managed, trusts_loopback)
+    api = standby_api if managed is None else Api(managed, failed_logins).answer
+    guard = AccessGuard(source, failed_logins, PROBED | page.paths, managed, trusts_loopback, api is not None)
     app = web.Application(middlewares=[_close_after_response, guard.check], client_max_size=BODY_BYTES_MAX)
     app[SHARE] = lambda shares: shares.http
     app.router.add_get("/status", resources.status)
@@ -218,9 +228,8 @@ def build(
     if managed is not None:
         # The startup probe of RabbitMQ's operator, without a login. A node that has groups knows all members.
         app.router.add_get("/api/health/checks/reached-target-cluster-size", _is_formed)
-    api = resources.too_early if managed is None else Api(managed, failed_logins).answer
     # A name in the path may contain a line break. The dot of a pattern does not match line breaks.
-    app.router.add_route("*", r"/api/{path:[\s\S]+}", api)
+    app.router.add_route("*", r"/api/{path:[\s\S]+}", api or resources.too_early)
     return app
 
 
@@ -269,8 +278,14 @@ class _Resources:
     async def live(self, _request: web.Request) -> web.Response:
         return web.Response(text="live\n")
 
-    async def ready(self, _request: web.Request) -> web.Response:
-        return _probe_response("ready", self._source.unready_reason())
+    async def ready(self, request: web.Request) -> web.Response:
+        """With `standbyok`, a node that refuses clients because of its role passes too: it must stay in reach."""
+        reason = self._source.unready_reason()
+        if reason is not None and request.query.get("standbyok") == "true":
+            role = (self._source.status().standby or {}).get("role")
+            if role in ("standby", "retired"):
+                return _probe_response(role, None)
+        return _probe_response("ready", reason)
 
     async def stoppable(self, _request: web.Request) -> web.Response:
         return _probe_response("stoppable", self._source.unstoppable_reason())

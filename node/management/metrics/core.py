@@ -189,11 +189,12 @@ def _membership(status: NodeStatus) -> list[Metric]:
 
 
 def _standbys(state: dict[str, Any]) -> list[Metric]:
-    ages = {each["name"]: each["age_ms"] / 1000 for each in state.get("standbys", ())}
+    copies = [state["following"]] if state.get("following") else state.get("standbys", ())
+    ages = {each["name"]: each["age_ms"] / 1000 for each in copies if each["age_ms"] is not None}
     return [
         Metric.gauge(
             "standby_age_seconds",
-            "Age of the copy that each `standby` has reported last; absent without one.",
+            "Age of the copy that each `standby` has reported last, or on a standby its own; absent without one.",
             by_label("standby", ages),
         ),
         Metric.gauge(

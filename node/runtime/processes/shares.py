@@ -80,5 +80,6 @@ def further_process(config: Config, process: int, first: Address, *, has_cluster
             "peers": tuple([peer for peer in config.peers if has_cluster and peer.name != config.name]),
             "seeds": (first, *config.seeds) if has_cluster else (first,),
             "definitions": None,
+            "standby_of": (),
         }
     )

@@ -25,7 +25,9 @@ from node.runtime.processes.shares import address_of, check_shares
 from node.runtime.protocols import configured_ports
 from node.storage.data_directory import StartupError, claim, describe
 from node.storage.roster_file import read_roster
+from node.storage.site_record import finish_leaving, is_leaving
 from node.system import logs
+from node.system.restart import restart
 
 logger = logging.getLogger(__name__)
 
@@ -50,6 +52,7 @@ def supervise(config: Config) -> int:
         StartupError, ConfigError
     """
     logs.configure(config.log_level, config.log_format, config.name)
+    finish_leaving(config.data)
     numbers = sorted({*range(1, config.processes + 1), *stored_processes(config.data)})
     check_shares(config, numbers[-1])
     config = _with_secret(config)
@@ -58,7 +61,11 @@ def supervise(config: Config) -> int:
     try:
         empty_trash(config.data)
         assert directory.lock is not None
-        return Supervisor(config, numbers, directory.lock).run()
+        supervisor = Supervisor(config, numbers, directory.lock)
+        code = supervisor.run()
+        if supervisor.must_restart:
+            restart()
+        return code
     finally:
         directory.close()
         for each in claims:
@@ -88,6 +95,7 @@ class Supervisor:
         self._lock = lock
         self._children = {number: Child(config, number) for number in numbers}
         self._code: int | None = None  # the exit code, once the node stops
+        self.must_restart = False  # the node becomes a standby, for which all its processes must have ended
         self._now_s = 0.0  # does not count the times when the supervisor itself stood still
         self._published: Reports = {}
         self._publish_s = 0.0
@@ -107,8 +115,8 @@ class Supervisor:
         return self._code
 
     def _on_signal(self, number: int, _frame: FrameType | None) -> None:
-        if number != signal.SIGCHLD and self._code is None:
-            self._code = 0
+        if number != signal.SIGCHLD:
+            self._code, self.must_restart = self._code or 0, False
 
     def _tend(self, child: Child) -> None:
         if (code := child.reap()) is not None and self._code is None:
@@ -147,7 +155,9 @@ class Supervisor:
 
     def _on_exit(self, child: Child, code: int) -> None:
         """A process that exits with an error has said why, and as on a node of one process, that ends the node."""
-        if code > 0:
+        if child.number == 1 and is_leaving(self._config.data):
+            self._code, self.must_restart = 0, True
+        elif code > 0:
             logger.error("process %s has failed, so node %s stops", child.name, self._config.name)
             self._code = code
         elif code == 0 and self._has_left(child) and child.number == 1:

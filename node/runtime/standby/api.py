@@ -1,0 +1,100 @@
+"""`/api` on a standby: who the caller is, the state of the copy, and the promotion."""
+
+import contextlib
+import json
+
+from aiohttp import web
+
+from node.auth.failed_logins import FailedLoginLog
+from node.auth.http_login import address_of, is_from_other_site, parse_login
+from node.management.api import errors
+from node.management.api.request import Tag
+from node.management.api.server import REALM, UNTIMED
+from node.management.interfaces import Caller
+from node.runtime.standby.holder import Holder
+from node.runtime.standby.primary_client import Json
+from node.runtime.standby.status import StandbyStatus, unanswered
+from node.session.access.token_scopes import TryLater
+from node.session.interfaces import NOT_LOOPBACK
+
+BODY_BYTES_MAX = 4096
+_WATCHERS = Tag.STANDBY.holders | Tag.MONITORING.holders
+"""The other site asks with its tag standby."""
+
+
+class StandbyApi:
+    def __init__(self, status: StandbyStatus) -> None:
+        self._status = status
+        self._failed_logins = FailedLoginLog()
+
+    async def answer(self, http: web.Request) -> web.Response:
+        try:
+            response = await self._dispatch(http)
+        except errors.ApiError as error:
+            headers = REALM if error.error == "not_authorized" else {}
+            body = {"error": error.error, "reason": error.reason}
+            response = web.json_response(body, status=error.status, headers=headers)
+        response.headers["Cache-Control"] = "no-cache"
+        return response
+
+    async def _dispatch(self, http: web.Request) -> web.Response:
+        if (holder := self._status.holder) is None:
+            raise errors.ApiError(503, "unanswered", "this node is starting, or joins its cluster")
+        match "GET" if http.method == "HEAD" else http.method, http.path.rstrip("/"):
+            case "GET", "/api/whoami":
+                caller = await self._log_in(http, _WATCHERS | Tag.MANAGEMENT.holders, Tag.MANAGEMENT)
+                return web.json_response({"name": caller.name, "tags": caller.tags})
+            case "GET", "/api/standby":
+                await self._log_in(http, _WATCHERS, Tag.MONITORING)
+                await holder.ask({"about": "state"})
+                return web.json_response(self._status.site(holder))
+            case "POST", "/api/standby/promotion":
+                return await self._promote(http, holder)
+        reason = (
+            "this node is of a standby, which serves nobody until it is promoted: see `warren standby status`"
+        )
+        raise errors.ApiError(503, "standby", reason)
+
+    async def _promote(self, http: web.Request, holder: Holder) -> web.Response:
+        if is_from_other_site(http):
+            raise errors.not_allowed("a page of another site may not change anything here")
+        caller = await self._log_in(http, Tag.ADMINISTRATOR.holders, Tag.ADMINISTRATOR)
+        force = (await _read_body(http)).get("force", False)
+        if not isinstance(force, bool):
+            raise errors.bad_request("force must be true or false")
+        http.app[UNTIMED](http)
+        answer = await holder.ask({"about": "promotion", "user": caller.name, "force": force})
+        if answer is None:
+            raise errors.ApiError(503, "unanswered", unanswered(holder))
+        if "error" in answer:
+            return web.json_response(
+                answer | {"age_ms": self._status.age_ms(answer["instant_ms"])}, status=409
+            )
+        return web.json_response(answer)
+
+    async def _log_in(self, http: web.Request, tags: frozenset[str], lacking: Tag) -> Caller:
+        """The caller needs one of `tags`; `lacking` has the words for one who has none."""
+        login, address = parse_login(http.headers.get("Authorization", "")), address_of(http)
+        if login is None:
+            raise errors.ApiError(401, "not_authorized", "a user and a password are needed")
+        caller = await self._status.log_in(*login, address)
+        if isinstance(caller, TryLater):
+            raise errors.ApiError(503, "unanswered", caller)
+        if isinstance(caller, str):
+            self._failed_logins.note(login[0], f"{address} (HTTP)", caller)
+            if caller == NOT_LOOPBACK:
+                raise errors.not_allowed("User can only log in via localhost")
+            raise errors.ApiError(401, "not_authorized", "Login failed")
+        if tags.isdisjoint(caller.tags):
+            raise errors.not_allowed(lacking.error_text)
+        return caller
+
+
+async def _read_body(http: web.Request) -> Json:
+    raw = b""
+    while len(raw) <= BODY_BYTES_MAX and (chunk := await http.content.read(BODY_BYTES_MAX)):
+        raw += chunk
+    with contextlib.suppress(ValueError, RecursionError):
+        if len(raw) <= BODY_BYTES_MAX and isinstance(body := json.loads(raw or b"{}"), dict):
+            return body
+    raise errors.bad_request('the body must be an object such as {"force": false}')

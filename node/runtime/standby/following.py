@@ -1,0 +1,259 @@
+"""The node with the copy pulls rounds from the primary. cluster/standby/follower.py decides, and this does the IO.
+
+One thread does all work on the copy, in the order in which it was asked for. So the event loop answers probes
+meanwhile, and a round can be cancelled at any point.
+"""
+
+import asyncio
+import contextlib
+import logging
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, replace
+from typing import TypeVar
+from urllib.parse import quote
+
+from cluster.backup.stream import BackupFailed
+from cluster.standby.copy import Instant
+from cluster.standby.follower import Follower, Outcome, Refused
+from node.broker.metadata.machine import MetadataMachine
+from node.broker.version import NEWEST
+from node.config.settings import Config
+from node.runtime.restore import metadata_of
+from node.runtime.standby.primary_client import Json, PrimaryClient, PrimaryError
+from node.storage import standby_copy
+from node.storage.errors import DamagedStore, StoreError
+from node.storage.standby_copy import DiskCopy
+
+logger = logging.getLogger(__name__)
+
+T = TypeVar("T")
+
+
+@dataclass(slots=True)
+class CopyState:
+    """The field `following` of `GET /api/standby`, without what depends on the time.
+
+    Args:
+        node: the one that holds the copy.
+        state: copying, following, stopped, promoting, or unknown if that node does not answer.
+        copied_bytes, copied_entries, entries: of the round that runs.
+        error: why the last round has failed, and `error_since_ms` since when they fail.
+    """
+
+    name: str
+    node: str
+    primary: str
+    state: str = "unknown"
+    primary_cluster_id: str = ""
+    instant_ms: int | None = None
+    copied_bytes: int = 0
+    copied_entries: int = 0
+    entries: int = 0
+    round_bytes: int = 0
+    received_bytes: int = 0
+    rounds: int = 0
+    errors: int = 0
+    error: str = ""
+    error_since_ms: int = 0
+
+
+def now_ms() -> int:
+    return time.time_ns() // 1_000_000
+
+
+class Following:
+    """Attributes: instant: of the whole copy; None without one."""
+
+    def __init__(self, config: Config, primary: PrimaryClient) -> None:
+        self._config = config
+        self._primary = primary
+        self._thread = ThreadPoolExecutor(1, "copy")
+        self._counts = CopyState(primary.name, config.name, primary.url)
+        self._is_stopped = False  # the primary is one that the copy must not follow
+        self._turn = asyncio.Lock()  # held during a round
+        self._loop: asyncio.Task[None] | None = None
+        self.instant: Instant | None = None
+        # Only the thread changes these.
+        self._copy: DiskCopy | None = None
+        self._follower: Follower | None = None
+        self._is_in_round = False
+        self._metadata: MetadataMachine | None = None
+
+    @property
+    def state(self) -> CopyState:
+        instant, follower = self.instant, self._follower
+        progress = follower.progress if follower is not None else None
+        is_copying = instant is None or (progress is not None and progress.is_full)
+        return replace(
+            self._counts,
+            primary=self._primary.url,
+            state="stopped" if self._is_stopped else "copying" if is_copying else "following",
+            primary_cluster_id=instant.cluster_id if instant else "",
+            instant_ms=instant.time_ms if instant else None,
+            copied_bytes=progress.size_bytes if progress else 0,
+            copied_entries=progress.entries if progress else 0,
+            entries=progress.entries_total if progress else 0,
+        )
+
+    async def open(self) -> None:
+        """Raises StoreError."""
+        await self.with_copy(lambda _: None)
+
+    def start(self) -> None:
+        if self._loop is None:
+            self._loop = asyncio.create_task(self._follow())
+            self._loop.add_done_callback(lambda done: done.cancelled() or done.result())
+
+    async def stop(self, *, is_abrupt: bool) -> None:
+        """End the loop: at once, or after the round that runs."""
+        async with contextlib.nullcontext() if is_abrupt else self._turn:
+            if (loop := self._loop) is not None:
+                self._loop = None
+                loop.cancel()
+                await asyncio.wait([loop])
+        await self._in_thread(lambda: None)  # a cancelled round may still commit
+
+    async def close(self) -> None:
+        await self.stop(is_abrupt=True)
+        await self.close_copy()
+        self._thread.shutdown(wait=False)
+
+    async def close_copy(self) -> None:
+        await self._in_thread(self._close)
+
+    async def with_copy(self, work: Callable[[DiskCopy], T]) -> T:
+        """Run something in the thread. Raises StoreError."""
+        return await self._in_thread(lambda: work(self._opened()))
+
+    async def metadata(self) -> MetadataMachine | None:
+        """That of the copy. It is built only when it is asked for, since few rounds are followed by a login."""
+        return await self._in_thread(self._load_metadata)
+
+    async def take_round(self) -> str:
+        """Returns why it has failed; empty if the copy is at a new instant."""
+        async with self._turn:
+            try:
+                self._note(await self._receive(await self._in_thread(self._begin)))
+            except (PrimaryError, BackupFailed, StoreError) as error:
+                if isinstance(error, BackupFailed):
+                    self._primary.pass_over()
+                self._is_stopped |= isinstance(error, Refused)
+                self.note_error(str(error))
+                with contextlib.suppress(StoreError):  # the next round meets it again
+                    await self._in_thread(self._discard if isinstance(error, DamagedStore) else self._end)
+                return str(error)
+        return ""
+
+    def note_error(self, text: str) -> None:
+        counts = self._counts
+        if text != counts.error:
+            logger.warning("the standby does not follow: %s", text)
+        counts.errors, counts.error, counts.error_since_ms = (
+            counts.errors + 1,
+            text,
+            counts.error_since_ms or now_ms(),
+        )
+
+    async def _follow(self) -> None:
+        while True:
+            if not await self.take_round():
+                await self._report()
+            follower = self._follower
+            await asyncio.sleep((follower.pause_ms if follower else self._config.standby_interval_ms) / 1000)
+
+    async def _receive(self, request: Json) -> Outcome:
+        async with contextlib.aclosing(self._primary.stream("/rounds", request)) as chunks:
+            async for chunk in chunks:
+                self._counts.received_bytes += len(chunk)
+                if (outcome := await self._in_thread(self._feed, chunk)) is not None:
+                    return outcome
+        raise BackupFailed(f"{self._primary.url} has ended a round before it was whole")
+
+    def _note(self, outcome: Outcome) -> None:
+        counts = self._counts
+        if outcome.is_full:
+            logger.info("node %s holds a whole copy: %d bytes", self._config.name, outcome.size_bytes)
+        elif counts.error:
+            logger.info("the standby follows again")
+        for group, index in outcome.lost:
+            logger.warning("the copy lacks entry %d of group %d: no node of the primary has it", index, group)
+        counts.rounds, counts.round_bytes = counts.rounds + 1, outcome.size_bytes
+        counts.error, counts.error_since_ms, self._is_stopped = "", 0, False
+
+    async def _report(self) -> None:
+        """The copy is sound without it. The primary's alarm tells of reports that keep failing."""
+        assert self.instant is not None
+        report = {
+            "cluster_id": self.instant.cluster_id,
+            "instant_ms": self.instant.time_ms,
+            "age_ms_max": 1000 * self._config.standby_age_s_max,
+        }
+        try:
+            await self._primary.put(f"/standbys/{quote(self._primary.name, safe='')}", report)
+        except PrimaryError as error:
+            self._counts.errors += 1
+            self._counts.error = f"the primary has not taken the report of the instant: {error}"
+
+    async def _in_thread(self, work: Callable[..., T], *args: object) -> T:
+        return await asyncio.get_running_loop().run_in_executor(self._thread, work, *args)
+
+    # -- in the thread
+
+    def _opened(self) -> DiskCopy:
+        if self._copy is None:
+            try:
+                self._copy = self._open_copy()
+            except DamagedStore as damage:
+                logger.warning("%s; the standby takes a new copy", damage)
+                self._discard()
+                self._copy = self._open_copy()
+            self._follower = Follower(self._copy, newest=NEWEST, interval_ms=self._config.standby_interval_ms)
+            self.instant = self._copy.instant
+        return self._copy
+
+    def _open_copy(self) -> DiskCopy:
+        config = self._config
+        return DiskCopy(
+            config.data, cluster=config.cluster_name, node=config.name, map_bytes=config.store_size_bytes_max
+        )
+
+    def _begin(self) -> Json:
+        self._opened()
+        self._end()
+        assert self._follower is not None
+        self._is_in_round = True
+        return self._follower.begin().as_json()
+
+    def _feed(self, chunk: bytes) -> Outcome | None:
+        assert self._follower is not None and self._copy is not None
+        try:
+            outcome = self._follower.feed(chunk)
+        finally:
+            self.instant = self._copy.instant  # the deletions that follow a commit may fail
+        if outcome is not None:
+            self._is_in_round = False
+            if outcome.has_metadata_changed:
+                self._metadata = None
+        return outcome
+
+    def _end(self) -> None:
+        if self._is_in_round and self._follower is not None:
+            self._is_in_round, self._metadata = False, None
+            self._follower.fail()
+
+    def _load_metadata(self) -> MetadataMachine | None:
+        if self._metadata is None and self._copy is not None:
+            self._metadata = metadata_of(self._copy)
+        return self._metadata
+
+    def _discard(self) -> None:
+        self._close()
+        self.instant = self._metadata = None
+        standby_copy.delete(self._config.data)
+
+    def _close(self) -> None:
+        if self._copy is not None:
+            self._copy.close()
+        self._copy, self._follower, self._is_in_round = None, None, False

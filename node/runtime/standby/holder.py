@@ -1,0 +1,173 @@
+"""The node of a standby that holds the copy, as each node sees it. The others ask it through the cluster port.
+
+So every node answers logins, the state and a promotion alike. Questions and answers are JSON.
+"""
+
+import asyncio
+import json
+from collections.abc import Callable
+from dataclasses import asdict, fields, replace
+from typing import NoReturn, Protocol
+
+from cluster.transport.join import JoinReply
+from cluster.transport.seeds import Seed, Seeds
+from node.auth.backend_chain import BackendChain
+from node.config.settings import Config
+from node.runtime.standby.following import CopyState, Following
+from node.runtime.standby.logins import StandbyLogins
+from node.runtime.standby.primary_client import Json, PrimaryClient
+from node.runtime.standby.promotion import Promotion, PromotionRefused
+from node.session.access.token_scopes import TryLater
+from node.storage.site_record import SiteRecord
+
+POLL_S = 1.0
+PROMOTING_POLL_S = 0.2
+ANSWER_S_MAX = {"state": 5.0, "login": 20.0, "promotion": 86_400.0}
+"""By question. The last round of a promotion may be a whole copy."""
+
+
+class Holder(Protocol):
+    @property
+    def state(self) -> CopyState:
+        """As this node last knew it."""
+
+    async def open(self) -> None:
+        """Raises StoreError."""
+
+    async def run(self) -> str:
+        """Returns the id of the cluster that this node is to found."""
+
+    async def ask(self, question: Json) -> Json | None:
+        """`about` is a key of `ANSWER_S_MAX`. None: the node with the copy does not answer."""
+
+    async def close(self) -> None: ...
+
+
+class LocalHolder:
+    def __init__(
+        self,
+        config: Config,
+        primary: PrimaryClient,
+        record: SiteRecord,
+        chain: BackendChain | None,
+        silent_peers: Callable[[], list[str]],
+    ) -> None:
+        self._following = Following(config, primary)
+        self._promotion = Promotion(config, self._following, primary, record, silent_peers)
+        self._logins = StandbyLogins(config, self._following.metadata, chain)
+        self._commands: set[asyncio.Task[Json]] = set()
+
+    @property
+    def state(self) -> CopyState:
+        state = self._following.state
+        return replace(state, state="promoting") if self._promotion.is_running else state
+
+    async def open(self) -> None:
+        if not self._promotion.has_store:
+            await self._following.open()
+
+    async def run(self) -> str:
+        if not self._promotion.record.founding:
+            self._following.start()
+        await self._promotion.resume()
+        await self._promotion.is_done.wait()
+        return self._promotion.record.founding
+
+    async def ask(self, question: Json) -> Json | None:
+        match question:
+            case {"about": "state"}:
+                return asdict(self.state)
+            case {"about": "login", "user": user, "password": password, "address": address}:
+                caller = await self._logins.log_in(user, password, address)
+                if isinstance(caller, str):
+                    return {"refusal": caller, "is_undecided": isinstance(caller, TryLater)}
+                return {"name": caller.name, "tags": caller.tags}
+            case {"about": "promotion", "user": user, "force": force}:
+                # It goes on if its caller leaves: the primary may be retired by then.
+                command = asyncio.create_task(self._promote(user, may_force=force))
+                self._commands.add(command)
+                command.add_done_callback(self._commands.discard)
+                await asyncio.wait([command])
+                return None if command.cancelled() else command.result()
+        return None
+
+    async def close(self) -> None:
+        if commands := list(self._commands):
+            if not self._promotion.is_done.is_set():
+                for command in commands:
+                    command.cancel()
+            await asyncio.wait(commands)
+        self._logins.close()
+        await self._following.close()
+
+    async def _promote(self, user: str, *, may_force: bool) -> Json:
+        try:
+            return await self._promotion.promote(f"user {user!r}", may_force=may_force)
+        except PromotionRefused as refusal:
+            return {"error": refusal.error, "reason": str(refusal), "instant_ms": self.state.instant_ms}
+
+
+class RemoteHolder:
+    """It is the first of `peers`. A node that has only seeds asks those, and any seed with peers passes that on.
+
+    Args:
+        on_cluster: is called if that node has a cluster now.
+    """
+
+    def __init__(
+        self, config: Config, primary: PrimaryClient, seeds: Seeds, on_cluster: Callable[[], None]
+    ) -> None:
+        self._seeds = seeds
+        self._on_cluster = on_cluster
+        self._addresses = [config.peers[0].address] if config.peers else list(config.seeds)
+        self._found: Seed | None = None
+        self._was_promoting = False
+        self.state = CopyState(primary.name, config.peers[0].name if config.peers else "", primary.url)
+
+    async def open(self) -> None:
+        """It has no copy."""
+
+    async def run(self) -> NoReturn:
+        while True:
+            await self._find()
+            await asyncio.sleep(PROMOTING_POLL_S if self._was_promoting else POLL_S)
+
+    async def ask(self, question: Json) -> Json | None:
+        if self._found is None:
+            await self._find()
+        if (seed := self._found) is None:
+            return None
+        reply = await self._seeds.ask(seed, json.dumps(question).encode(), ANSWER_S_MAX[question["about"]])
+        answer = self._answer_in(reply)
+        if answer is not None and question["about"] == "state":
+            self._adopt(answer)
+        return answer
+
+    async def close(self) -> None:
+        """It holds nothing."""
+
+    async def _find(self) -> None:
+        replies = await self._seeds.inquire(self._addresses, b'{"about": "state"}')
+        for seed, reply in replies.items():
+            if (answer := self._answer_in(reply)) is not None:
+                self._found = seed
+                self._adopt(answer)
+                return
+        reason = next((reply for reply in replies.values() if isinstance(reply, str)), "is no standby now")
+        who = f"node {self.state.node}, which has the copy," if self.state.node else "the node with the copy"
+        self._found, self.state = None, replace(self.state, state="unknown", error=f"{who} {reason}")
+
+    def _answer_in(self, reply: JoinReply | str) -> Json | None:
+        if isinstance(reply, str):
+            return None
+        if reply.cluster:
+            self._on_cluster()
+        answer: Json | None = json.loads(reply.answer) if reply.answer else None
+        return answer
+
+    def _adopt(self, state: Json) -> None:
+        """Another release may have other fields."""
+        self.state = CopyState(
+            **{each.name: state[each.name] for each in fields(CopyState) if each.name in state}
+        )
+        self._was_promoting = self.state.state == "promoting"

@@ -1,0 +1,118 @@
+"""What a node remembers of switches between two sites, and how it sets the data of a retired cluster aside.
+
+The record is a file outside the store and the copy. It is written before each step, so the next start can finish one
+that a crash has interrupted.
+"""
+
+import contextlib
+import json
+import logging
+import os
+from dataclasses import asdict, dataclass, fields, replace
+from itertools import count
+from pathlib import Path
+
+from node.storage.data_directory import IDENTITY, StartupError, describe, lock_directory, write_file
+from node.storage.fsync import sync_directory
+from node.storage.roster_file import ROSTER_FILE
+
+logger = logging.getLogger(__name__)
+
+FILE = "warren.standby.json"
+RETIRED = "warren.retired."
+"""With a number, the name of a whole data directory of a retired cluster."""
+LEFT_MAX = 64
+WHEN_TO_DELETE = "delete it once this standby holds a whole copy, or its primary has all its replicas"
+_OF_A_MEMBER = ("store", IDENTITY, ROSTER_FILE, "warren.process-")
+
+
+@dataclass(slots=True, frozen=True)
+class SiteRecord:
+    """Args:
+    left: the ids of the retired clusters that this node has left. It never joins them again.
+    leaving: the name of the directory into which its data have yet to move.
+    is_retiring: a promotion may have retired the primary.
+    founding: the id of the cluster that a promotion founds. From here on, the copy follows nobody.
+    retirement_id: of the primary, if that promotion is a planned one.
+    """
+
+    left: tuple[str, ...] = ()
+    leaving: str = ""
+    is_retiring: bool = False
+    founding: str = ""
+    retirement_id: int = 0
+
+
+def read_record(data: Path) -> SiteRecord:
+    """Raises StartupError: to guess could undo a promotion."""
+    try:
+        stored = json.loads((data / FILE).read_bytes())
+        record = SiteRecord(**{each.name: stored[each.name] for each in fields(SiteRecord)})
+        return replace(record, left=tuple(record.left))
+    except (FileNotFoundError, NotADirectoryError):
+        return SiteRecord()
+    except OSError as error:
+        raise StartupError(f"{data / FILE}: {describe(error)}") from error
+    except (ValueError, TypeError, KeyError) as error:
+        raise StartupError(
+            f"{data / FILE} is damaged: delete it, and repeat the promotion if one was under way"
+        ) from error
+
+
+def write_record(data: Path, record: SiteRecord) -> None:
+    """Atomic and durable. Raises OSError."""
+    write_file(data / FILE, json.dumps(asdict(record)) + "\n")
+
+
+def end_promotion(data: Path) -> None:
+    """The node is a member, so no promotion is to be resumed. Raises OSError."""
+    record = read_record(data)
+    if record.is_retiring or record.founding:
+        write_record(data, SiteRecord(record.left))
+
+
+def begin_leaving(data: Path, cluster: str) -> None:
+    """Have the next start set the data of this retired cluster aside. Raises OSError."""
+    name = next(name for number in count(1) if not (data / (name := f"{RETIRED}{number}")).exists())
+    write_record(data, SiteRecord((*read_record(data).left, cluster)[-LEFT_MAX:], leaving=name))
+
+
+def is_leaving(data: Path) -> bool:
+    return os.access(data / FILE, os.F_OK) and bool(read_record(data).leaving)
+
+
+def finish_leaving(data: Path) -> None:
+    """Before the directory is claimed: move the data aside, if that is due. The node is blank then.
+
+    Raises:
+        StartupError
+    """
+    if not is_leaving(data):
+        return
+    lock = lock_directory(data)
+    try:
+        if (record := read_record(data)).leaving:
+            _move_member(data, data / record.leaving)
+            write_record(data, SiteRecord(record.left))
+            logger.warning(
+                "%s has the data of the retired cluster: %s", data / record.leaving, WHEN_TO_DELETE
+            )
+    except OSError as error:
+        raise StartupError(f"data directory {data}: {describe(error)}") from error
+    finally:
+        os.close(lock)
+
+
+def retired_directories(data: Path) -> list[Path]:
+    with contextlib.suppress(OSError):
+        return sorted(data.glob(f"{RETIRED}*"))
+    return []
+
+
+def _move_member(data: Path, target: Path) -> None:
+    target.mkdir(exist_ok=True)
+    for name in os.listdir(data):
+        if name.startswith(_OF_A_MEMBER):
+            (data / name).rename(target / name)
+    sync_directory(target)
+    sync_directory(data)

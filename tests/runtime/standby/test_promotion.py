@@ -1,0 +1,173 @@
+"""A promotion: planned or forced, refused, repeated, and resumed by the next process."""
+
+import asyncio
+import contextlib
+import errno
+from pathlib import Path
+from typing import Any
+
+import pytest
+from aiohttp import web
+
+from node.runtime.standby import promotion
+from node.storage import restored_store
+from node.storage.data_directory import StartupError
+from node.storage.site_record import SiteRecord, read_record
+from node.storage.standby_copy import FOLDER, DiskCopy
+from tests.runtime.standby.sites import Blank, Primary, in_loop, two_sites, unavailable, until
+
+
+@pytest.fixture(autouse=True)
+def _quick_retries(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(promotion, "RETRY_S", 0)
+
+
+def fail(*_: Any, **__: Any) -> None:
+    raise OSError(errno.EIO, "the power goes")
+
+
+@in_loop
+async def test_planned_switch_has_what_was_confirmed_just_before_the_retirement(tmp_path: Path) -> None:
+    async with two_sites(tmp_path) as (primary, standby):
+        primary.faults["retirement"] = lambda: primary.publish("orders", "the last one")
+        first, second = await asyncio.gather(standby.promote(), standby.promote())
+        assert first == second
+        assert primary.requests.count("retirement") == 1
+        metadata = await standby.founded()
+        predecessor = metadata.standbys.predecessor
+        assert predecessor is not None
+        assert (predecessor.cluster_id, predecessor.retirement_id) == ("c1", primary.retirement.id)
+        assert (metadata.standbys.retirement, metadata.standbys.records()) == (None, [])
+        assert metadata.accounts.user("follower") is not None
+        assert standby.holds("the last one")
+        assert standby.bootstrap.local.cluster == first[1]["cluster_id"]
+    assert (read_record(tmp_path), (tmp_path / FOLDER).exists()) == (SiteRecord(), False)
+
+
+@in_loop
+async def test_lost_primary_needs_force_and_the_answer_has_the_ends_of_streams(tmp_path: Path) -> None:
+    async with two_sites(tmp_path) as (primary, standby):
+        for number in range(3):
+            await primary.publish("events", str(number), "stream")
+        rounds = standby.following["rounds"]
+        await until(lambda: standby.following["rounds"] > rounds + 1)
+        primary.faults["*"] = unavailable
+        code, refusal = await standby.promote()
+        assert (code, refusal["error"], refusal["age_ms"] >= 0) == (409, "primary_unreachable", True)
+        code, answer = await standby.promote(force=True)
+        assert (code, answer["streams"]) == (200, [{"vhost": "/", "name": "events", "next_offset": 3}])
+        predecessor = (await standby.founded()).standbys.predecessor
+        assert predecessor is not None
+        assert (predecessor.is_planned, predecessor.is_retired) == (False, False)
+
+
+@pytest.mark.parametrize("is_planned", [True, False])
+@in_loop
+async def test_links_are_paused_after_a_forced_switch_only(tmp_path: Path, *, is_planned: bool) -> None:
+    async with two_sites(tmp_path) as (primary, standby):
+        shovel = {"src-uri": "amqp://", "src-queue": "a", "dest-uri": "amqp://", "dest-queue": "b"}
+        assert (await primary.api.request("PUT", "parameters/shovel/%2F/s", {"value": shovel})).status == 201
+        rounds = standby.following["rounds"]
+        await until(lambda: standby.following["rounds"] > rounds + 1)
+        if not is_planned:
+            primary.faults["*"] = unavailable
+        await standby.promote(force=True)
+        link = (await standby.founded()).links.get("/", "shovel", "s")
+        assert bool(link and link.is_paused) == (not is_planned)
+
+
+@in_loop
+async def test_primary_is_not_retired_unless_the_standby_can_catch_up(tmp_path: Path) -> None:
+    async with two_sites(tmp_path) as (primary, standby):
+        primary.faults["rounds"] = unavailable
+        assert (await standby.promote())[1]["error"] == "primary_unreachable"
+        assert primary.retirement is None
+        rounds = standby.following["rounds"]
+        primary.faults.clear()
+        await until(lambda: standby.following["rounds"] > rounds)
+
+
+@in_loop
+async def test_failure_after_the_retirement_says_what_to_do_and_the_command_can_be_repeated(
+    tmp_path: Path,
+) -> None:
+    async with two_sites(tmp_path) as (primary, standby):
+
+        async def once_retired() -> web.Response | None:
+            return await unavailable() if primary.retirement else None
+
+        primary.faults["rounds"] = once_retired
+        refusal = (await standby.promote())[1]
+        assert (refusal["error"], "warren standby unretire" in refusal["reason"]) == (
+            "retired_not_promoted",
+            True,
+        )
+        assert read_record(tmp_path) == SiteRecord()
+        primary.faults.clear()
+        assert (await standby.promote())[1]["predecessor"]["is_planned"]
+
+
+@in_loop
+async def test_retirement_that_is_cleared_before_the_last_round_promotes_nothing(tmp_path: Path) -> None:
+    async with two_sites(tmp_path) as (primary, standby):
+
+        async def clear() -> None:
+            if primary.retirement:
+                await primary.api.request("DELETE", "standby/retirement")
+
+        primary.faults["rounds"] = clear
+        assert "was cleared meanwhile" in (await standby.promote())[1]["reason"]
+
+
+@pytest.mark.parametrize("is_abandoned", [False, True])
+@in_loop
+async def test_next_process_goes_on_only_if_the_primary_is_still_retired(
+    tmp_path: Path, *, is_abandoned: bool
+) -> None:
+    async with Primary().serving() as primary:
+
+        async def hang() -> None:
+            if primary.retirement:
+                await asyncio.Future()
+
+        standby, primary.faults["rounds"] = Blank(tmp_path, primary.url), hang
+        async with standby.running():
+            await standby.has_copy()
+            command = asyncio.create_task(standby.promote())
+            await until(lambda: primary.api.core.metadata.standbys.is_fenced)
+        assert (await command)[0] == 503
+        primary.faults.clear()
+        if is_abandoned:
+            await primary.api.request("DELETE", "standby/retirement")
+        async with standby.running():
+            if is_abandoned:
+                await until(lambda: read_record(tmp_path) == SiteRecord() and standby.following["rounds"])
+                assert (primary.retirement, standby.joined.done()) == (None, False)
+            else:
+                predecessor = (await standby.founded()).standbys.predecessor
+                assert predecessor is not None
+                assert predecessor.is_planned
+
+
+@pytest.mark.parametrize(
+    ("owner", "step"),
+    [(DiskCopy, "seal"), (DiskCopy, "hand_over"), (restored_store, "discard"), (restored_store, "activate")],
+)
+@in_loop
+async def test_committed_promotion_is_finished_by_the_next_process_without_the_primary(
+    tmp_path: Path, owner: object, step: str
+) -> None:
+    async with Primary().serving() as primary:
+        await primary.publish("orders", "the message")
+        standby = Blank(tmp_path, primary.url)
+        with pytest.MonkeyPatch.context() as patch, contextlib.suppress(StartupError):
+            async with standby.running():
+                await standby.has_copy()
+                patch.setattr(owner, step, fail)
+                await standby.promote()
+        cluster = read_record(tmp_path).founding
+    async with standby.running():
+        predecessor = (await standby.founded()).standbys.predecessor
+        assert predecessor is not None
+        assert (predecessor.is_planned, standby.bootstrap.local.cluster) == (True, cluster)
+        assert standby.holds("the message")
