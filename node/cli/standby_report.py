@@ -61,8 +61,8 @@ def advice_for_retired(retirement: Item) -> str:
             "back it up, empty its data directories, and start it with standby_of"
         )
     return (
-        "it serves no client: give it its successor as standby_of, "
-        "or run `warren standby unretire` if the switch was abandoned"
+        "it serves no client, and follows its successor once standby_of names that; "
+        "if the switch was abandoned, run `warren standby unretire`"
     )
 
 
