@@ -2,7 +2,7 @@
 
 import asyncio
 import threading
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -25,9 +25,13 @@ class Direction:
 
 
 class Proxy:
-    """Listens on one of `ports` for each target. While it `is_held`, nothing passes, also on new connections."""
+    """Listens on one of `ports` for each target. While it `is_held`, nothing passes, also on new connections.
 
-    def __init__(self, targets: Sequence[int]) -> None:
+    All bytes arrive `delay_s` later in each direction, however many are under way.
+    """
+
+    def __init__(self, targets: Sequence[int], *, delay_s: float = 0.0) -> None:
+        self._delay_s = delay_s
         self.ports: list[int] = []
         self.is_held = False
         self._targets = targets
@@ -85,7 +89,22 @@ class Proxy:
                     await asyncio.sleep(HELD_POLL_S)
                 if not data or writer.is_closing():
                     return
-                writer.write(data)
+                self._deliver(partial(_write, writer, data))
         finally:
-            writer.close()
             self._directions.remove(direction)
+            try:
+                if self._delay_s:
+                    await asyncio.sleep(self._delay_s)  # the end follows the bytes
+            finally:
+                writer.close()
+
+    def _deliver(self, write: Callable[[], None]) -> None:
+        if self._delay_s:
+            self._loop.call_later(self._delay_s, write)
+        else:
+            write()
+
+
+def _write(writer: asyncio.StreamWriter, data: bytes) -> None:
+    if not writer.is_closing():
+        writer.write(data)
