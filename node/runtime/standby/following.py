@@ -136,12 +136,12 @@ class Following:
         async with self._turn:
             try:
                 self._note(await self._receive(await self._in_thread(self._begin)))
-            except (PrimaryError, BackupFailed, StoreError) as error:
+            except (PrimaryError, BackupFailed, StoreError, OSError) as error:
                 if isinstance(error, BackupFailed):
                     self._primary.pass_over()
                 self._is_stopped |= isinstance(error, Refused)
                 self.note_error(str(error))
-                with contextlib.suppress(StoreError):  # the next round meets it again
+                with contextlib.suppress(StoreError, OSError):  # the next round meets it again
                     await self._in_thread(self._discard if isinstance(error, DamagedStore) else self._end)
                 return str(error)
         return ""

@@ -135,7 +135,7 @@ class RemoteHolder:
     async def ask(self, question: Json) -> Json | None:
         if self._found is None:
             await self._find()
-        if (seed := self._found) is None:
+        if (seed := self._found) is None or question["about"] not in ANSWER_S_MAX:
             return None
         reply = await self._seeds.ask(seed, json.dumps(question).encode(), ANSWER_S_MAX[question["about"]])
         answer = self._answer_in(reply)

@@ -72,7 +72,7 @@ class OtherSite:
         elif standbys.predecessor is None:
             if self._polls % SERVING_POLLS == 0:
                 self._is_due.set()
-        elif not standbys.predecessor.is_retired:
+        elif not standbys.predecessor.is_retired or self._warning:
             self._is_due.set()
 
     def warnings(self) -> list[WarningStatus]:
@@ -90,18 +90,20 @@ class OtherSite:
         """Ask the other site once. True: this node leaves its cluster."""
         standbys = self._running.core.metadata.standbys if self._running else None
         own = standbys.predecessor if standbys is not None else None
+        # The setting is void after a promotion, which a node that is catching up may not know of yet.
+        is_void = own is not None or self._is_catching_up
         try:
             site = await self._client.site()
         except PrimaryError as error:
             self._absent_polls = 0
-            self._warn("" if own else f"this cluster has data, so it is no standby; and {error}")
+            self._warn("" if is_void else f"this cluster has data, so it is no standby; and {error}")
             return False
         if own is not None and not own.is_retired:
             await self._retire(own, site)
         theirs, cluster_id = site["predecessor"], self._cluster_id()
         if theirs is not None and cluster_id and theirs["cluster_id"] == cluster_id:
             return await self._make_way(theirs)
-        is_paired = own or (site.get("following") or {}).get("primary_cluster_id") in ("", cluster_id)
+        is_paired = is_void or (site.get("following") or {}).get("primary_cluster_id") in ("", cluster_id)
         self._warn(
             ""
             if is_paired
@@ -109,6 +111,10 @@ class OtherSite:
             "to make it one, stop all its nodes and empty their data directories"
         )
         return False
+
+    @property
+    def _is_catching_up(self) -> bool:
+        return self._running is None or self._running.core.host.groups[METADATA_GROUP].raft.recovering
 
     async def _make_way(self, predecessor: Json) -> bool:
         """The other site has taken over from this cluster."""

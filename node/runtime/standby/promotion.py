@@ -226,7 +226,11 @@ class Promotion:
         instant, metadata = following.instant, await following.metadata()
         if instant is None or metadata is None:
             raise PromotionRefused("no_copy", "the copy was damaged, and is taken again: wait for it")
-        streams = [] if retirement_id else await following.with_copy(partial(_stream_ends, metadata))
+        streams = (
+            []
+            if retirement_id or self.has_store
+            else await following.with_copy(partial(_stream_ends, metadata))
+        )
         if not self.record.founding:
             if self._restored.exists():  # a backup, which the copy replaces
                 await asyncio.to_thread(restored_store.discard, self._restored)

@@ -5,7 +5,7 @@ from itertools import count
 from cluster.replication.state_machine import Meta
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.state.standbys import Predecessor, is_site_row, predecessor_row, retirement_in
+from node.broker.metadata.state.standbys import Predecessor, is_site_row, predecessor_row
 from node.broker.version import Behaviour
 
 _INDEXES = count(1)
@@ -73,7 +73,6 @@ def test_copy_has_the_account_of_a_standby_and_nothing_else_of_its_site() -> Non
         changes.retire(0, "west", is_final=True),
     )
     rows = machine.checkpoint(full=True)
-    assert retirement_in(rows) == machine.standbys.retirement
     copy = restored([row for row in rows if not is_site_row(row[0])] + [predecessor_row(predecessor)])
     assert (copy.standbys.retirement, copy.standbys.records(), may_follow(copy, "u")) == (None, [], True)
     apply(copy, changes.note_predecessor_retired(0))

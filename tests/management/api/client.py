@@ -202,6 +202,7 @@ class ApiDriver:
             identify,
             self.node.stats,
             siblings=Siblings(None),
+            cluster_id=self.node.backups.cluster_id,
             local_alarms=[],
             log_bytes=lambda _group: 0,
             refusals=dict,

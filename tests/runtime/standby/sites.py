@@ -5,7 +5,6 @@ import contextlib
 import functools
 from base64 import b64encode
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -64,12 +63,6 @@ class Primary:
         self.url = ""
         self.api.add_user("follower", "standby")
         self.api.use_real_status()
-        status = self.api.node.status
-        status.status = functools.partial(self._status, status.status)  # type: ignore[method-assign]
-
-    def _status(self, real: Callable[[], Any]) -> Any:
-        status = real()
-        return replace(status, standby=status.standby | {"cluster_id": self.api.node.backups.cluster_id})
 
     @property
     def retirement(self) -> Any:

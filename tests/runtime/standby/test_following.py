@@ -48,6 +48,7 @@ async def test_standby_reports_its_instant_and_is_not_ready(tmp_path: Path) -> N
             assert f'warren_standby_{name}{{standby="west"}}' in metrics
 
 
+@pytest.mark.long
 @in_loop
 async def test_accounts_of_the_settings_count_only_until_there_is_a_copy(tmp_path: Path) -> None:
     async with Primary().serving() as primary:
@@ -103,6 +104,13 @@ async def test_old_copy_raises_an_alarm_without_the_password(
 async def test_standby_keeps_its_copy_if_another_cluster_answers(tmp_path: Path) -> None:
     async with two_sites(tmp_path / "data") as (primary, standby):
         primary.api.node.backups.cluster_id = "empty"
+
+        async def empty() -> web.Response:
+            return web.json_response(
+                {"role": "primary", "cluster_id": "empty", "predecessor": None, "retirement": None}
+            )
+
+        primary.faults[""] = empty
         await until(lambda: standby.alarm("standby_stopped"))
         assert standby.following["primary_cluster_id"] == "c1"
         assert (await standby.promote())[1]["error"] == "not_followed"
@@ -154,6 +162,7 @@ async def test_primary_is_verified_by_the_ca_and_gets_the_certificate(tmp_path: 
     await server.close()
 
 
+@pytest.mark.long
 @in_loop
 async def test_nodes_without_the_copy_give_the_same_answers(tmp_path: Path) -> None:
     async with Primary().serving() as primary:
@@ -173,6 +182,7 @@ async def test_nodes_without_the_copy_give_the_same_answers(tmp_path: Path) -> N
     assert [path.parent.name for path in tmp_path.glob("*/identity.json")] == ["n1"]
 
 
+@pytest.mark.long
 @in_loop
 async def test_founder_that_has_lost_its_disk_is_not_promoted_again_while_peers_are_silent(
     tmp_path: Path,

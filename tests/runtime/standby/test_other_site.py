@@ -81,6 +81,16 @@ async def test_member_keeps_its_data_without_a_planned_successor(
 
 
 @in_loop
+async def test_node_that_joins_a_promoted_cluster_does_not_warn_of_the_setting(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    api = ApiDriver()
+    watch = watching(tmp_path, Answering({"role": "retired"}), api)
+    monkeypatch.setattr(type(api.core.host.groups[0].raft), "recovering", True)
+    assert (await watch.check(), watch.warnings()) == (False, [])
+
+
+@in_loop
 async def test_member_that_missed_the_retirement_makes_way_all_the_same(tmp_path: Path) -> None:
     assert await watching(tmp_path, Answering(successor()), ApiDriver()).check()
     assert read_record(tmp_path) == SiteRecord(("c1",), leaving="warren.retired.1")

@@ -5,11 +5,10 @@ These rows describe one site, so no copy of the cluster has them. All commands n
 
 # ruff: noqa: ARG002 - every handler takes `meta` and the fields of its command, in order
 
-from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
 from cluster.replication.state_machine import Meta
-from node.broker.metadata.changes import ChangeKind, pack_fields, unpack_fields
+from node.broker.metadata.changes import ChangeKind, pack_fields
 from node.broker.metadata.rows import FIELDS, RowKind
 from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart, check_name_size
 from node.errors import NotFound, PreconditionFailed
@@ -198,11 +197,3 @@ def predecessor_row(predecessor: Predecessor) -> tuple[bytes, bytes]:
     """The row of the metadata machine that a promotion adds."""
     key = bytes([RowKind.PREDECESSOR]) + _PREDECESSOR_UID.to_bytes(8, "big")
     return key, pack_fields(FIELDS[RowKind.PREDECESSOR], predecessor)
-
-
-def retirement_in(rows: Iterable[tuple[bytes, bytes]]) -> Retirement | None:
-    """The retirement among rows of the metadata machine."""
-    for key, value in rows:
-        if key[0] == RowKind.RETIREMENT:
-            return Retirement(*unpack_fields(FIELDS[RowKind.RETIREMENT], value, 0))
-    return None
