@@ -5,19 +5,30 @@ and no checkpoint is written or pinned. Otherwise all its rows are sent, as for 
 those that are live at the new cut and above the old one.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from itertools import takewhile
 from typing import NamedTuple
 
 import xxhash
 
-from cluster.backup.export import Cut, GroupCut, Pause, Reader, chunks, paginate
-from cluster.backup.stream import AnyRecord, ChangedRows, Dead, End, Header, Marked, Position, Span
-from cluster.interfaces import LogStore
+from cluster.backup.export import (
+    ENTRIES_MAX,
+    RECORD_BYTES_MAX,
+    Cut,
+    GroupCut,
+    Pause,
+    Reader,
+    chunks,
+    paginate,
+)
+from cluster.backup.stream import AnyRecord, ChangedRows, Dead, End, Header, Hollowed, Marked, Position, Span
+from cluster.interfaces import DamagedRow, LogStore, ReadPending
+from cluster.replication import hollow
 from cluster.replication.group import Group
 from cluster.replication.incarnations import incarnation_at
 from cluster.replication.marks import Changes
 from cluster.replication.state_machine import LiveEntries
+from cluster.types import Entry
 
 _NODE_BITS = 16
 
@@ -54,7 +65,7 @@ class ChangedCut(Cut):
     def __init__(self, group: Group, changes: Changes) -> None:
         is_unmoved = group.applied == changes.index
         super().__init__(group, LiveEntries() if is_unmoved else group.machine.live_snapshot(changes.index))
-        self.rows, self.dead = dict(changes.rows), changes.dead[:]
+        self.rows, self.dead, self.hollowed = dict(changes.rows), changes.dead[:], changes.hollowed[:]
 
 
 class RoundExport:
@@ -68,6 +79,7 @@ class RoundExport:
         since: Mapping[int, Since],
         serial: int,
     ) -> None:
+        self._store = store
         self._reader = reader
         self._since = since
         self.cuts: list[Cut] = []
@@ -116,10 +128,33 @@ class RoundExport:
             yield from (ChangedRows(gid, rows) for rows in paginate(sorted(cut.rows.items())))
             for indexes in chunks(iter(cut.dead)):
                 yield Dead(gid, _spans(sorted(indexes)))
+            yield from self._hollowed(cut)
         elif isinstance(cut, GroupCut):
             yield from (ChangedRows(gid, rows) for rows in self._reader.rows(cut))
             for gaps in _gaps(cut.live.indexes(), self._since[gid].index):
                 yield Dead(gid, gaps) if gaps else Pause.YIELD
+
+    def _hollowed(self, cut: ChangedCut) -> Iterator[Hollowed | Pause]:
+        """They only save the standby's space, so one that cannot be read is left out."""
+        entries: list[Entry] = []
+        size = 0
+        for count, index in enumerate(cut.hollowed, 1):
+            entry = yield from self._read(cut.group.id, index)
+            if entry is not None and 0 < hollow.as_of(entry) <= cut.position.index:
+                entries.append(entry)
+                size += len(entry.data)
+            if size >= RECORD_BYTES_MAX or count % ENTRIES_MAX == 0 or count == len(cut.hollowed):
+                yield Hollowed(cut.group.id, entries) if entries else Pause.YIELD
+                entries, size = [], 0
+
+    def _read(self, gid: int, index: int) -> Generator[Pause, None, Entry | None]:
+        while True:
+            try:
+                return self._store.entry_nowait(gid, index)
+            except (KeyError, DamagedRow):
+                return None
+            except ReadPending:
+                yield Pause.WAIT
 
 
 def _new_mark(group: Group, serial: int) -> int:

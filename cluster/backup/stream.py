@@ -3,7 +3,8 @@
 `Header`; then `Rows` and `Live` of each group; then `Entries` and `Lost` of each group; then `End` or `Aborted`. Each
 record is one frame: its kind, the size and the CRC-32 of its body, and the body. A stream without `End` is incomplete.
 
-A standby's round has `Marked`, `ChangedRows` and `Dead` in the place of `Rows` and `Live`, and `Cost` before its end.
+A standby's round has `Marked`, `ChangedRows`, `Dead` and `Hollowed` in the place of `Rows` and `Live`, and `Cost`
+before its end.
 """
 
 import json
@@ -144,6 +145,13 @@ class Dead(NamedTuple):
     spans: Sequence[Span]
 
 
+class Hollowed(NamedTuple):
+    """Hollow copies of entries that the standby has. They serve the new cut, but perhaps not the old one."""
+
+    group: int
+    entries: list[Entry]
+
+
 class Cost(NamedTuple):
     """How long the serving node has worked for a round."""
 
@@ -159,7 +167,7 @@ class Aborted(NamedTuple):
 
 
 Record = Header | Rows | Live | Entries | Lost
-AnyRecord = Record | Marked | ChangedRows | Dead | Cost
+AnyRecord = Record | Marked | ChangedRows | Dead | Hollowed | Cost
 
 
 class _Kind(IntEnum):
@@ -173,7 +181,8 @@ class _Kind(IntEnum):
     MARKED = 8
     CHANGED_ROWS = 9
     DEAD = 10
-    COST = 11
+    HOLLOWED = 11
+    COST = 12
 
 
 def encode(record: AnyRecord | End | Aborted) -> bytes:
@@ -190,11 +199,11 @@ def _encode_body(record: AnyRecord | End | Aborted) -> tuple[_Kind, list[bytes]]
             return _Kind.ROWS, _encode_rows(group, rows)
         case Live(group, indexes):
             return _Kind.LIVE, [_GROUP.pack(group), struct.pack(f">{len(indexes)}Q", *indexes)]
-        case Entries(group, entries):
+        case Entries(group, entries) | Hollowed(group, entries):
             parts = [_GROUP.pack(group)]
             for index, term, kind, ts, data in entries:
                 parts += (_ENTRY.pack(index, term, kind, ts, len(data)), data)
-            return _Kind.ENTRIES, parts
+            return _Kind.ENTRIES if isinstance(record, Entries) else _Kind.HOLLOWED, parts
         case Lost(group, index):
             return _Kind.LOST, [_GROUP.pack(group), _INDEX.pack(index)]
         case End():
@@ -314,6 +323,8 @@ def _decode_round_body(kind: int, body: bytes) -> AnyRecord:
             group, *steps = struct.unpack(f">I{(len(body) - _GROUP.size) // _INDEX.size}Q", body)
             indexes = list(accumulate(steps))
             return Dead(group, list(zip(indexes[::2], indexes[1::2], strict=True)))
+        case _Kind.HOLLOWED:
+            return Hollowed(_GROUP.unpack_from(body)[0], list(_decode_entries(body)))
         case _Kind.COST:
             return Cost(*_INDEX.unpack(body))
     raise _newer_node()

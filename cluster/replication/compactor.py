@@ -251,6 +251,6 @@ class Compactor:
         dead = {index for index in range(self._first_index(), compact_to + 1) if index not in live}
         died = self._machine.take_dead()
         if self.marks:
-            self.marks.note_dead(died)
+            self.marks.note_entries(dead=died)
         dead.update(index for index in died if index <= compact_to)
         self._trims, self._swept = sorted(dead.union(self._trims, self._swept)), []

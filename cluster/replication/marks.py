@@ -5,7 +5,7 @@ memory, and any of them may be forgotten: its standby then gets all rows of the 
 """
 
 from array import array
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from cluster.replication.state_machine import Row
@@ -27,12 +27,14 @@ class Changes:
     Args:
         parent: the mark that the standby had when it asked for this cut.
         dead: entries up to `index` that have lost their last message, as far as a checkpoint has found them.
+        hollowed: those that this replica has replaced by hollow ones.
     """
 
     index: int
     parent: int
     rows: dict[bytes, bytes | None] = field(default_factory=dict)
     dead: "array[int]" = field(default_factory=lambda: array("Q"))
+    hollowed: "array[int]" = field(default_factory=lambda: array("Q"))
     size_bytes: int = 0
     age: int = 0
 
@@ -60,11 +62,12 @@ class Marks(dict[int, Changes]):
                 changes.rows[key] = value
         self._forget_large()
 
-    def note_dead(self, indexes: list[int]) -> None:
+    def note_entries(self, *, dead: Sequence[int] = (), hollowed: Sequence[int] = ()) -> None:
         for changes in self.values():
-            dead = [index for index in indexes if index <= changes.index]
-            changes.dead.extend(dead)
-            changes.size_bytes += len(dead) * changes.dead.itemsize
+            for noted, indexes in ((changes.dead, dead), (changes.hollowed, hollowed)):
+                held = [index for index in indexes if index <= changes.index]
+                noted.extend(held)
+                changes.size_bytes += len(held) * noted.itemsize
         self._forget_large()
 
     def age(self) -> None:

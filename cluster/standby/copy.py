@@ -75,8 +75,11 @@ class Copy(Protocol):
     def stage_dead(self, group: int, spans: Sequence[Span]) -> None:
         """Keep spans of entries for `delete_dead`."""
 
+    def stage_hollow(self, group: int, entries: Sequence[Entry]) -> None:
+        """Keep hollow copies of entries for `delete_dead`."""
+
     def commit(self, instant: Instant, replaced: Collection[int]) -> None:
         """Switch all groups to the instant, atomically and durably. The `replaced` ones keep only their staged rows."""
 
     def delete_dead(self) -> None:
-        """Delete the staged spans. This ends the round."""
+        """Delete the staged spans, and the dead messages of the entries that are hollowed. This ends the round."""

@@ -1,7 +1,7 @@
 """Asks a primary for one round after the other, and applies each to the copy so that the copy is always one instant.
 
 New entries go first: they lie above the instant, where no row refers to them. One commit then switches the rows and
-positions of all groups. Only then do the dead entries go.
+positions of all groups. Only then do the dead entries go, and the dead messages of hollowed ones.
 """
 
 from dataclasses import dataclass, field
@@ -18,6 +18,7 @@ from cluster.backup.stream import (
     End,
     Entries,
     Header,
+    Hollowed,
     Lost,
     Marked,
     take_records,
@@ -167,6 +168,8 @@ class Follower:
                 last <= running.base[group] for _, last in spans
             ):
                 self._copy.stage_dead(group, spans)
+            case Hollowed(group, entries) if group in running.marks:
+                self._copy.stage_hollow(group, entries)
             case Entries(group, entries) if group in running.marks:
                 _count(running, group, [entry.index for entry in entries])
                 self._copy.put_entries(group, entries)

@@ -196,4 +196,5 @@ class Hollower:
                 self.freed_bytes += freed_bytes
         work.made = []
         if write.live_rows:
+            replica.group.compactor.marks.note_entries(hollowed=write.replaced)
             self._write(replica.group, GroupOutput(write=write))

@@ -6,6 +6,7 @@ from typing import Any
 
 from cluster.backup.stream import Span
 from cluster.replication.state_machine import Row
+from cluster.types import Entry
 from node.storage import bulk_load
 from node.storage.delta_writer import delete_row
 from node.storage.environment import Environment
@@ -86,6 +87,15 @@ def delete_entries(store: Environment, spans: Iterable[tuple[int, Span]]) -> Non
     except BaseException:
         txn.abort()
         raise
+
+
+def replace_entries(store: Environment, group: int, entries: Iterable[Entry]) -> None:
+    """Those that the store does not have are left out."""
+    with store.lmdb.begin(write=True) as txn:
+        for entry in entries:
+            if _delete_first(txn, store.log(group), entry.index, entry.index):
+                for table, key, piece in bulk_load.entry_puts(store, group, [entry]):
+                    txn.put(key, piece, db=table)
 
 
 def _delete_first(txn: Any, log: Any, first: int, last: int) -> int:

@@ -29,7 +29,7 @@ from node.storage.fsync import sync_directory
 FOLDER = STANDBY_COPY
 INCOMING = "incoming"
 STAGED_BYTES_MAX = 4 << 20
-"""More of the staged rows, or of the staged spans, wait in a file."""
+"""Beyond this, the staged rows, spans or hollow entries wait in a file."""
 
 _INSTANT = b"instant"
 _SEALED = b"sealed"
@@ -51,7 +51,7 @@ class DiskCopy:
         self._incoming: Environment | None = None
         self._entries: list[tuple[int, Sequence[Entry]]] = []
         self._entry_bytes = 0
-        self._rows, self._dead = _Stage(self._folder), _Stage(self._folder)
+        self._rows, self._dead, self._hollow = (_Stage(self._folder) for _ in range(3))
         self.instant: Instant | None = None
         self.is_sealed = False
         with self._described():
@@ -106,6 +106,10 @@ class DiskCopy:
         with self._described():
             self._dead.add(group, spans)
 
+    def stage_hollow(self, group: int, entries: Sequence[Entry]) -> None:
+        with self._described():
+            self._hollow.add(group, [tuple(entry._replace(kind=int(entry.kind))) for entry in entries])
+
     def commit(self, instant: Instant, replaced: Collection[int]) -> None:
         with self._described():
             self._write_entries()
@@ -117,6 +121,8 @@ class DiskCopy:
         with self._described():
             spans = ((group, span) for group, spans in self._dead.take() for span in spans)
             copy_tables.delete_entries(self._target, spans)
+            for group, entries in self._hollow.take():
+                copy_tables.replace_entries(self._target, group, map(Entry._make, entries))
             self._delete_other_stores()
 
     # -- a promotion -----------------------------------------------------------------------------------
@@ -200,8 +206,8 @@ class DiskCopy:
 
     def _end_round(self) -> None:
         self._entries, self._entry_bytes = [], 0
-        self._rows.clear()
-        self._dead.clear()
+        for stage in (self._rows, self._dead, self._hollow):
+            stage.clear()
         if self._incoming is not None:
             self._incoming.close()
         self._incoming = None
@@ -228,7 +234,7 @@ def delete(data: Path) -> None:
 
 
 class _Stage:
-    """Lists of rows or spans, each of one group, that wait for a later step of a round."""
+    """Lists of rows, spans or entries, each of one group, that wait for a later step of a round."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder

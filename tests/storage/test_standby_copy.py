@@ -3,6 +3,7 @@
 import os
 from collections.abc import Iterator
 from contextlib import closing, suppress
+from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -21,22 +22,28 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.version import NEWEST
 from node.runtime.restore import RestoreRefused, metadata_of, restore_copy
 from node.storage import bulk_load, copy_tables, restored_store, standby_copy
+from node.storage.environment import Environment
 from node.storage.errors import DiskFull, StoreError
 from node.storage.lmdb import schema
+from node.storage.log_store import LmdbStore
 from node.storage.standby_copy import DiskCopy
 from tests.cluster.standby.following import follow, standby
 from tests.cluster.standby.test_follower import replace_messages
-from tests.runtime.test_restore import config_of, open_store
+from tests.runtime.test_restore import config_of
 from tests.sim.scenarios.test_backups import with_messages
 
 LARGE = bytes(range(256)) * 600
 """Three pieces."""
+HOLLOW = Entry(4, 1, EntryKind.HOLLOW, 0, b"short")
 OLD = {0: [(b"a", b"1"), (b"b", LARGE), (b"c", b"3")], 1: [(b"a", LARGE), (b"b", b"2"), (b"z", b"")]}
 NEW = {0: [(b"a", b"1"), (b"c", LARGE)], 1: [(b"aa", b"1"), (b"b", b"2"), (b"c", b"")], 2: [(b"a", b"1")]}
+
+SmallEnvironment = partial(Environment, segment_bytes=1 << 18, sync=False)
 
 
 @pytest.fixture(autouse=True)
 def _small_steps(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(standby_copy, "Environment", SmallEnvironment)
     monkeypatch.setattr(bulk_load, "TRANSACTION_BYTES_MAX", 100_000)
     monkeypatch.setattr(copy_tables, "DELETIONS_MAX", 2)
     monkeypatch.setattr(standby_copy, "STAGED_BYTES_MAX", 1_000)
@@ -70,6 +77,7 @@ def second_round(copy: DiskCopy, *, is_full: bool) -> None:
     for group, rows in ((1, NEW[1][:1]), (1, NEW[1][1:]), (2, NEW[2])):
         copy.stage_rows(group, rows)
     copy.stage_dead(1, [(1, 2), (5, 9)])
+    copy.stage_hollow(1, [] if is_full else [HOLLOW, HOLLOW._replace(index=5)])
     copy.put_entries(1, entries(4, 12) if is_full else entries(12))
     copy.put_entries(2, entries(3))
     copy.commit(instant_at(20, 3), [1, 2])
@@ -83,8 +91,15 @@ def stored(copy: DiskCopy) -> tuple[dict[int, Any], dict[int, list[int]]]:
         with store.reading() as txn, txn.cursor(store.log(group)) as cursor:
             keys = [schema.split_log_key(key) for key in cursor.iternext(values=False)]
         indexes[group] = [index for index, piece in keys if not piece]
-        assert keys == [(index, piece) for index in indexes[group] for piece in range(3)]
+        is_hollow = group == 1 and (HOLLOW.index, 1) not in keys
+        counts = dict.fromkeys(indexes[group], 3) | ({HOLLOW.index: 1} if is_hollow else {})
+        assert keys == [(index, piece) for index, pieces in counts.items() for piece in range(pieces)]
     return {group: copy.rows(group) for group in store.groups()}, indexes
+
+
+def kind_of(copy: DiskCopy, index: int) -> int:
+    with copy._store.reading() as txn:
+        return schema.entry_head(1, index, txn.get(schema.log_key(index), db=copy._store.log(1))).kind
 
 
 def check_whole(copy: DiskCopy) -> None:
@@ -92,6 +107,7 @@ def check_whole(copy: DiskCopy) -> None:
     rows, indexes = stored(copy)
     if copy.instant == instant_at(10, 2):
         assert (rows, indexes) == (OLD, {0: [], 1: [2, 4, 6]})
+        assert kind_of(copy, HOLLOW.index) == EntryKind.BATCH
     else:
         assert (copy.instant, rows, indexes[2]) == (instant_at(20, 3), NEW, [3])
         assert {4, 12} <= set(indexes[1]) <= {2, 4, 6, 12}
@@ -106,6 +122,7 @@ def test_round_changes_rows_adds_a_group_and_deletes_the_dead(tmp_path: Path, is
         second_round(copy, is_full=is_full)
     with closing(open_copy(tmp_path)) as copy:
         assert stored(copy) == (NEW, {0: [], 1: [4, 12], 2: [3]})
+        assert kind_of(copy, HOLLOW.index) == (EntryKind.BATCH if is_full else EntryKind.HOLLOW)
         assert copy.rows(1, b"a") == NEW[1][:1]
 
 
@@ -214,7 +231,7 @@ def test_copy_becomes_the_restored_store_without_leftovers(
         copy = open_copy(config.data)
     restore_copy(config, copy, pause_links=True, change=changed.append)
     assert ([path.name for path in config.data.iterdir()], len(changed)) == ([restored_store.RESTORED], 1)
-    store = open_store(config, restored_store.RESTORED)
+    store = LmdbStore(SmallEnvironment(config.data / restored_store.RESTORED, cluster="warren", node="a"))
     with closing(store.environment):
         assert (store.environment.path / "data.mdb").stat().st_ino == inode
         assert [store.view(gid).last_index() for gid in store.groups()] == [

@@ -24,6 +24,7 @@ class MemoryCopy:
         self._target = self.entries
         self._rows: list[tuple[int, Row]] = []
         self._dead: list[tuple[int, Span]] = []
+        self._hollow: list[tuple[int, Entry]] = []
 
     def discard(self) -> None:
         self.on_step("discard")
@@ -49,6 +50,10 @@ class MemoryCopy:
         self.on_step("stage_dead")
         self._dead += [(group, span) for span in spans]
 
+    def stage_hollow(self, group: int, entries: Sequence[Entry]) -> None:
+        self.on_step("stage_hollow")
+        self._hollow += [(group, entry) for entry in entries]
+
     def commit(self, instant: Instant, replaced: Collection[int]) -> None:
         self.on_step("commit")
         if self._target is not self.entries:
@@ -67,4 +72,7 @@ class MemoryCopy:
         for group, (first, last) in self._dead:
             for index in range(first, last + 1):
                 self.entries[group].pop(index, None)
-        self._dead = []
+        for group, entry in self._hollow:
+            if entry.index in self.entries[group]:
+                self.entries[group][entry.index] = entry
+        self._dead, self._hollow = [], []

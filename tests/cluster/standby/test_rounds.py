@@ -153,20 +153,21 @@ def test_mark_with_too_many_changes_is_forgotten(monkeypatch: pytest.MonkeyPatch
     check_equal(cluster, copy)
 
 
-def test_primary_hollows_between_rounds_and_both_kinds_of_entry_serve(
+def test_primary_hollows_between_rounds_and_the_copy_does_after_its_commit(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(hollower, "ROUND_MS", 100)
-    cluster, (early, whole), (late, hollowed) = started(1, 1), standby(), standby()
+    cluster, (early, copy), (late, other) = started(1, 1), standby(), standby()
     client = test_hollowing.fill(cluster)
     follow(cluster, early)
     test_hollowing.purge(cluster, client)
-    for follower, copy in ((early, whole), (late, hollowed)):
-        follow(cluster, follower)
-        check_equal(cluster, copy)
-    assert whole.entries[1].keys() == hollowed.entries[1].keys()
-    assert all(map(hollow.as_of, hollowed.entries[1].values()))
-    assert not any(map(hollow.as_of, whole.entries[1].values()))
+    seen = []
+    copy.on_step = lambda _: seen.extend(map(hollow.as_of, copy.entries[1].values()))
+    assert follow(cluster, early).size_bytes < test_hollowing.WHOLE_BYTES // 10
+    follow(cluster, late)
+    check_equal(cluster, copy)
+    assert copy.entries[1] == other.entries[1]
+    assert (set(seen), all(map(hollow.as_of, copy.entries[1].values()))) == ({0}, True)
 
 
 def test_lost_entry_is_reported_once_and_holds_up_no_round() -> None:
