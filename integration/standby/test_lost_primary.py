@@ -97,7 +97,7 @@ def test_all_that_was_confirmed_before_the_instant_is_there(tmp_path: Path, kill
         with channel_of(west.nodes[0].url) as channel:
             copied = [int.from_bytes(body[:STAMP_BYTES], "big") for body in take_all(channel, QUEUE)]
     due, confirmed = pair.confirmed_before(predecessor["instant_ms"]), pair.confirmed_before(killed_ms)
-    missing = set(range(pair.acked + 1, due + 1)).difference(copied)
+    missing = set(range(min(copied[0], pair.acked + 1), due + 1)).difference(copied)
     print(
         f"\nkill {kill + 1} after {load_s:.1f} s, at {confirmed / load_s:.0f} confirms a second: "
         f"the instant was {(killed_ms - predecessor['instant_ms']) / 1000:.1f} s old; "
