@@ -63,6 +63,7 @@ class AdminServer:
         self._connections: dict[_Socket, float] = {}  # since when each is open
         self._rejections = RejectionLog("HTTP connections")
         self._sweeping: asyncio.TimerHandle | None = None
+        self._is_closed = False
 
     async def start(
         self,
@@ -86,6 +87,7 @@ class AdminServer:
             self._servers += [await loop.create_server(accept, sock=each) for each in protected]
 
     async def close(self) -> None:
+        self._is_closed = True
         for server in self._servers:
             server.close()
         if self._sweeping is not None:
@@ -103,6 +105,8 @@ class AdminServer:
         return _Socket(make(), self._connections, self._plan_sweep)
 
     def _serve(self) -> asyncio.Protocol:
+        if self._is_closed:
+            return _Unserved()
         server = self._runner.server
         assert server is not None, "it is made by setup"
         return _Connection(server(), self._on_input)
@@ -123,6 +127,13 @@ class AdminServer:
             if loop.time() - since_s >= CONNECTION_S_MAX:
                 connection.abort()
         self._plan_sweep()
+
+
+class _Unserved(asyncio.Protocol):
+    """Ends a connection whose TLS handshake has outlasted the server, so that its client connects to the next one."""
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        transport.close()
 
 
 class _Socket(asyncio.Protocol):

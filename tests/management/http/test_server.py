@@ -266,3 +266,32 @@ def fetch_text(url: str) -> str:
     with urllib.request.urlopen(f"{url}/health/live", timeout=5) as answer:
         assert answer.headers["Connection"] == "close"
         return str(answer.read().decode())
+
+
+def test_handshake_that_outlasts_the_server_ends_its_connection() -> None:
+    """A promoted node replaces its server while the other site asks."""
+
+    class Handshake(asyncio.Protocol):
+        def connection_made(self, transport: asyncio.BaseTransport) -> None:
+            begun.put_nowait(transport)
+
+    def protect(factory: Callable[[], asyncio.Protocol]) -> Callable[[], asyncio.Protocol]:
+        factories.append(factory)
+        return Handshake
+
+    async def run() -> None:
+        server, listening = (
+            AdminServer(build_metrics(FakeStatusSource())),
+            socket.create_server(("127.0.0.1", 0)),
+        )
+        await server.start([], [listening], protect)
+        reader, writer = await asyncio.open_connection(*listening.getsockname())
+        with contextlib.closing(writer):
+            transport = await begun.get()
+            await server.close()
+            factories[0]().connection_made(transport)
+            assert await asyncio.wait_for(reader.read(), 30) == b""
+
+    begun: asyncio.Queue[asyncio.BaseTransport] = asyncio.Queue()
+    factories: list[Callable[[], asyncio.Protocol]] = []
+    asyncio.run(run())
