@@ -6,14 +6,14 @@ equals the cut, so each dead letter that was on its way between shards arrives o
 
 import random
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from cluster.backup.export import Pause
 from cluster.backup.manager import Backup
 from cluster.backup.merge import Base
 from cluster.backup.restore import FOUNDER, first_rows, first_snapshot
-from cluster.backup.stream import BackupFailed, Entries, Header, Live, Lost, Record, Rows
+from cluster.backup.stream import BackupFailed, Entries, Header, Live, Lost, Position, Record, Rows
 from cluster.replication import checkpoint
 from cluster.types import METADATA_GROUP, Entry, HardState
 from node.broker.metadata.machine import MetadataMachine
@@ -35,6 +35,8 @@ from tests.sim.scenarios.test_partitions import client_of, publish, wait
 from tests.sim.world import SimNode
 
 RESTORES_MAX = 3
+
+StoredRows = Iterable[tuple[bytes, bytes]]
 
 
 @dataclass
@@ -75,11 +77,19 @@ class Taken:
         return Base(self.header.lineage, self.header.time_ms, indexes, cuts)
 
 
-class RestoredCluster(SimCluster):
-    """One node that was restored a minute after the backup."""
+def _with_links_paused(rows: StoredRows) -> Iterator[tuple[bytes, bytes]]:
+    for key, value in rows:
+        row_key = key.removeprefix(checkpoint.MACHINE_ROWS)
+        yield key, value if row_key == key else with_links_paused(row_key, value)
 
-    def __init__(self, taken: Taken) -> None:
-        self._taken = taken
+
+class RestoredCluster(SimCluster):
+    """One node that was restored a minute after the backup. `founding` changes the rows of its metadata."""
+
+    def __init__(
+        self, taken: Taken, founding: Callable[[StoredRows], StoredRows] = _with_links_paused
+    ) -> None:
+        self._taken, self._founding = taken, founding
         super().__init__(1, 1, len(taken.header.groups) - 1)
 
     def _form(self, sim: SimNode, *, recovering: bool) -> None:
@@ -91,16 +101,10 @@ class RestoredCluster(SimCluster):
         for group, position in enumerate(taken.header.groups):
             index, term = position[:2]
             image = GroupImage(first_snapshot(position), HardState(term, 0, index), index, term, index)
-            rows = taken.rows[group]
-            image.rows = dict(first_rows(_with_links_paused(rows) if group == METADATA_GROUP else rows))
+            rows = first_rows(taken.rows[group])
+            image.rows = dict(self._founding(rows) if group == METADATA_GROUP else rows)
             image.live = {index: taken.entries[group, index] for index in taken.live.get(group, ())}
             sim.disk.durable[group], sim.disk.images[group] = image, image.copy()
-
-
-def _with_links_paused(rows: list[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
-    for key, value in rows:
-        row_key = key.removeprefix(checkpoint.MACHINE_ROWS)
-        yield key, value if row_key == key else with_links_paused(row_key, value)
 
 
 class Relay(Plain):
@@ -217,6 +221,42 @@ class BackupClient:
         return False
 
 
+class Commits:
+    """The committed entries of a run, each with the step at which that was known."""
+
+    def __init__(self, run: Run) -> None:
+        self._run = run
+        self._committed: dict[tuple[int, int], tuple[int, Entry]] = {}
+
+    def watch(self) -> None:
+        self._run.model.on_commit.append(
+            lambda group, entry: self._committed.update(
+                {(group, entry.index): (self._run.world.steps, entry)}
+            )
+        )
+
+    def entry(self, group: int, index: int) -> Entry:
+        return self._committed[group, index][1]
+
+    def has_state(self, group: int, position: Position, machine: QueueMachine | MetadataMachine) -> bool:
+        """Whether the replicas had this state there, as far as any was seen at that index."""
+        state = state_of(machine)
+        return self._run.queue_checks._states.get((group, position.index), state) == state
+
+    def check_instant(self, cut: Sequence[Position], begun_step: int) -> None:
+        """At some step from this one on, the cut's entries were known to be committed, and no others."""
+        ends = [(group, position.index) for group, position in enumerate(cut)]
+        first = max(begun_step, *[self._committed[end][0] for end in ends])
+        for group, index in ends:
+            if (after := self._committed.get((group, index + 1))) is not None and after[0] < first:
+                raise Violation(
+                    "cut is no instant", f"{ends}: g{group} went on at step {after[0]}, before {first}"
+                )
+        for group in range(len(cut), len(self._run.model.groups)):
+            added = self._committed.get((group, 1))
+            require(added is None or added[0] >= begun_step, "backup is not the cut", f"it lacks g{group}")
+
+
 class Backups(Part):
     """Each of `clients` takes backups. In the end `restores` of them are restored, and all parts check those."""
 
@@ -231,12 +271,10 @@ class Backups(Part):
         self._names, self._restores, self.pause_ms_max = clients, restores, pause_ms_max
         self._restorable: list[Taken] = []
         self.taken: list[Taken] = []
-        self._committed: dict[tuple[int, int], tuple[int, Entry]] = {}  # with the step at which it was known
+        self._commits = Commits(run)
 
     def watch(self) -> None:
-        self.run.model.on_commit.append(
-            lambda group, entry: self._committed.update({(group, entry.index): (self.run.world.steps, entry)})
-        )
+        self._commits.watch()
 
     def begin(self) -> None:
         self._clients = [BackupClient(self, name) for name in self._names]
@@ -250,30 +288,14 @@ class Backups(Part):
             client.is_stopped = True
 
     def check(self) -> None:
-        self.run.until(self._holds_nothing, "all backups are released")
-
-    def _holds_nothing(self) -> bool:
-        compactors = [
-            group.compactor for core in self.run.cluster.cores.values() for group in core.host.groups.values()
-        ]
-        return not any(
-            each.checkpoint_pins or each._pinned_indexes or each._pinned_trims for each in compactors
-        )
+        self.run.until(lambda: holds_nothing(self.run.cluster), "all backups are released")
 
     def check_backup(self, taken: Taken, begun_step: int) -> None:
-        self._check_instant(taken.header, begun_step)
-        groups = {group for (group, _), (step, _) in self._committed.items() if step < begun_step}
-        require(groups <= set(taken.rows), "backup is not the cut", f"of {groups} it has {set(taken.rows)}")
+        self._commits.check_instant(taken.header.groups, begun_step)
         for group, position in enumerate(taken.header.groups):
-            machine = QueueMachine(1) if group else MetadataMachine(1)
-            machine.version = position.version
-            try:
-                checkpoint.restore(taken.rows[group], position.index, checkpoint.GroupState(machine))
-            except (ValueError, LookupError, AssertionError) as error:
-                raise Violation("backup is not the cut", f"rows of g{group}: {error!r}") from error
-            state, live = state_of(machine), taken.live.get(group, [])
-            known = self.run.queue_checks._states.get((group, position.index), state)
-            require(state == known, "backup is not the cut", f"state of g{group} at {position.index}")
+            machine, live = machine_of(group, position, taken.rows.get(group, ())), taken.live.get(group, [])
+            is_known = self._commits.has_state(group, position, machine)
+            require(is_known, "backup is not the cut", f"state of g{group} at {position.index}")
             counts = (sorted(machine.live()), len(live), sum(machine.live().values()) - _no_messages(machine))
             require(
                 counts == (live, position.live, position.messages),
@@ -282,42 +304,45 @@ class Backups(Part):
             )
             for key in [(group, index) for index in live]:
                 is_right = key in taken.lost or serves(
-                    taken.entries.get(key), self._committed[key][1], machine
+                    taken.entries.get(key), self._commits.entry(*key), machine
                 )
                 require(is_right, "backup is not the cut", f"entry {key}")
         self.taken.append(taken)
         self.run.changes["backups"] += 1
 
-    def _check_instant(self, header: Header, begun_step: int) -> None:
-        """At some step since the backup began, the cut's entries were known to be committed, and no others."""
-        ends = [(group, position.index) for group, position in enumerate(header.groups)]
-        first = max(begun_step, *[self._committed[end][0] for end in ends])
-        for group, index in ends:
-            if (after := self._committed.get((group, index + 1))) is not None and after[0] < first:
-                raise Violation(
-                    "cut is no instant", f"{ends}: g{group} went on at step {after[0]}, before {first}"
-                )
-
     def conclude(self) -> None:
         rng = random.Random(self.run.seed)
         for taken in rng.sample(self._restorable, min(self._restores, len(self._restorable))):
-            self._restore(taken)
+            check_restored(RestoredCluster(taken), taken, self.run.parts)
+            self.run.changes["restores"] += 1
 
-    def _restore(self, taken: Taken) -> None:
-        cluster = RestoredCluster(taken)
-        core = cluster.cores[FOUNDER]
-        require(core.host.roster == cluster.first_roster, "restore keeps old members", f"{core.host.roster}")
-        wait(cluster, 1_500)
-        # What MQTT's sessions and links had not acked is reserved for them, under the node 0.
-        consumers = [key for each in core.queues.values() for key in each._engine.consumers.by_key if key[0]]
-        exclusive = [
-            record.name for record in core.metadata.topology.queues() if record.group not in core.shards
-        ]
-        require(not consumers and not exclusive, "restore keeps old sessions", f"{consumers} {exclusive}")
-        for part in self.run.parts:
-            if type(part).check_restore is not Part.check_restore:
-                part.check_restore(cluster, client_of(cluster, FOUNDER), taken)
-        self.run.changes["restores"] += 1
+
+def holds_nothing(cluster: SimCluster) -> bool:
+    compactors = [group.compactor for core in cluster.cores.values() for group in core.host.groups.values()]
+    return not any(each.checkpoint_pins or each._pinned_indexes or each._pinned_trims for each in compactors)
+
+
+def machine_of(group: int, position: Position, rows: StoredRows) -> QueueMachine | MetadataMachine:
+    machine = QueueMachine(1) if group else MetadataMachine(1)
+    machine.version = position.version
+    try:
+        checkpoint.restore(rows, position.index, checkpoint.GroupState(machine))
+    except (ValueError, LookupError, AssertionError) as error:
+        raise Violation("backup is not the cut", f"rows of g{group}: {error!r}") from error
+    return machine
+
+
+def check_restored(cluster: RestoredCluster, taken: Taken, parts: Sequence[Part]) -> None:
+    core = cluster.cores[FOUNDER]
+    require(core.host.roster == cluster.first_roster, "restore keeps old members", f"{core.host.roster}")
+    wait(cluster, 1_500)
+    # What MQTT's sessions and links had not acked is reserved for them, under the node 0.
+    consumers = [key for each in core.queues.values() for key in each._engine.consumers.by_key if key[0]]
+    exclusive = [record.name for record in core.metadata.topology.queues() if record.group not in core.shards]
+    require(not consumers and not exclusive, "restore keeps old sessions", f"{consumers} {exclusive}")
+    for part in parts:
+        if type(part).check_restore is not Part.check_restore:
+            part.check_restore(cluster, client_of(cluster, FOUNDER), taken)
 
 
 def _no_messages(machine: QueueMachine | MetadataMachine) -> int:

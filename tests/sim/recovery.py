@@ -9,7 +9,7 @@ survivor; and the cluster grows back to equal replicas.
 import json
 import random
 import traceback
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Collection
 from functools import partial
 from typing import Any
@@ -135,6 +135,7 @@ class Story:
         self.confirmed: dict[int, int] = {}  # by uid
         self.at_risk: set[int] = set()
         self.emptied: set[int] = set()
+        self.changes: Counter[str] = Counter()
 
     def tell(self) -> None:
         cluster = self.cluster
@@ -321,14 +322,18 @@ class Story:
 
 
 def tell(seed: int, *, keep_trace: bool = False) -> Report:
-    story, report = Story(seed), Report(seed)
+    return report_of(Story(seed), seed, keep_trace=keep_trace)
+
+
+def report_of(story: Story, seed: int, *, keep_trace: bool) -> Report:
+    report = Report(seed, changes=story.changes)
     world = story.cluster.world
     if keep_trace:
         world.trace = deque(world.trace)
     try:
         story.tell()
     except Exception as error:  # whatever it is, the seed shows it
-        report.failure = f"{type(error).__name__}: {error}"
+        report.failure = str(error) if isinstance(error, Violation) else f"{type(error).__name__}: {error}"
         report.where = "" if isinstance(error, Violation) else traceback.format_exc()
     report.steps, report.confirmed, report.trace = (
         world.steps,

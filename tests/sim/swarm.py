@@ -30,6 +30,7 @@ from tests.sim.play import Play
 from tests.sim.protocols.parts import Amqp10, Stomp
 from tests.sim.queues import Amqp091, Declarations, ExclusiveQueues, OneQueue, Purges, Queues
 from tests.sim.run import Report, Run
+from tests.sim.standby.part import PlannedSwitch, Standby
 from tests.sim.streams.part import Streams
 from tests.sim.tracing import Tracing
 
@@ -107,6 +108,7 @@ FEATURES: dict[str, Row] = {
     "tracing": Row(0.3, "notes of timelines"),
     "policies": Row(0.25, "policies for all queues"),
     "backups": Row(0.15, "restores"),
+    "standby": Row(0.15, "forced promotions", "planned promotions"),
     "queue moves": Row(0.2, "queues moved"),
     "moves to clients": Row(0.1, "busy queues chosen"),
     "hollowing": Row(0.25, "hollowed entries"),
@@ -123,6 +125,7 @@ FEATURES: dict[str, Row] = {
     "lasting faults": Row(0.12, "lasting faults"),
     # The rest counts for no pair. Most are traits of `Run`.
     "links": Row(0.27),  # without it no chain is drawn, since a second cluster is costly
+    "planned switch": Row(0.5),  # of a standby, if it may close all clients
     "calm": Row(0.15),
     "processes": Row(0.25),
     "damage on all nodes": Row(0.1),
@@ -189,8 +192,9 @@ def _of_operators(run: Run, rng: random.Random, names: Set[str]) -> Iterator[Par
         yield Policies(run, rng)
     if "hollowing" in names and not run.is_calm:
         yield Hollowing(run, rng)
-    if "backups" in names:
+    if names & {"backups", "standby"}:
         yield Relay(run, rng, "relay")
+    if "backups" in names:
         yield Backups(run, restores=1, pause_ms_max=500)
     if "moves to clients" in names:
         yield BusyMoves(run)
@@ -198,6 +202,9 @@ def _of_operators(run: Run, rng: random.Random, names: Set[str]) -> Iterator[Par
         yield Moves(run)
     if "tracing" in names:
         yield Tracing(run)
+    if "standby" in names:
+        may_switch = not (run.is_calm or run.is_upgraded or run.mode == "liveness")
+        yield (PlannedSwitch if may_switch and "planned switch" in names else Standby)(run, pause_ms_max=300)
     if run.is_upgraded:
         yield RollingUpgrade(run, rng, since)
 

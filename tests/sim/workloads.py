@@ -17,10 +17,13 @@ from tests.sim.links.hops import Shovel
 from tests.sim.links.part import Links
 from tests.sim.moves import Moves
 from tests.sim.mqtt.part import Mqtt
+from tests.sim.operators import Hollowing
 from tests.sim.part import Part
 from tests.sim.play import Play
 from tests.sim.queues import Amqp091, Declarations, ExclusiveQueues, OneQueue, Purges, Queues, SteadyConsumers
 from tests.sim.run import Report, Run
+from tests.sim.standby import disasters
+from tests.sim.standby.part import PlannedSwitch, Standby, WorkQueue
 from tests.sim.streams.part import Streams
 
 MODES = ("safety", "liveness")
@@ -63,6 +66,31 @@ def backups(seed: int, mode: str = "safety") -> Run:
     relays = [Relay(run, rng, f"relay{number}") for number in range(2)]
     run.parts = [*_plain(run), *chosen(run)[:1], *relays, Backups(run, ("first", "second")), Play(run, 3_000)]
     return run
+
+
+def standby(seed: int, *, keep_trace: bool = False) -> Report:
+    """A seed has few parts, so that a thousand take minutes."""
+    if seed % 10 == 0:
+        return disasters.tell(
+            disasters.Rollback if seed % 20 else disasters.Recovery, seed, keep_trace=keep_trace
+        )
+    rng = random.Random(f"parts of {seed}")
+    run = Run(seed, has_fixed_members=seed % 16 > 0, nodes=rng.choice((1, 1, 1, 1, 3, 3, 3, 3, 3, 4)))
+    run.is_upgraded = run.drains_everywhere = False
+    run.traits -= {"idle", "newer command"}
+    run.shards = rng.choice((1, 2, 2))
+    run.limits.actor_ms, run.limits.fault_ms = rng.choice((50, 100)), rng.choice((40, 100, 200))
+    features = chosen(run)[:1] if rng.random() < 0.3 else []
+    run.parts = [*(features or [WorkQueue(run, rng)]), Relay(run, rng, "relay")]
+    if rng.random() < 0.1:
+        run.parts.append(Moves(run))
+    if rng.random() < 0.2 and not run.is_calm:
+        run.parts.append(Hollowing(run, rng))
+    if rng.random() < 0.25:
+        run.parts.append(Backups(run, restores=0, pause_ms_max=500))
+    kind = PlannedSwitch if seed % 3 == 1 and not run.is_calm else Standby
+    run.parts += [kind(run, pause_ms_max=100), Play(run, ms=900, quiet_ms=150)]
+    return run.execute(keep_trace=keep_trace)
 
 
 def streams(seed: int, mode: str = "safety") -> Run:
@@ -112,6 +140,10 @@ WORKLOADS: dict[str, Workload] = {
     ),
     "links": _mix("a chain of shovels in two clusters", links),
     "backups": _mix("backups during the faults, and their restores", backups),
+    "standby": Workload(
+        "a standby follows, and is promoted; every tenth seed has a recovery or a rollback",
+        lambda seed, _, keep: standby(seed, keep_trace=keep),
+    ),
     "recovery": Workload(
         "a majority is lost, and an operator recovers",
         lambda seed, _, keep: recovery.tell(seed, keep_trace=keep),

@@ -24,6 +24,11 @@ class MetadataChecks:
         self._unbound_until_ms = 0
         self._awaited: dict[tuple[int, int], int] = {}  # the entry of each change, by node and request
 
+    @property
+    def are_leases_binding(self) -> bool:
+        """See `on_clock_step`."""
+        return self._cluster.world.now_ms >= self._unbound_until_ms
+
     def watch(self, core: NodeCore) -> None:
         """Call this for each new process."""
         machine, apply, node = core.metadata, core.metadata.apply, core.node_id
@@ -47,7 +52,7 @@ class MetadataChecks:
 
     def check(self, sim: SimNode) -> None:
         """A node that stands still is judged by the clock that it would read now."""
-        if sim.process is None or self._cluster.world.now_ms < self._unbound_until_ms:
+        if sim.process is None or not self.are_leases_binding:
             return
         core, cluster = self._cluster.cores[sim.id], self._cluster
         applied = core.host.groups[METADATA_GROUP].applied
