@@ -153,6 +153,26 @@ def test_will_is_sent_once_and_retained_when_the_node_dies(fleet: Fleet) -> None
     assert fleet.subscriber("state/+", node=3).messages() == expected
 
 
+@pytest.mark.parametrize("is_retired", [False, True])
+def test_retirement_treats_wills_and_sessions_as_a_stop_does(fleet: Fleet, is_retired: bool) -> None:
+    delayed = Will("state/a", b"gone", retain=True, properties={"will_delay": 3})
+    fleet.kept("a", will=delayed)
+    fleet.connect(will=Will("state/b", b"gone", retain=True))
+    core = fleet.cores[1]
+    if is_retired:
+        core.submit(0, changes.retire(0, "west", is_final=False))
+    else:
+        core.frontend.close_all("shutdown")
+    fleet.world.wake(fleet.world.nodes[1])
+    fleet.wait(600)
+    core.submit(0, changes.clear_retirement(0))
+    fleet.world.wake(fleet.world.nodes[1])
+    fleet.wait(200)
+    fleet.kept("a", node=2, will=delayed)
+    fleet.wait(3_000)
+    assert fleet.subscriber("state/+").messages() == [("state/b", b"gone")]
+
+
 def test_delayed_will_is_cancelled_by_a_resume(fleet: Fleet) -> None:
     watcher, will = fleet.subscriber("state"), Will("state", b"gone", properties={"will_delay": 1})
     fleet.kept("a", will=will).drop()

@@ -2,6 +2,7 @@
 
 import asyncio
 import secrets
+from contextlib import suppress
 from typing import Annotated, Any
 
 from pydantic import model_validator
@@ -16,6 +17,9 @@ from node.broker.metadata.accounts.passwords import (
     version_of,
 )
 from node.broker.metadata.records import Scope, UserRecord
+from node.broker.metadata.state.accounts import STANDBY_TAG
+from node.broker.version import Behaviour
+from node.errors import PreconditionFailed
 from node.limits import PASSWORD_BYTES_MAX
 from node.management.api import errors
 from node.management.api.parsing.models import Model, Strings, Tags, check_unicode, falsy_as, takes
@@ -89,6 +93,10 @@ class OneUser(Resource, path="users/{user}", read_tag=ADMIN, write_tag=ADMIN):
         name, body = request["user"], request.body(UserBody)
         # Older nodes cannot check a password that was hashed here.
         await request.require(version_of(body.hashing_algorithm))
+        if STANDBY_TAG in body.tags:
+            # It counts only from this version on, which a new cluster reaches soon. Before, it is just a word.
+            with suppress(PreconditionFailed):
+                await request.require(Behaviour.RELEASE_1_0)
         salt, password_hash = await read_password(body)
         is_new = request.metadata.accounts.user(name) is None
         await request.change(
