@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from cluster.replication.group import Handle
-from node.broker.metadata.state.standbys import Retirement
+from node.broker.metadata.sites import Retirement
 from node.session.frontend import Frontend
 from node.session.interfaces import LINK
 from node.session.pending_requests import Runner, Script

@@ -9,7 +9,7 @@ from typing import Final
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
-from node.broker.metadata.state.standbys import Standby
+from node.broker.metadata.sites import Standby
 from node.session.context import SessionContext
 from node.session.pending_requests import Runner, Script
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from cluster.types import Query
-from node.broker.metadata.state.standbys import Retirement, Standby
+from node.broker.metadata.sites import Retirement, Standby
 from node.config.settings import Config
 from node.control.standby_reports import UNSAVED_MS_MAX
 from node.core import NodeCore

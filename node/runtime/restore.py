@@ -15,7 +15,7 @@ from node.broker.metadata.founding import Founding
 from node.broker.metadata.last_backup import is_last_backup_row
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.restored_links import with_links_paused
-from node.broker.metadata.state.standbys import is_site_row
+from node.broker.metadata.sites import is_site_row
 from node.broker.version import NEWEST
 from node.config.settings import Config
 from node.storage import restored_store

@@ -14,7 +14,7 @@ from node.auth.remote.backend import Unavailable
 from node.auth.remote.server import decided
 from node.broker.metadata.accounts.permissions import vhost_access_error
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.state.accounts import STANDBY_TAG
+from node.broker.metadata.sites import STANDBY_TAG
 from node.broker.version import Behaviour
 from node.connection.lifecycle import Login
 from node.core import NodeCore

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
-from node.broker.metadata.state.standbys import Predecessor
+from node.broker.metadata.sites import Predecessor
 from node.config.settings import Config
 from node.core import NodeCore
 from node.management.administration import Administration

@@ -14,7 +14,7 @@ from functools import partial
 
 from cluster.replication.checkpoint import GroupState, restore
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.state.standbys import Predecessor, predecessor_row
+from node.broker.metadata.sites import Predecessor, predecessor_row
 from node.broker.queues.machine import QueueMachine
 from node.config.settings import Config
 from node.runtime.restore import RestoreRefused, restore_copy

@@ -5,7 +5,7 @@ from itertools import count
 from cluster.replication.state_machine import Meta
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.state.standbys import Predecessor, is_site_row, predecessor_row
+from node.broker.metadata.sites import Predecessor, is_site_row, predecessor_row
 from node.broker.version import Behaviour
 
 _INDEXES = count(1)

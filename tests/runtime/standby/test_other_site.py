@@ -12,7 +12,7 @@ from cluster.membership.bootstrap import BootstrapRecord, DiscoveryReply
 from cluster.transport.hello import PeerIdentity
 from cluster.transport.join import JoinReply
 from cluster.transport.seeds import Seed, Seeds
-from node.broker.metadata.state.standbys import Predecessor
+from node.broker.metadata.sites import Predecessor
 from node.config.settings import load
 from node.runtime.discovery import Discoverer
 from node.runtime.local_roster import LocalRoster

@@ -16,7 +16,7 @@ from cluster.replication import compactor, marks
 from cluster.replication.envelope import Envelope
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
-from node.broker.metadata.state.standbys import Retirement
+from node.broker.metadata.sites import Retirement
 from node.broker.queues.commands import Parts
 from node.session.pending_requests import Runner, Script
 from tests.sim.backups import Commits, Taken, check_restored, holds_nothing

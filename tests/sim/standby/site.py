@@ -17,7 +17,7 @@ from cluster.backup.stream import Aborted, BackupFailed, End, Header, Lost, Mark
 from cluster.standby.copy import Instant
 from cluster.standby.follower import Follower, Refused
 from cluster.types import Entry
-from node.broker.metadata.state.standbys import Predecessor, is_site_row, predecessor_row
+from node.broker.metadata.sites import Predecessor, is_site_row, predecessor_row
 from node.broker.version import NEWEST
 from node.core import NodeCore
 from node.runtime.restore import founding_rows

@@ -21,6 +21,7 @@ from node.broker.metadata.changes import ChangeKind
 from node.broker.metadata.effects import UserChanged
 from node.broker.metadata.records import Permission, TopicPermission, UserRecord
 from node.broker.metadata.rows import PermissionRow, RowKind, TopicPermissionRow
+from node.broker.metadata.sites import STANDBY_TAG
 from node.broker.metadata.state.context import (
     Handlers,
     MetadataContext,
@@ -33,7 +34,6 @@ from node.broker.version import Behaviour
 from node.errors import AccessRefused, NotAllowed, NotFound
 
 CHANGES_KEPT: Final = 1024
-STANDBY_TAG: Final = "standby"
 
 
 class Accounts(MetadataPart):

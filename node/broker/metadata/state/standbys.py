@@ -1,6 +1,6 @@
 """`metadata.standbys`: the standbys that follow this cluster, its retirement, and the cluster that it took over from.
 
-These rows describe one site, so no copy of the cluster has them. All commands need `Behaviour.RELEASE_1_0`.
+All commands need `Behaviour.RELEASE_1_0`.
 """
 
 # ruff: noqa: ARG002 - every handler takes `meta` and the fields of its command, in order
@@ -8,64 +8,13 @@ These rows describe one site, so no copy of the cluster has them. All commands n
 from typing import Any, Final, NamedTuple
 
 from cluster.replication.state_machine import Meta
-from node.broker.metadata.changes import ChangeKind, pack_fields
-from node.broker.metadata.rows import FIELDS, RowKind
+from node.broker.metadata.changes import ChangeKind
+from node.broker.metadata.rows import RowKind
+from node.broker.metadata.sites import PREDECESSOR_UID, SITE_ROWS, Predecessor, Retirement, Standby
 from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart, check_name_size
 from node.errors import NotFound, PreconditionFailed
 
 STANDBYS_MAX: Final = 16
-_PREDECESSOR_UID: Final = 0xFFFE
-"""Like the uid in ancestors.py, it stands for the log index 0."""
-
-
-class Retirement(NamedTuple):
-    """The cluster serves no clients, because a standby takes over.
-
-    Args:
-        id: a uid, so a later retirement has a higher one.
-        is_final: False: the nodes are still closing their clients, and may confirm messages.
-        is_forced: the successor began without the newest messages of this cluster.
-    """
-
-    id: int
-    successor: str
-    since_ms: int
-    is_final: bool
-    is_forced: bool
-
-    @property
-    def text(self) -> str:
-        """Phrased to follow its subject."""
-        return f"is retired, and its successor is {self.successor!r}"
-
-
-class Predecessor(NamedTuple):
-    """The cluster from whose copy this one was promoted.
-
-    Args:
-        instant_ms: of that copy.
-        retirement_id: of the retirement after which the copy was made; 0: the switch was forced.
-        is_retired: it has been retired, before the promotion or since.
-    """
-
-    cluster_id: str
-    instant_ms: int
-    promoted_ms: int
-    retirement_id: int
-    is_retired: bool = False
-
-    @property
-    def is_planned(self) -> bool:
-        return self.retirement_id > 0
-
-
-class Standby(NamedTuple):
-    """`instant_ms` is that of its copy, as last saved; see node/control/standby_reports.py."""
-
-    uid: int
-    name: str
-    instant_ms: int
-    age_ms_max: int
 
 
 class _Cleared(NamedTuple):
@@ -73,7 +22,7 @@ class _Cleared(NamedTuple):
 
 
 class Standbys(MetadataPart):
-    ROW_KINDS = (RowKind.RETIREMENT, RowKind.CLEARED_RETIREMENT, RowKind.STANDBY, RowKind.PREDECESSOR)
+    ROW_KINDS = SITE_ROWS
 
     def __init__(self, context: MetadataContext) -> None:
         self._context = context
@@ -185,15 +134,4 @@ class Standbys(MetadataPart):
 
     def _put_predecessor(self, predecessor: Predecessor) -> None:
         self.predecessor = predecessor
-        self._context.rows.put(RowKind.PREDECESSOR, _PREDECESSOR_UID, predecessor)
-
-
-def is_site_row(key: bytes) -> bool:
-    """Whether a row of the metadata machine is one that a promotion or a restore leaves out."""
-    return key[0] in Standbys.ROW_KINDS
-
-
-def predecessor_row(predecessor: Predecessor) -> tuple[bytes, bytes]:
-    """The row of the metadata machine that a promotion adds."""
-    key = bytes([RowKind.PREDECESSOR]) + _PREDECESSOR_UID.to_bytes(8, "big")
-    return key, pack_fields(FIELDS[RowKind.PREDECESSOR], predecessor)
+        self._context.rows.put(RowKind.PREDECESSOR, PREDECESSOR_UID, predecessor)

@@ -9,7 +9,7 @@ from pydantic import Field
 from cluster.cluster_time import CLOSE_MS, TICK_MS
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
-from node.broker.metadata.state.standbys import Retirement, Standby
+from node.broker.metadata.sites import Retirement, Standby
 from node.broker.version import Behaviour
 from node.control.retiring import ACKS_MS_MAX
 from node.errors import PreconditionFailed

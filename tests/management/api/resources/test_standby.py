@@ -8,7 +8,8 @@ from aiohttp.test_utils import make_mocked_request
 
 from cluster.types import METADATA_GROUP
 from node.auth.http_login import is_encrypted
-from node.broker.metadata.state.standbys import STANDBYS_MAX, Predecessor, predecessor_row
+from node.broker.metadata.sites import Predecessor, predecessor_row
+from node.broker.metadata.state.standbys import STANDBYS_MAX
 from node.control import standby_reports
 from node.management.api.resource import Resource
 from tests.management.advice import advice_of, command_in

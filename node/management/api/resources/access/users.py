@@ -17,7 +17,7 @@ from node.broker.metadata.accounts.passwords import (
     version_of,
 )
 from node.broker.metadata.records import Scope, UserRecord
-from node.broker.metadata.state.accounts import STANDBY_TAG
+from node.broker.metadata.sites import STANDBY_TAG
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 from node.limits import PASSWORD_BYTES_MAX

@@ -1,0 +1,72 @@
+"""The records about a switch between sites. Their rows describe one site, so no copy of a cluster keeps them."""
+
+from typing import Final, NamedTuple
+
+from node.broker.metadata.changes import pack_fields
+from node.broker.metadata.rows import FIELDS, RowKind
+
+STANDBY_TAG: Final = "standby"
+SITE_ROWS: Final = (RowKind.RETIREMENT, RowKind.CLEARED_RETIREMENT, RowKind.STANDBY, RowKind.PREDECESSOR)
+PREDECESSOR_UID: Final = 0xFFFE
+"""Like the uid in ancestors.py, it stands for the log index 0."""
+
+
+class Retirement(NamedTuple):
+    """The cluster serves no clients, because a standby takes over.
+
+    Args:
+        id: a uid, so a later retirement has a higher one.
+        is_final: False: the nodes are still closing their clients, and may confirm messages.
+        is_forced: the successor began without the newest messages of this cluster.
+    """
+
+    id: int
+    successor: str
+    since_ms: int
+    is_final: bool
+    is_forced: bool
+
+    @property
+    def text(self) -> str:
+        """Phrased to follow its subject."""
+        return f"is retired, and its successor is {self.successor!r}"
+
+
+class Predecessor(NamedTuple):
+    """The cluster from whose copy this one was promoted.
+
+    Args:
+        instant_ms: of that copy.
+        retirement_id: of the retirement after which the copy was made; 0: the switch was forced.
+        is_retired: it has been retired, before the promotion or since.
+    """
+
+    cluster_id: str
+    instant_ms: int
+    promoted_ms: int
+    retirement_id: int
+    is_retired: bool = False
+
+    @property
+    def is_planned(self) -> bool:
+        return self.retirement_id > 0
+
+
+class Standby(NamedTuple):
+    """`instant_ms` is that of its copy, as last saved; see node/control/standby_reports.py."""
+
+    uid: int
+    name: str
+    instant_ms: int
+    age_ms_max: int
+
+
+def is_site_row(key: bytes) -> bool:
+    """Whether a row of the metadata machine is one that a promotion or a restore leaves out."""
+    return key[0] in SITE_ROWS
+
+
+def predecessor_row(predecessor: Predecessor) -> tuple[bytes, bytes]:
+    """The row of the metadata machine that a promotion adds."""
+    key = bytes([RowKind.PREDECESSOR]) + PREDECESSOR_UID.to_bytes(8, "big")
+    return key, pack_fields(FIELDS[RowKind.PREDECESSOR], predecessor)
