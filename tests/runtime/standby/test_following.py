@@ -202,3 +202,12 @@ async def test_node_with_a_copy_does_not_start_empty_without_the_setting(tmp_pat
         config = load(None, {"data": str(tmp_path)})
     with closing(claim(config)) as directory, pytest.raises(StartupError, match="set standby_of again"):
         Bootstrap(config, directory, TlsContexts(config))
+
+
+@in_loop
+async def test_retired_node_passes_only_the_probe_that_allows_for_its_role() -> None:
+    api = Primary().api
+    await api.read("/health/ready?standbyok=true", 503)  # it does not serve yet
+    await api.request("PUT", "standby/retirement", {"cluster_id": "c1", "successor": "west"})
+    await api.read("/health/ready", 503)
+    assert await api.read("/health/ready?standbyok=true") == "retired\n"
