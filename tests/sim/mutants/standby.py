@@ -56,7 +56,7 @@ def a_retired_node_takes_new_clients(patch: Patch) -> None:
 @found_as("no progress: the copy drops dead entries")
 def a_mark_misses_dead_entries(patch: Patch) -> None:
     """A standby that restarts, or meets another replica, gets rid of them all the same."""
-    patch.setattr(Marks, "note_dead", lambda marks, indexes: None)
+    patch.setattr(Marks, "note_entries", lambda marks, **indexes: None)
 
 
 @found_as("no progress: all rounds are released")

@@ -273,7 +273,9 @@ class Site:
             self.on_commit(self.held)
         for group, (rows, live) in enumerate(zip(self.held.rows, self.held.live, strict=True)):
             require(copy.rows[group] == rows, NO_CUT, f"rows of g{group} have changed without a commit")
-            require(live.items() <= copy.entries[group].items(), NO_CUT, f"g{group} has lost a live entry")
+            for index, entry in live.items():  # a hollow copy may have replaced it
+                is_kept = serves(copy.entries[group].get(index), entry, self.held.machines[group])
+                require(is_kept, NO_CUT, f"g{group} has lost a live entry")
         self.on_step()
 
     def _check_commit(self) -> Held:
