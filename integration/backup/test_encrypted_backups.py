@@ -43,7 +43,7 @@ def taken(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Taken]:
     """A plain backup of the empty node, an encrypted one, and an increment for which the node sends `OLD` again."""
     directory = tmp_path_factory.mktemp("encrypted")
     target, identity = directory / "backups", directory / "backup.key"
-    recipient = succeed("backup", "keygen", identity).strip()
+    recipient = succeed("keygen", identity).strip()
     with Cluster(directory / "source", nodes=1, settings=FEW_SHARDS) as cluster:
         (node,) = cluster.nodes
         variables = {"WARREN_URL": api_url(node)}

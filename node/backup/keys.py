@@ -75,7 +75,7 @@ def parse_recipients(text: str, source: str) -> list[str]:
                 "and keep the private one away from where backups are taken"
             )
         if word.lower().startswith(_ZERO):
-            raise ConfigError(f"{place} has a placeholder, not a key: make one with warren backup keygen")
+            raise ConfigError(f"{place} has a placeholder, not a key: make one with warren keygen")
         try:
             recipients.append(str(pyrage.x25519.Recipient.from_str(word.lower())))
         except pyrage.RecipientError:

@@ -243,11 +243,11 @@ def test_a_manifest_that_names_a_key_lists_no_plain_part(run: Run, tmp_path: Pat
 
 def test_keygen_writes_a_private_file_and_never_replaces_one(run: Run, tmp_path: Path) -> None:
     file = tmp_path / "backup.key"
-    code, printed = run("backup", "keygen", file)
+    code, printed = run("keygen", file)
     assert (code, read_identities([str(file)]).recipients) == (0, printed.split())
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
     text = file.read_text()
-    assert (run("backup", "keygen", file)[0], file.read_text()) == (2, text)
+    assert (run("keygen", file)[0], file.read_text()) == (2, text)
     assert re.fullmatch(
-        r"# created: \S+\n# public key: age1\w{58}\n\S{74}\n", run("backup", "keygen", "-")[1]
+        r"# created: \S+\n# public key: age1\w{58}\n\S{74}\n", run("keygen", "-")[1]
     )

@@ -1,4 +1,4 @@
-"""The arguments of `warren backup` and its subcommands. node/cli/backups.py does their work."""
+"""The arguments of `warren backup`, its subcommands and `warren keygen`. node/cli/backups.py does their work."""
 
 import argparse
 from collections.abc import Sequence
@@ -37,9 +37,11 @@ def add_backup(commands: Commands) -> None:
     delete = _add_offline(group, "delete", "delete a backup, and the files that no other one needs")
     delete.add_argument("--backup", metavar="ID", required=True, help="which one")
 
+
+def add_keygen(commands: Commands) -> None:
     text = "make a key pair for encrypted backups"
     description = f"{text.capitalize()}: write the private key to a new file, and print the public key."
-    keygen = group.add_parser("keygen", help=text, description=description, allow_abbrev=False)
+    keygen = commands.add_parser("keygen", help=text, description=description, allow_abbrev=False)
     keygen.add_argument("file", help="where the private key is written; - prints it")
     keygen.set_defaults(run=_run, action="keygen")
 

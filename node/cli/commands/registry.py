@@ -4,7 +4,7 @@ import argparse
 
 from node.cli.arguments import Commands
 from node.cli.commands.audit import add_audit
-from node.cli.commands.backup import add_backup
+from node.cli.commands.backup import add_backup, add_keygen
 from node.cli.commands.bench import add_bench
 from node.cli.commands.browse import add_browse
 from node.cli.commands.completion import add_completion
@@ -40,6 +40,7 @@ COMMANDS = (
         add_definitions,
         add_migrate,
         add_backup,
+        add_keygen,
         add_standby,
         add_recover,
         add_logs,
