@@ -34,7 +34,8 @@ class Behaviour(IntEnum):
     queue takes messages whose node did not know that it refuses. The checkpoint of an ordered queue has the index of
     its parked messages. A read-ahead of 0 takes a consumer out of the rotation for read-ahead. A queue keeps
     books, each run has the size of its bodies, and the leader reports the dead letters that it gave up. Messages can
-    be marked for a timeline, a vhost can have the firehose on, and changes of the metadata leave audit records."""
+    be marked for a timeline, a vhost can have the firehose on, and changes of the metadata leave audit records.
+    The metadata has the standbys, a retirement and a predecessor, and notes who has gained the tag standby."""
 
 
 NEWEST = max(Behaviour)
