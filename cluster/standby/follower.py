@@ -207,17 +207,16 @@ class Follower:
 
 
 def _refusal(header: Header, instant: Instant | None, newest: int) -> str:
-    """A cluster that was restored or promoted has another id, and lists the old one among its ancestors."""
+    """Even a cluster that was restored from this one is not followed: the copy may be newer than that backup."""
     if (needed := max(cut.version for cut in header.groups)) > newest:
         return (
             f"the primary runs a newer Warren (version {needed}, this program knows {newest}): "
             "upgrade the standby"
         )
-    lineages = [header.lineage, *[lineage for lineage, _ in header.ancestors]]
-    if instant is not None and instant.cluster_id not in map(cluster_of, lineages):
+    if instant is not None and instant.cluster_id != cluster_of(header.lineage):
         return (
-            f"the primary is cluster {cluster_of(header.lineage)}, which does not descend from cluster "
-            f"{instant.cluster_id} of this copy, so the copy is kept: promote the standby to use it, "
+            f"the primary is now cluster {cluster_of(header.lineage)}, but the copy is of cluster "
+            f"{instant.cluster_id}, and may have messages that the other lacks: promote the standby with --force, "
             "or empty the standby's data directory to follow the other cluster"
         )
     return ""

@@ -1,7 +1,6 @@
 """What a follower makes of a primary's answers: whole ones, broken ones, and those of another cluster."""
 
 import copy as copying
-from functools import partial
 
 import pytest
 
@@ -79,20 +78,25 @@ def test_next_round_mends_a_fault_at_any_step(failing: str, is_restarted: bool) 
     assert sum(map(len, copy.entries.values())) == 1
 
 
-def test_only_the_same_cluster_or_a_restored_one_is_followed() -> None:
+@pytest.mark.parametrize("ancestors", [[], [("c/0", 5)]], ids=["empty", "restored from an older backup"])
+def test_no_other_cluster_replaces_the_copy(ancestors: list[tuple[str, int]]) -> None:
     cluster, (follower, copy) = with_messages(3, nodes=1), standby()
     follow(cluster, follower)
     before, successor = content(copy), with_messages(1, nodes=1)
-    other = partial(begin_round, successor, cluster_id="new")
-    with pytest.raises(Refused, match="cluster new, which does not descend from cluster c "):
-        follower.feed(b"".join(frames(successor, other(follower.begin()), ancestors=[("old/0", 5)])))
+    other = begin_round(successor, follower.begin(), cluster_id="new")
+    with pytest.raises(Refused, match="cluster new, but the copy is of cluster c,"):
+        follower.feed(b"".join(frames(successor, other, ancestors=ancestors)))
     follower.fail()
     assert (content(copy), follower.pause_ms) == (before, module.REFUSED_PAUSE_MS)
-    data = b"".join(frames(successor, other(follower.begin()), ancestors=[("c/0", 5)]))
-    assert (follower.feed(data[:-1]), content(copy)) == (None, before)
+
+
+def test_full_copy_shows_its_progress_and_counts_only_when_it_is_whole() -> None:
+    cluster, (follower, copy) = with_messages(1, nodes=1), standby()
+    data = answer(cluster, follower)
+    assert (follower.feed(data[:-1]), copy.instant) == (None, None)
     assert follower.progress == (True, 1, 1, len(data) - 1)
-    assert follower.feed(data[-1:]).instant.cluster_id == "new"
-    check_equal(successor, copy)
+    assert follower.feed(data[-1:]).instant.cluster_id == "c"
+    check_equal(cluster, copy)
 
 
 def test_newer_primary_is_refused() -> None:
