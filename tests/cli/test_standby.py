@@ -153,3 +153,11 @@ def test_status_of_a_node_names_its_role_once_there_are_two_sites() -> None:
     unasked = [{"name": "n2", "is_up": False}]
     shown = render(status | {"standby": standby(), "members": unasked})
     assert ("role: standby of https://east" in shown, "n2" in shown) == (True, False)
+
+
+def test_user_who_follows_is_not_advised_to_get_permissions(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    Peer.responses += [(200, "[]"), (201, "")]
+    assert main(["users", "add", "follower", "--tag", "standby", "--password", "x"]) == 0
+    assert "permissions set" not in capsys.readouterr().err

@@ -45,7 +45,8 @@ def _add(api: ApiClient, options: argparse.Namespace) -> None:
     password = options.password or _read_password(options.user)
     api.put("users", options.user, body={"password": password, "tags": ",".join(options.tag)})
     print_line(f"user {options.user} added")
-    print_note(f"{options.user} may use nothing yet: see warren permissions set --help")
+    if "standby" not in options.tag:  # that tag counts only without permissions
+        print_note(f"{options.user} may use nothing yet: see warren permissions set --help")
 
 
 def _change(api: ApiClient, options: argparse.Namespace) -> None:
