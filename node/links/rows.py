@@ -13,7 +13,9 @@ Row = dict[str, Any]
 
 PAUSED: Final = "paused"
 NO_RECORD: Final = "it was stored before this cluster could run links: check it, and resume it"
-RESTORED: Final = "the cluster was restored from a backup: make sure that the original is off, and resume it"
+RESTORED: Final = (
+    "the cluster was restored, or promoted by force: make sure that the original is off, and resume it"
+)
 
 
 def link_row(

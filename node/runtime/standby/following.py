@@ -18,9 +18,10 @@ from cluster.backup.stream import BackupFailed
 from cluster.standby.copy import Instant
 from cluster.standby.follower import Follower, Outcome, Refused
 from node.broker.metadata.machine import MetadataMachine
+from node.broker.metadata.sites import Retirement
 from node.broker.version import NEWEST
 from node.config.settings import Config
-from node.runtime.restore import metadata_of
+from node.runtime.restore import metadata_of, retirement_of
 from node.runtime.standby.primary_client import Json, PrimaryClient, PrimaryError
 from node.storage import standby_copy
 from node.storage.errors import DamagedStore, StoreError
@@ -80,16 +81,25 @@ class Following:
         self._follower: Follower | None = None
         self._is_in_round = False
         self._metadata: MetadataMachine | None = None
+        self._retirement: Retirement | None = None  # of the primary
 
     @property
     def state(self) -> CopyState:
         instant, follower = self.instant, self._follower
         progress = follower.progress if follower is not None else None
         is_copying = instant is None or (progress is not None and progress.is_full)
+        counts, is_stopped = self._counts, self._is_stopped
+        if (retirement := self._retirement) is not None and not counts.error:
+            # Its rounds go on, so the copy stays young while the successor moves on.
+            error = (
+                f"the primary {retirement.text}: if that serves, empty this standby and name it in standby_of; "
+                "if not, finish the switch, or run `warren standby unretire` at the primary"
+            )
+            counts, is_stopped = replace(counts, error=error, error_since_ms=retirement.since_ms), True
         return replace(
-            self._counts,
+            counts,
             primary=self._primary.url,
-            state="stopped" if self._is_stopped else "copying" if is_copying else "following",
+            state="stopped" if is_stopped else "copying" if is_copying else "following",
             primary_cluster_id=instant.cluster_id if instant else "",
             instant_ms=instant.time_ms if instant else None,
             copied_bytes=progress.size_bytes if progress else 0,
@@ -233,7 +243,7 @@ class Following:
         finally:
             self.instant = self._copy.instant  # the deletions that follow a commit may fail
         if outcome is not None:
-            self._is_in_round = False
+            self._is_in_round, self._retirement = False, retirement_of(self._copy)
             if outcome.has_metadata_changed:
                 self._metadata = None
         return outcome
@@ -250,7 +260,7 @@ class Following:
 
     def _discard(self) -> None:
         self._close()
-        self.instant = self._metadata = None
+        self.instant = self._metadata = self._retirement = None
         standby_copy.delete(self._config.data)
 
     def _close(self) -> None:

@@ -165,7 +165,6 @@ class OtherSite:
         self._running.administration.send(changes.note_predecessor_retired(0))
 
     def _warn(self, text: str) -> None:
-        text = text and f"standby_of: {text}"
         if text and text != self._warning:
-            logger.warning("%s", text)
+            logger.warning("standby_of: %s", text)
         self._warning = text

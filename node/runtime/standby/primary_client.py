@@ -189,6 +189,8 @@ class PrimaryClient:
             text = (
                 f"refuses the user {self._user!r} ({reason}): it needs the right password and the tag standby"
             )
+        elif answer.get("error") == "standby":
+            text = "is a standby itself, or is this node: standby_of must name the cluster that serves"
         elif status in (404, 405):
             text = "serves no standby: correct standby_of, or upgrade that cluster"
         else:

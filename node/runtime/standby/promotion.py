@@ -68,7 +68,8 @@ class Promotion:
         self._silent_peers = silent_peers
         self._restored = config.data / restored_store.RESTORED
         self._lock = asyncio.Lock()
-        self._has_retired = record.is_retiring
+        # The id of the retirement that this node has asked for; 0 if no answer has told it.
+        self._own_retirement: int | None = 0 if record.is_retiring else None
         self._answer: Json | None = None
         self.record = record
         self.is_done = asyncio.Event()
@@ -116,6 +117,7 @@ class Promotion:
             if retirement is not None and retirement["successor"] == self._primary.name:
                 return self.record.is_retiring
             async with self._lock:
+                self._own_retirement = None
                 await self._follow_again()
             break
         return False
@@ -123,8 +125,8 @@ class Promotion:
     async def _promote(self, *, may_force: bool) -> Json:
         if self._following.instant is None:
             state = self._following.state
-            progress = state.error or f"{state.copied_bytes} bytes of the first one have come"
-            raise PromotionRefused("no_copy", f"this standby has no whole copy yet ({progress}): wait for it")
+            why = state.error or f"{state.copied_bytes} bytes of the first one have come, so wait for it"
+            raise PromotionRefused("no_copy", f"this standby has no whole copy yet: {why}")
         notes, retirement_id = [], self.record.retirement_id
         if not self.record.founding:
             try:
@@ -186,14 +188,19 @@ class Promotion:
             found = (
                 "a standby itself" if site["role"] == "standby" else "another cluster than that of the copy"
             )
-            raise PromotionRefused("not_followed", f"{self._primary.url} is {found}: correct standby_of")
-        silent = self._silent_peers()
-        if site["retirement"] is not None and silent and not (self._has_retired or may_force):
-            # This node may have been promoted before, and have lost its disk since.
+            raise PromotionRefused(
+                "not_followed",
+                f"{self._primary.url} is {found}: correct standby_of, unless the primary is lost",
+            )
+        retirement = site["retirement"]
+        if retirement is not None and self._own_retirement not in (0, retirement["id"]) and not may_force:
+            # Two standbys may share a name. And this node may have been promoted before, and have lost its disk since.
+            silent = ", ".join(self._silent_peers())
+            peers = f", or {silent} may have a promoted cluster with newer data" if silent else ""
             raise PromotionRefused(
                 "retired_not_promoted",
-                f"the primary was retired before, so {', '.join(silent)} may have a promoted cluster with newer "
-                "data: start these nodes, or use --force if they have none",
+                f"the primary was retired before, for {retirement['successor']!r}, so another standby may serve "
+                f"by now{peers}: use --force only if you are sure that nobody has taken over",
             )
         return cluster_id
 
@@ -206,11 +213,11 @@ class Promotion:
             except PrimaryError as error:
                 if error.is_refusal and not attempt:
                     raise PromotionRefused("not_followed", f"the primary is not retired: {error}") from None
-                self._has_retired, failure = True, str(error)
+                self._own_retirement, failure = 0, str(error)
                 await asyncio.sleep(RETRY_S)
             else:
-                self._has_retired = True
-                return int(retirement["id"])
+                self._own_retirement = int(retirement["id"])
+                return self._own_retirement
         raise PromotionRefused("retired_not_promoted", f"the primary may be retired: {failure}. {WHAT_NEXT}")
 
     async def _take_round(self) -> str:

@@ -211,3 +211,32 @@ async def test_retired_node_passes_only_the_probe_that_allows_for_its_role() -> 
     await api.request("PUT", "standby/retirement", {"cluster_id": "c1", "successor": "west"})
     await api.read("/health/ready", 503)
     assert await api.read("/health/ready?standbyok=true") == "retired\n"
+
+
+@in_loop
+async def test_standby_of_a_retired_primary_raises_an_alarm_until_that_serves_again(tmp_path: Path) -> None:
+    async with two_sites(tmp_path) as (primary, standby):
+
+        async def alarm_after_a_round() -> str:
+            rounds = standby.following["rounds"]
+            await until(lambda: standby.following["rounds"] > rounds + 1)
+            return standby.alarm("standby_stopped") or ""
+
+        await primary.api.request("PUT", "standby/retirement", {"cluster_id": "c1", "successor": "north"})
+        assert "its successor is 'north'" in await alarm_after_a_round()
+        await primary.api.request("DELETE", "standby/retirement")
+        assert await alarm_after_a_round() == ""
+
+
+@in_loop
+async def test_url_of_a_standby_is_named_as_the_mistake(tmp_path: Path) -> None:
+    async def is_standby() -> web.Response:
+        return web.json_response({"error": "standby", "reason": "it serves nobody"}, status=503)
+
+    async with Primary().serving() as primary:
+        primary.faults["*"] = is_standby
+        async with Blank(tmp_path, primary.url).running() as standby:
+            await until(lambda: standby.following["error"])
+            reason = (await standby.promote())[1]["reason"]
+            assert "is a standby itself" in reason
+            assert "wait for it" not in reason

@@ -78,6 +78,7 @@ async def test_member_keeps_its_data_without_a_planned_successor(
     watch = watching(tmp_path, Answering(site), ApiDriver())
     assert (await watch.check(), is_leaving(tmp_path)) == (False, False)
     assert [cast("str", warning) in each.text for each in watch.warnings()] == [True] * bool(warning)
+    assert not any(each.text.startswith(each.name) for each in watch.warnings())
 
 
 @in_loop

@@ -171,3 +171,30 @@ async def test_committed_promotion_is_finished_by_the_next_process_without_the_p
         assert predecessor is not None
         assert (predecessor.is_planned, standby.bootstrap.local.cluster) == (True, cluster)
         assert standby.holds("the message")
+
+
+@in_loop
+async def test_second_standby_of_the_same_name_is_no_second_successor(tmp_path: Path) -> None:
+    async with (
+        two_sites(tmp_path / "first") as (primary, first),
+        Blank(tmp_path / "second", primary.url).running() as second,
+    ):
+        await second.has_copy()
+        assert (await first.promote())[0] == 200
+        code, refusal = await second.promote()
+        assert (code, "another standby may serve" in refusal.get("reason", "")) == (409, True)
+
+
+@in_loop
+async def test_abandoned_switch_gives_no_claim_to_a_later_retirement(tmp_path: Path) -> None:
+    async with two_sites(tmp_path) as (primary, standby):
+
+        async def once_retired() -> web.Response | None:
+            return await unavailable() if primary.retirement else None
+
+        primary.faults["rounds"] = once_retired
+        assert (await standby.promote())[0] == 409
+        primary.faults.clear()
+        await primary.api.request("DELETE", "standby/retirement")
+        await primary.api.request("PUT", "standby/retirement", {"cluster_id": "c1", "successor": "follower"})
+        assert "another standby may serve" in (await standby.promote())[1].get("reason", "")
