@@ -58,8 +58,9 @@ class StandbyApi:
     async def _promote(self, http: web.Request, holder: Holder) -> web.Response:
         if is_from_other_site(http):
             raise errors.not_allowed("a page of another site may not change anything here")
-        caller = await self._log_in(http, Tag.ADMINISTRATOR.holders, Tag.ADMINISTRATOR)
+        # The login comes second: while a slow body arrives, a first copy may end the accounts of the settings.
         force = (await _read_body(http)).get("force", False)
+        caller = await self._log_in(http, Tag.ADMINISTRATOR.holders, Tag.ADMINISTRATOR)
         if not isinstance(force, bool):
             raise errors.bad_request("force must be true or false")
         http.app[UNTIMED](http)

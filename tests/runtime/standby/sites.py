@@ -105,7 +105,7 @@ class Blank:
     async def running(self) -> AsyncIterator["Blank"]:
         config, stop = self.config, asyncio.Event()
         (http,) = listen(Address("127.0.0.1", 0), "http")
-        self._url = f"http://127.0.0.1:{http.getsockname()[1]}"
+        self.url = f"http://127.0.0.1:{http.getsockname()[1]}"
         with http, contextlib.closing(claim(config)) as directory:
             tls = TlsContexts(config)
             resources = Resources(
@@ -138,7 +138,7 @@ class Blank:
         self, method: str, path: str, body: Any = None, login: str = "guest:guest"
     ) -> tuple[int, Any]:
         headers = {"Authorization": f"Basic {b64encode(login.encode()).decode()}"} if login else {}
-        async with aiohttp.request(method, self._url + path, json=body, headers=headers) as answer:
+        async with aiohttp.request(method, self.url + path, json=body, headers=headers) as answer:
             is_json = answer.content_type == "application/json"
             return answer.status, await (answer.json() if is_json else answer.text())
 

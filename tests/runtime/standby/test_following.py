@@ -3,9 +3,11 @@
 import asyncio
 import logging
 import ssl
+from collections.abc import AsyncIterator
 from contextlib import closing
 from pathlib import Path
 
+import aiohttp
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
@@ -240,3 +242,22 @@ async def test_url_of_a_standby_is_named_as_the_mistake(tmp_path: Path) -> None:
             reason = (await standby.promote())[1]["reason"]
             assert "is a standby itself" in reason
             assert "wait for it" not in reason
+
+
+@in_loop
+async def test_login_from_before_the_first_copy_does_not_promote_it(tmp_path: Path) -> None:
+    async with Primary().serving() as primary:
+        primary.faults["*"] = unavailable
+        async with Blank(tmp_path, primary.url).running() as standby:
+            login = f"follower:{PASSWORD}"
+
+            async def slow_body() -> AsyncIterator[bytes]:
+                yield b"{"
+                assert (await standby.ask("GET", "/api/standby", login=login))[0] == 200
+                primary.faults.clear()
+                await standby.has_copy()
+                yield b"}"
+
+            url = f"{standby.url.replace('//', f'//{login}@')}/api/standby/promotion"
+            async with aiohttp.request("POST", url, data=slow_body()) as answer:
+                assert answer.status == 401
