@@ -11,13 +11,11 @@ from cluster.replication.checkpoint import MACHINE_ROWS
 from cluster.standby.copy import Instant
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.ancestors import Ancestor, ancestors_row
-from node.broker.metadata.changes import unpack_fields
 from node.broker.metadata.founding import Founding
 from node.broker.metadata.last_backup import is_last_backup_row
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.restored_links import with_links_paused
-from node.broker.metadata.rows import FIELDS, RowKind
-from node.broker.metadata.sites import Retirement, is_site_row
+from node.broker.metadata.sites import RETIREMENT_PREFIX, Retirement, is_site_row, read_retirement
 from node.broker.version import NEWEST
 from node.config.settings import Config
 from node.storage import restored_store
@@ -132,8 +130,8 @@ def metadata_of(copy: DiskCopy) -> MetadataMachine | None:
 
 def retirement_of(copy: DiskCopy) -> Retirement | None:
     """That of the primary, as a standby's copy has it. It reads one row. Raises StoreError."""
-    rows = copy.rows(METADATA_GROUP, MACHINE_ROWS + bytes([RowKind.RETIREMENT]))
-    return Retirement(*unpack_fields(FIELDS[RowKind.RETIREMENT], rows[0][1], 0)) if rows else None
+    rows = copy.rows(METADATA_GROUP, MACHINE_ROWS + RETIREMENT_PREFIX)
+    return read_retirement(rows[0][1]) if rows else None
 
 
 def restore_copy(config: Config, copy: DiskCopy, *, pause_links: bool, change: Change) -> None:

@@ -2,11 +2,13 @@
 
 from typing import Final, NamedTuple
 
-from node.broker.metadata.changes import pack_fields
+from node.broker.metadata.changes import pack_fields, unpack_fields
 from node.broker.metadata.rows import FIELDS, RowKind
 
 STANDBY_TAG: Final = "standby"
 SITE_ROWS: Final = (RowKind.RETIREMENT, RowKind.CLEARED_RETIREMENT, RowKind.STANDBY, RowKind.PREDECESSOR)
+RETIREMENT_PREFIX: Final = bytes([RowKind.RETIREMENT])
+"""Of the key of its row."""
 PREDECESSOR_UID: Final = 0xFFFE
 """Like the uid in ancestors.py, it stands for the log index 0."""
 
@@ -64,6 +66,11 @@ class Standby(NamedTuple):
 def is_site_row(key: bytes) -> bool:
     """Whether a row of the metadata machine is one that a promotion or a restore leaves out."""
     return key[0] in SITE_ROWS
+
+
+def read_retirement(value: bytes) -> Retirement:
+    """From the value of its row."""
+    return Retirement(*unpack_fields(FIELDS[RowKind.RETIREMENT], value, 0))
 
 
 def predecessor_row(predecessor: Predecessor) -> tuple[bytes, bytes]:
