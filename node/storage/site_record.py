@@ -31,14 +31,14 @@ class SiteRecord:
     """Args:
     left: the ids of the retired clusters that this node has left. It never joins them again.
     leaving: the name of the directory into which its data have yet to move.
-    is_retiring: a promotion may have retired the primary.
+    claim: of a promotion that may have retired the primary.
     founding: the id of the cluster that a promotion founds. From here on, the copy follows nobody.
     retirement_id: of the primary, if that promotion is a planned one.
     """
 
     left: tuple[str, ...] = ()
     leaving: str = ""
-    is_retiring: bool = False
+    claim: str = ""
     founding: str = ""
     retirement_id: int = 0
 
@@ -67,7 +67,7 @@ def write_record(data: Path, record: SiteRecord) -> None:
 def end_promotion(data: Path) -> None:
     """The node is a member, so no promotion is to be resumed. Raises OSError."""
     record = read_record(data)
-    if record.is_retiring or record.founding:
+    if record.claim or record.founding:
         write_record(data, SiteRecord(record.left))
 
 

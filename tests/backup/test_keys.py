@@ -248,6 +248,4 @@ def test_keygen_writes_a_private_file_and_never_replaces_one(run: Run, tmp_path:
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
     text = file.read_text()
     assert (run("keygen", file)[0], file.read_text()) == (2, text)
-    assert re.fullmatch(
-        r"# created: \S+\n# public key: age1\w{58}\n\S{74}\n", run("keygen", "-")[1]
-    )
+    assert re.fullmatch(r"# created: \S+\n# public key: age1\w{58}\n\S{74}\n", run("keygen", "-")[1])

@@ -412,7 +412,7 @@ def _standby(rng: random.Random) -> Parts:
         changes.add_user(1, name, b"salt", b"hash", rng.choice(((), ("standby",)))),
         changes.set_standby(1, name, rng.randint(1, 9), 60_000),
         changes.save_standby(rng.randint(1, 200) << 16, rng.randint(1, 20)),
-        changes.retire(1, name, **_flags(rng, "is_final", "is_forced")),
+        changes.retire(1, name, **_flags(rng, "is_final", "is_forced"), claim=rng.choice("ab")),
         rng.choice((changes.clear_retirement(1), changes.forget_standby(1, name))),
         changes.note_predecessor_retired(1),
     )

@@ -134,7 +134,7 @@ FIELDS: dict[int, str] = {
     ChangeKind.ACTOR: "Qs",
     ChangeKind.DETAIL: "QsQ",
     ChangeKind.DROP_ARCHIVED: "QQQ",
-    ChangeKind.RETIRE: "QsBB",
+    ChangeKind.RETIRE: "QsBBs",
     ChangeKind.CLEAR_RETIREMENT: "Q",
     ChangeKind.SET_STANDBY: "QsQQ",
     ChangeKind.SAVE_STANDBY: "QQQ",
@@ -483,12 +483,14 @@ def end_move(request_id: int, uid: int, move: int) -> Parts:
     return command(ChangeKind.END_MOVE, request_id, uid, move)
 
 
-def retire(request_id: int, successor: str, *, is_final: bool, is_forced: bool = False) -> Parts:
+def retire(
+    request_id: int, successor: str, *, is_final: bool, is_forced: bool = False, claim: str = ""
+) -> Parts:
     """Take a step of a retirement (`Behaviour.RELEASE_1_0`, like the next five). No command takes a flag back.
 
-    Reply: the Retirement, or 406 if it has another successor.
+    Reply: the Retirement, or 406 if it has another successor or, unless the switch was forced, another claim.
     """
-    return command(ChangeKind.RETIRE, request_id, successor, is_final, is_forced)
+    return command(ChangeKind.RETIRE, request_id, successor, is_final, is_forced, claim)
 
 
 def clear_retirement(request_id: int) -> Parts:

@@ -169,7 +169,7 @@ FIELDS: dict[int, str] = {
     RowKind.LINK_PROGRESS: "ssssQQQQs",
     RowKind.AUDIT_RECORD: "QQs",
     RowKind.AUDIT_TALLY: "sssBQQQQQQQsss",
-    RowKind.RETIREMENT: "QsQBB",
+    RowKind.RETIREMENT: "QsQBBs",
     RowKind.CLEARED_RETIREMENT: "Q",
     RowKind.STANDBY: "QsQQ",
     RowKind.PREDECESSOR: "sQQQB",

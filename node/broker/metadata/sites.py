@@ -20,6 +20,7 @@ class Retirement(NamedTuple):
         id: a uid, so a later retirement has a higher one.
         is_final: False: the nodes are still closing their clients, and may confirm messages.
         is_forced: the successor began without the newest messages of this cluster.
+        claim: a random word of the promotion that asked for it. Two standbys may have the same name.
     """
 
     id: int
@@ -27,6 +28,7 @@ class Retirement(NamedTuple):
     since_ms: int
     is_final: bool
     is_forced: bool
+    claim: str
 
     @property
     def text(self) -> str:

@@ -68,8 +68,7 @@ class Promotion:
         self._silent_peers = silent_peers
         self._restored = config.data / restored_store.RESTORED
         self._lock = asyncio.Lock()
-        # The id of the retirement that this node has asked for; 0 if no answer has told it.
-        self._own_retirement: int | None = 0 if record.is_retiring else None
+        self._claim = record.claim or str(uuid.uuid4())  # the primary grants a retirement to one claim only
         self._answer: Json | None = None
         self.record = record
         self.is_done = asyncio.Event()
@@ -108,16 +107,15 @@ class Promotion:
             return self._answer
 
     async def _is_retired_for_this(self) -> bool:
-        while self.record.is_retiring:
+        while self.record.claim:
             try:
                 retirement = (await self._primary.site())["retirement"]
             except PrimaryError:
                 await asyncio.sleep(RESUME_S)
                 continue
-            if retirement is not None and retirement["successor"] == self._primary.name:
-                return self.record.is_retiring
+            if retirement is not None and retirement["claim"] == self._claim:
+                return bool(self.record.claim)
             async with self._lock:
-                self._own_retirement = None
                 await self._follow_again()
             break
         return False
@@ -159,7 +157,7 @@ class Promotion:
             if time.monotonic() - began_s < SHORT_ROUND_S:
                 break
         try:
-            await self._write(replace(self.record, is_retiring=True))
+            await self._write(replace(self.record, claim=self._claim))
         except OSError as error:
             raise PromotionRefused(
                 "failed", f"node {self._config.name}: {error}; nothing was changed"
@@ -193,7 +191,9 @@ class Promotion:
                 f"{self._primary.url} is {found}: correct standby_of, unless the primary is lost",
             )
         retirement = site["retirement"]
-        if retirement is not None and self._own_retirement not in (0, retirement["id"]) and not may_force:
+        if retirement is None or retirement["claim"] == self._claim:
+            return cluster_id
+        if not may_force:
             # Two standbys may share a name. And this node may have been promoted before, and have lost its disk since.
             silent = ", ".join(self._silent_peers())
             peers = f", or {silent} may have a promoted cluster with newer data" if silent else ""
@@ -202,10 +202,11 @@ class Promotion:
                 f"the primary was retired before, for {retirement['successor']!r}, so another standby may serve "
                 f"by now{peers}: use --force only if you are sure that nobody has taken over",
             )
+        self._claim = retirement["claim"]
         return cluster_id
 
     async def _request_retirement(self, cluster_id: str) -> int:
-        request = {"successor": self._primary.name, "cluster_id": cluster_id, "is_forced": False}
+        request = {"successor": self._primary.name, "cluster_id": cluster_id, "claim": self._claim}
         failure = ""
         for attempt in range(ATTEMPTS_MAX):
             try:
@@ -213,11 +214,10 @@ class Promotion:
             except PrimaryError as error:
                 if error.is_refusal and not attempt:
                     raise PromotionRefused("not_followed", f"the primary is not retired: {error}") from None
-                self._own_retirement, failure = 0, str(error)
+                failure = str(error)
                 await asyncio.sleep(RETRY_S)
             else:
-                self._own_retirement = int(retirement["id"])
-                return self._own_retirement
+                return int(retirement["id"])
         raise PromotionRefused("retired_not_promoted", f"the primary may be retired: {failure}. {WHAT_NEXT}")
 
     async def _take_round(self) -> str:
@@ -267,9 +267,9 @@ class Promotion:
         if self.record.founding:
             return
         self._following.start()
-        if self.record.is_retiring:
+        if self.record.claim:
             try:
-                await self._write(replace(self.record, is_retiring=False))
+                await self._write(replace(self.record, claim=""))
             except OSError as error:
                 logger.warning("a restart would resume the promotion: %s", error)
 

@@ -186,6 +186,24 @@ async def test_second_standby_of_the_same_name_is_no_second_successor(tmp_path: 
 
 
 @in_loop
+async def test_of_two_standbys_that_are_promoted_at_once_only_one_takes_over(tmp_path: Path) -> None:
+    async with (
+        two_sites(tmp_path / "first") as (primary, first),
+        Blank(tmp_path / "second", primary.url).running() as second,
+    ):
+        await second.has_copy()
+        both = asyncio.Barrier(2)
+
+        async def once_both_ask() -> None:
+            await both.wait()
+            primary.faults.clear()
+
+        primary.faults["retirement"] = once_both_ask
+        answers = await asyncio.gather(first.promote(), second.promote())
+        assert sorted(code for code, _ in answers) == [200, 409]
+
+
+@in_loop
 async def test_abandoned_switch_gives_no_claim_to_a_later_retirement(tmp_path: Path) -> None:
     async with two_sites(tmp_path) as (primary, standby):
 

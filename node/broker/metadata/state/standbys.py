@@ -60,12 +60,16 @@ class Standbys(MetadataPart):
             ChangeKind.NOTE_PREDECESSOR_RETIRED: self._apply_predecessor_retired,
         }
 
-    def _apply_retire(self, meta: Meta, successor: str, is_final: bool, is_forced: bool) -> Retirement:
+    def _apply_retire(
+        self, meta: Meta, successor: str, is_final: bool, is_forced: bool, claim: str
+    ) -> Retirement:
         check_name_size("successor", successor)
+        if claim:
+            check_name_size("claim", claim)
         old = self.retirement
         if old is None:
-            new = Retirement(self._context.new_uid(meta), successor, meta.ts, is_final, is_forced)
-        elif old.successor != successor:
+            new = Retirement(self._context.new_uid(meta), successor, meta.ts, is_final, is_forced, claim)
+        elif old.successor != successor or (old.claim != claim and not is_forced):
             raise PreconditionFailed(f"this cluster {old.text}: only one standby can take over")
         else:
             new = old._replace(is_final=old.is_final or is_final, is_forced=old.is_forced or is_forced)

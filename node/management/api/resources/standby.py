@@ -34,6 +34,7 @@ class RetirementBody(Model):
     cluster_id: str = Field(description="Of the cluster that is meant.")
     successor: str = Field(description="The name of the standby that takes over.")
     is_forced: Flag = Field(False, description="The successor has been promoted already.")
+    claim: str = Field("", description="A random word, which tells this promotion from any other.")
 
 
 class StandbyState(Resource, path="standby", read_tag=STANDBY):
@@ -81,7 +82,7 @@ class ClusterRetirement(Resource, path="standby/retirement", write_tag=STANDBY, 
     async def put(self, request: ApiRequest) -> dict[str, Any]:
         """Close all clients, and take no more. It answers when no node can confirm or deliver a message any more.
 
-        It may be repeated. 409 if this is another cluster, or if it is retired for another successor.
+        It may be repeated. 409 if this is another cluster, or if it is retired for another successor or claim.
         """
         body = request.body(RetirementBody)
         _check_cluster(request, body.cluster_id)
@@ -121,7 +122,7 @@ async def _retire(request: ApiRequest, body: RetirementBody, *, is_final: bool) 
         retirement: Retirement = await request.change(
             f"the cluster {step}, for its successor {body.successor!r}",
             lambda request_id: changes.retire(
-                request_id, body.successor, is_final=is_final, is_forced=body.is_forced
+                request_id, body.successor, is_final=is_final, is_forced=body.is_forced, claim=body.claim
             ),
         )
     except PreconditionFailed as error:
