@@ -61,8 +61,11 @@ class Recovery(recovery.Story):
             wait(self.cluster, 50)
 
     def _catch_up(self) -> None:
-        step = self.cluster.world.steps
-        self._until(lambda: self.site.has_round_since(step), "the standby catches up")
+        """A standby that may crash at each step need never end a long round."""
+        site, step = self.site, self.cluster.world.steps
+        is_failing, site.is_failing = site.is_failing, lambda: False
+        self._until(lambda: site.has_round_since(step), "the standby catches up")
+        site.is_failing = is_failing
 
     def _has_forwarded(self) -> bool:
         shards = [shard for core in self.cluster.cores.values() for shard in core.shards.values()]
