@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from functools import cached_property, partial
 from io import BytesIO
-from itertools import groupby, islice, takewhile
+from itertools import groupby, islice
 from time import perf_counter
 from typing import Any, TypeVar
 
@@ -218,11 +218,8 @@ class GroupLog:
             with self._environment.reading() as txn:
                 for is_log in (True, False):
                     table, prefix, end = self._keys_until(index, is_log=is_log)
-                    start = prefix + schema.log_key(after + 1)
                     with txn.cursor(table) as cursor:
-                        keys = map(bytes, cursor.iternext(values=False) if cursor.set_range(start) else ())
-                        page = islice(takewhile(end.__gt__, keys), PAGE_KEYS)
-                        found += [schema.split_log_key(key[len(prefix) :]) for key in page if key >= start]
+                        found += islice(_first_pieces(cursor, prefix, after, end), PAGE_KEYS)
             if not (found := sorted(found)[:PAGE_KEYS]):
                 return
             after = found[-1][0]
@@ -509,3 +506,15 @@ def _continuation_pieces(txn: Any, table: Any, key: Callable[[int], bytes], coun
         if value is None:
             return
         yield value
+
+
+def _first_pieces(cursor: Any, prefix: bytes, after: int, end: bytes) -> Iterator[tuple[int, int]]:
+    """The index of each row above `after`, with the number of its first piece.
+
+    It seeks past the other pieces: at each key, LMDB reads a page of the value, which may have to come from the disk.
+    """
+    while cursor.set_range(start := prefix + schema.log_key(after + 1)):
+        if not start <= (key := bytes(cursor.key())) < end:
+            return
+        after, piece = schema.split_log_key(key[len(prefix) :])
+        yield after, piece

@@ -9,6 +9,7 @@ import pytest
 from cluster.interfaces import GroupWrite, ReadPending
 from cluster.types import Entry
 from node.storage import prefetcher
+from node.storage.lmdb import schema
 from node.storage.prefetcher import major_faults
 from tests.storage.conftest import FIRST, Harness, entry
 
@@ -122,3 +123,12 @@ def test_listing_misses_no_row_across_its_pages(reader: Reader) -> None:
     for group in (IN_LOG, BESIDE_LOG):
         assert list(reader.store.stored_below(group, 1_900, 50)) == list(range(51, 1_901))
         assert [reader.store.last_stored(group, index) for index in (0, 100, 9_999)] == [0, 100, 2_000]
+
+
+def test_listing_visits_one_key_of_a_large_entry(reader: Reader, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each key costs a page of its value. After a start with a large backlog, those reads held up every turn."""
+    keys, split = list[bytes](), schema.split_log_key
+    monkeypatch.setattr(schema, "split_log_key", lambda key: keys.append(key) or split(key))
+    for group in (IN_LOG, BESIDE_LOG):
+        assert list(reader.store.stored_below(group, 2_000)) == list(range(1, 2_001))
+    assert len(keys) == 2 * len(ENTRIES)
