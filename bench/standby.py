@@ -44,7 +44,7 @@ class Standby(Warren):
         self._shape.append(f"--standby-of={primary.http(0).replace('//', '//guest:guest@')}")
 
     def is_ready(self, node: int) -> bool:
-        return self.status(node) is not None
+        return bool((self.status(node) or {}).get("standby"))
 
     def following(self) -> dict[str, Any]:
         """What its first node, which holds the copy, says of it."""
