@@ -1,6 +1,7 @@
 """Options that all tests share."""
 
 import gc
+import logging
 import os
 from collections.abc import Generator, Iterator
 
@@ -8,6 +9,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from node.cli import main
+from node.system.logs import AREAS
 from tests.sweeps import examples
 
 # How long an example takes is the machine's affair: on a busy one hypothesis would fail tests that are right.
@@ -46,3 +48,14 @@ def one_parser() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(main, "_parser", lambda **_: parser)
         yield
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _log_levels() -> Iterator[None]:
+    """A node sets the levels of its whole process. They must not decide what a later file's tests capture."""
+    loggers = [logging.root, *[logging.getLogger(name) for area in AREAS.values() for name in area.modules]]
+    levels = [logger.level for logger in loggers]
+    yield
+    for logger, level in zip(loggers, levels, strict=True):
+        if logger.level != level:
+            logger.setLevel(level)
