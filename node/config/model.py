@@ -122,6 +122,12 @@ class Config(BaseSettings):
     web_stomps: OptionalAddressField = Field(
         None, description="address for STOMP over WebSocket with TLS, host:port, usually with port 15673"
     )
+    stream: OptionalAddressField = Field(
+        None, description="address for RabbitMQ's stream protocol, host:port, usually with port 5552"
+    )
+    streams: OptionalAddressField = Field(
+        None, description="address for RabbitMQ's stream protocol with TLS, host:port, usually with port 5551"
+    )
     metrics: OptionalAddressField = Field(
         None,
         description="address that serves metrics for Prometheus and nothing else, usually with port 15692",
@@ -172,8 +178,8 @@ class Config(BaseSettings):
     )
     proxy_protocol_from: NetworksField = Field(
         (),
-        description="addresses or networks of proxies whose AMQP, MQTT and STOMP connections begin with a PROXY "
-        "protocol header: 10.0.0.0/24,...",
+        description="addresses or networks of proxies whose AMQP, MQTT, STOMP and stream connections begin with "
+        "a PROXY protocol header: 10.0.0.0/24,...",
     )
     link_targets: TargetsField = Field(
         (ANYWHERE,),
@@ -188,11 +194,12 @@ class Config(BaseSettings):
         None, description="private key of tls_certificate_file, without a password"
     )
     tls_ca_file: FileField = Field(
-        None, description="CA bundle that verifies the certificates of AMQP, MQTT and STOMP clients, in PEM"
+        None,
+        description="CA bundle that verifies the certificates of AMQP, MQTT, STOMP and stream clients, in PEM",
     )
     tls_client_certificate: Literal["optional", "required"] = Field(
         "optional",
-        description="whether AMQP, MQTT and STOMP clients with TLS need a certificate: optional or required",
+        description="whether AMQP, MQTT, STOMP and stream clients with TLS need a certificate: optional or required",
     )
     tls_version_min: Literal["1.2", "1.3"] = Field(
         "1.2", description="oldest version of TLS for clients and HTTPS: 1.2 or 1.3"
@@ -602,6 +609,22 @@ class Config(BaseSettings):
         "call: https://app.example.com,...; *: all",
     )
 
+    stream_advertised_host: str = Field(
+        "",
+        max_length=255,
+        description="host that stream clients are told to connect to, such as that of a load balancer; empty: the "
+        "address of this node that the client has reached",
+    )
+    stream_advertised_port: int = Field(
+        0, ge=0, le=65535, description="port that stream clients are told to connect to; 0: that of stream"
+    )
+    stream_advertised_tls_port: int = Field(
+        0,
+        ge=0,
+        le=65535,
+        description="port that stream clients with TLS are told to connect to; 0: that of streams",
+    )
+
     raft_heartbeat_ms: int = Field(
         200, ge=10, le=10000, description="milliseconds between Raft heartbeats of a shard that is in use"
     )
@@ -729,6 +752,10 @@ class Config(BaseSettings):
                     raise ValueError(
                         f"{name}: is missing, and {one} and {other} need it; `warren certs` makes one for tests"
                     )
+            if self.streams and getattr(self, name) is None:
+                raise ValueError(
+                    f"{name}: is missing, and streams needs it; `warren certs` makes one for tests"
+                )
         if self.tls_client_certificate == "required" and self.tls_ca_file is None:
             raise ValueError("tls_ca_file: is missing, and tls_client_certificate = required needs it")
         for name in ("amqp10_certificate_login", "mqtt_certificate_login", "stomp_certificate_login"):

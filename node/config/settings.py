@@ -32,7 +32,8 @@ _LIKE_SERVICE_LINK = re.compile(r".*_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT|PORT
 # These are read by the files in deploy/compose and by commands such as `warren queues`, and stand in the same
 # shell as `warren serve`.
 _FOR_OTHERS = re.compile(
-    r"WARREN_(URL|FROM_PASSWORD|BACKUP_(RECIPIENTS|IDENTITY(_FILE)?)|IMAGE|PORT_(AMQP|HTTP|(WEB_)?(MQTT|STOMP))_\d)"
+    r"WARREN_(URL|FROM_PASSWORD|BACKUP_(RECIPIENTS|IDENTITY(_FILE)?)|IMAGE"
+    r"|PORT_(AMQP|HTTP|STREAM|(WEB_)?(MQTT|STOMP))_\d)"
 )
 _Value = TypeVar("_Value")
 _Former = dict[tuple[str, str], str]
