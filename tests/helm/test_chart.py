@@ -40,6 +40,7 @@ CASES = {
         "--set", "mqtt.enabled=true,mqtt.webSocket=true,settings.web_mqtt_origins={https://shop.example.com}",
         "--set", "service.webMqttsPort=443,service.nodePorts.mqtt=31883",
         "--set", "stomp.enabled=true,stomp.webSocket=true,service.webStompPort=80,service.nodePorts.stomps=31614",
+        "--set", "stream.enabled=true,service.streamsPort=5443,service.nodePorts.stream=31552",
         "--set", "priorityClassName=high,persistence.annotations.backup=true,definitions.key=shop.json",
     ],
 }  # fmt: skip
@@ -74,6 +75,22 @@ def test_certificate_comes_from_a_secret_that_exists() -> None:
     assert "kind: Certificate" not in named
     assert "secretName: web" in named
     assert "CLUSTER_CERTIFICATE" not in named
+
+
+@pytest.mark.parametrize(
+    ("values", "host", "port"),
+    [
+        ("service.streamPort=6000", "shop-warren.sales.svc", "6000"),
+        ("settings.stream_advertised_host=mq.example.com", "mq.example.com", "5552"),
+        ("settings.stream_advertised_host=,settings.stream_advertised_port=0", "", "0"),
+    ],
+)
+def test_stream_clients_are_sent_to_the_service_unless_the_settings_differ(
+    values: str, host: str, port: str
+) -> None:
+    rendered = render("--set", f"stream.enabled=true,{values}")
+    advertised = re.findall(r'- name: WARREN_STREAM_ADVERTISED_(HOST|PORT)\n +value: "(.*)"', rendered)
+    assert advertised == [("HOST", host), ("PORT", port)]
 
 
 def test_chart_passes_the_strict_linter() -> None:

@@ -100,6 +100,12 @@ stomp:
   # STOMP over WebSocket on 15674, and with `tls` on 15673.
   webSocket: false
 
+# Ports for RabbitMQ's stream protocol. The nodes tell its clients to connect to the Service. For clients outside the
+# cluster, set stream_advertised_host, stream_advertised_port and stream_advertised_tls_port in `settings`.
+stream:
+  # On 5552, and with `tls` on 5551.
+  enabled: false
+
 # More settings of `warren serve`, by name: {heartbeat_s: 30, log_level: debug, disk_free_bytes_min: 1GiB}
 # One that another value sets too, such as `shards` or `default_user`, takes precedence over that value. They are plain text
 # in the StatefulSet, where Kubernetes makes $ of $$, so passwords belong in a Secret: see `envFrom`.
@@ -204,10 +210,13 @@ service:
   stompsPort: 61614
   webStompPort: 15674
   webStompsPort: 15673
+  # With `stream`:
+  streamPort: 5552
+  streamsPort: 5551
   annotations: {}
   labels: {}
   # For the types NodePort and LoadBalancer: {amqp: 30672, http: 31672, ...}, also amqps, https, mqtt, mqtts, webMqtt,
-  # webMqtts, stomp, stomps, webStomp and webStomps. Empty: Kubernetes chooses.
+  # webMqtts, stomp, stomps, webStomp, webStomps, stream and streams. Empty: Kubernetes chooses.
   nodePorts: {}
   # These fields of a Service are taken too, as Kubernetes writes them: clusterIP, externalIPs, externalTrafficPolicy,
   # internalTrafficPolicy, ipFamilies, ipFamilyPolicy, loadBalancerClass, loadBalancerIP, loadBalancerSourceRanges,

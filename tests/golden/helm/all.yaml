@@ -49,6 +49,8 @@ spec:
         - port: stomps
         - port: web-stomp
         - port: web-stomps
+        - port: stream
+        - port: streams
       from:
         - namespaceSelector:
             matchLabels:
@@ -219,6 +221,12 @@ spec:
     - name: web-stomps
       port: 15673
       targetPort: web-stomps
+    - name: stream
+      port: 5552
+      targetPort: stream
+    - name: streams
+      port: 5551
+      targetPort: streams
 ---
 # Source: warren/templates/services.yaml
 # For clients: any node that is ready serves any queue.
@@ -277,6 +285,13 @@ spec:
     - name: web-stomps
       port: 15673
       targetPort: web-stomps
+    - name: stream
+      port: 5552
+      targetPort: stream
+      nodePort: 31552
+    - name: streams
+      port: 5443
+      targetPort: streams
 ---
 # Source: warren/templates/statefulset.yaml
 apiVersion: apps/v1
@@ -531,6 +546,10 @@ spec:
               value: "0.0.0.0:15674"
             - name: WARREN_WEB_STOMPS
               value: "0.0.0.0:15673"
+            - name: WARREN_STREAM
+              value: "0.0.0.0:5552"
+            - name: WARREN_STREAMS
+              value: "0.0.0.0:5551"
             - name: WARREN_DEFINITIONS
               value: /definitions/shop.json
             - name: POD_HOST
@@ -557,6 +576,12 @@ spec:
               value: "/oauth/keys.json"
             - name: WARREN_OAUTH_RESOURCE_SERVER_ID
               value: "shop"
+            - name: WARREN_STREAM_ADVERTISED_HOST
+              value: "shop-warren.sales.svc"
+            - name: WARREN_STREAM_ADVERTISED_PORT
+              value: "5552"
+            - name: WARREN_STREAM_ADVERTISED_TLS_PORT
+              value: "5443"
             - name: WARREN_TLS_LOGIN_FROM
               value: "distinguished_name"
             - name: WARREN_WEB_MQTT_ORIGINS
@@ -676,6 +701,10 @@ spec:
               value: "0.0.0.0:15674"
             - name: WARREN_WEB_STOMPS
               value: "0.0.0.0:15673"
+            - name: WARREN_STREAM
+              value: "0.0.0.0:5552"
+            - name: WARREN_STREAMS
+              value: "0.0.0.0:5551"
             - name: WARREN_DEFINITIONS
               value: /definitions/shop.json
             - name: POD_HOST
@@ -702,6 +731,12 @@ spec:
               value: "/oauth/keys.json"
             - name: WARREN_OAUTH_RESOURCE_SERVER_ID
               value: "shop"
+            - name: WARREN_STREAM_ADVERTISED_HOST
+              value: "shop-warren.sales.svc"
+            - name: WARREN_STREAM_ADVERTISED_PORT
+              value: "5552"
+            - name: WARREN_STREAM_ADVERTISED_TLS_PORT
+              value: "5443"
             - name: WARREN_TLS_LOGIN_FROM
               value: "distinguished_name"
             - name: WARREN_WEB_MQTT_ORIGINS
@@ -737,6 +772,10 @@ spec:
               containerPort: 15674
             - name: web-stomps
               containerPort: 15673
+            - name: stream
+              containerPort: 5552
+            - name: streams
+              containerPort: 5551
           lifecycle:
             preStop:
               exec:

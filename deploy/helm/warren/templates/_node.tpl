@@ -17,6 +17,19 @@ name cluster_name peers shards replicas data amqp http cluster default_user defa
 {{- end -}}
 {{- $_ := unset $settings $name -}}
 {{- end -}}
+{{- /* Stream clients connect to the address that a node names. That of the Service outlives any pod. */ -}}
+{{- if (.Values.stream).enabled -}}
+{{- $advertised := dict
+  "stream_advertised_host" (printf "%s.%s.svc" (include "warren.fullname" .) .Release.Namespace)
+  "stream_advertised_port" (.Values.service.streamPort | default 5552)
+  "stream_advertised_tls_port" (.Values.service.streamsPort | default 5551)
+-}}
+{{- range $name, $value := $advertised -}}
+{{- if not (hasKey $settings $name) -}}
+{{- $_ := set $settings $name $value -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
 {{- $own := include "warren.ownSettings" . | splitList " " -}}
 - name: WARREN_NAME
   {{- if $settings.name }}
@@ -140,7 +153,7 @@ name cluster_name peers shards replicas data amqp http cluster default_user defa
 {{- end }}
 {{- end }}
 
-{{/* The ports for MQTT and STOMP that are on, in JSON. `key` is what the values of `service` call one. */}}
+{{/* The ports for MQTT, STOMP and the stream protocol that are on, in JSON. `key` is what the values of `service` call one. */}}
 {{- define "warren.optionalPorts" -}}
 {{- $ports := list -}}
 {{- $hasTls := include "warren.tlsSecret" . -}}
@@ -153,6 +166,8 @@ name cluster_name peers shards replicas data amqp http cluster default_user defa
   (dict "on" (and $hasTls (.Values.stomp).enabled) "name" "stomps" "key" "stomps" "port" "61614" "variable" "WARREN_STOMPS")
   (dict "on" (.Values.stomp).webSocket "name" "web-stomp" "key" "webStomp" "port" "15674" "variable" "WARREN_WEB_STOMP")
   (dict "on" (and $hasTls (.Values.stomp).webSocket) "name" "web-stomps" "key" "webStomps" "port" "15673" "variable" "WARREN_WEB_STOMPS")
+  (dict "on" (.Values.stream).enabled "name" "stream" "key" "stream" "port" "5552" "variable" "WARREN_STREAM")
+  (dict "on" (and $hasTls (.Values.stream).enabled) "name" "streams" "key" "streams" "port" "5551" "variable" "WARREN_STREAMS")
 -}}
 {{- if .on -}}
 {{- $ports = append $ports . -}}

@@ -52,7 +52,7 @@ metadata:
 spec:
   type: {{ .Values.service.type }}
   {{- /* The other values of `service` are fields of Kubernetes. An empty one is left to its default. */}}
-  {{- range $field, $value := omit .Values.service "type" "amqpPort" "amqpsPort" "httpPort" "httpsPort" "mqttPort" "mqttsPort" "webMqttPort" "webMqttsPort" "stompPort" "stompsPort" "webStompPort" "webStompsPort" "nodePorts" "annotations" "labels" }}
+  {{- range $field, $value := omit .Values.service "type" "amqpPort" "amqpsPort" "httpPort" "httpsPort" "mqttPort" "mqttsPort" "webMqttPort" "webMqttsPort" "stompPort" "stompsPort" "webStompPort" "webStompsPort" "streamPort" "streamsPort" "nodePorts" "annotations" "labels" }}
   {{- if or $value (kindIs "bool" $value) }}
   {{- dict $field $value | toYaml | nindent 2 }}
   {{- end }}
