@@ -88,6 +88,17 @@ STOMP_SUBSCRIPTIONS_MAX: Final = 10_000
 """Of one connection, with its temporary queues, and with ended ones whose messages it still holds."""
 STOMP_TRANSACTIONS_MAX: Final = 1_000
 
+STREAM_FRAME_BYTES_MAX: Final = 1024 * 1024
+"""What Tune offers. Clients ask for no more by default, so each can read what another has published."""
+STREAM_FRAME_BYTES_MIN: Final = 512
+"""No client may ask for less: Close must fit."""
+STREAM_ITEMS_MAX: Final = ARGUMENT_VALUES_MAX
+"""Of one list or map in a request: streams, partitions, arguments or properties."""
+STREAM_FILTER_BYTES_MAX: Final = 1024
+"""The filter value of a message. With the largest properties, it still fits into one frame for an AMQP consumer."""
+STREAM_SUB_ENTRY_BYTES_MAX: Final = 4 * 1024 * 1024
+"""After decompression. Its records may take twice as much: they are stored together, since they have one id."""
+
 HANDSHAKE_TIMEOUT_MS: Final = 10_000
 """For a client to send its login, and again for the rest of its handshake, so that silent sockets do not pile up."""
 LOGIN_TIMEOUT_MS: Final = 300_000

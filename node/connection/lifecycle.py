@@ -95,11 +95,12 @@ class ProtocolConnection(ABC):
         now_ms: monotonic. Deadlines count from it, so set it before you accept a login.
         reading_paused: the node does not read the socket, so the client's silence does not count.
         client_closes_first: the client has asked for the end, and should be the one who closes the socket.
+        has_backlog: it has done its share of work, such as decompression, and `receive_data` must get b"" later.
     """
 
     __slots__ = (
         "_buffer", "_chunks", "_deadline_ms", "_discards_input", "_error", "_gathered", "_heartbeats",
-        "client_closes_first", "now_ms", "reading_paused", "state",
+        "client_closes_first", "has_backlog", "now_ms", "reading_paused", "state",
     )  # fmt: skip
 
     heartbeat_frame: ClassVar = b""
@@ -109,7 +110,7 @@ class ProtocolConnection(ABC):
     def __init__(self, now_ms: int) -> None:
         self.state = HANDSHAKE
         self.now_ms = now_ms
-        self.reading_paused = self.client_closes_first = self._discards_input = False
+        self.reading_paused = self.client_closes_first = self.has_backlog = self._discards_input = False
         self._deadline_ms = now_ms + HANDSHAKE_TIMEOUT_MS  # of the present state
         self._heartbeats = Heartbeats()
         self._buffer = ReceiveBuffer()

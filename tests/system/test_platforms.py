@@ -12,6 +12,7 @@ ROOT = Path(__file__).parents[2]
 LINUX_ONLY = [
     "aiohttp",
     "cryptography",
+    "cramjam",
     "google",
     "grpc",
     "jwt",

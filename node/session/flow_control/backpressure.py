@@ -205,10 +205,15 @@ class BackPressure:
             session.core.reading_paused = False
             self._outputs.append(ResumeReading(session.conn))
 
-    def is_over(self, session: ClientConnection) -> bool:
-        """Whether a client must wait longer: for its pending bytes, its rate, an alarm, or the bound of the node."""
+    def is_over(self, session: ClientConnection, own_pauses: int = 0) -> bool:
+        """Whether a client must wait longer: for its pending bytes, its rate, an alarm, or the bound of the node.
+
+        `own_pauses` are calls of `pause_for_a_while` that do not count.
+        """
         is_over_bound = session.pending_bytes * 2 >= self._connection_bytes_max
-        is_paced = session.pause_count > 0 or (session.throttle is not None and session.throttle.is_waiting)
+        is_paced = session.pause_count > own_pauses or (
+            session.throttle is not None and session.throttle.is_waiting
+        )
         return self._full or self.has_alarm(session) or is_over_bound or is_paced
 
     def is_blocked(self, session: ClientConnection) -> bool:

@@ -1,0 +1,1 @@
+"""The stream protocol of RabbitMQ, on the streams that all protocols share."""

@@ -1,0 +1,26 @@
+"""What a connection asks of its session, beside its requests, its publishers and its subscriptions."""
+
+from typing import Final, NamedTuple
+
+from node.protocols.stream.wire.requests import OffsetSpec
+
+
+class RenewToken(NamedTuple):
+    """SaslAuthenticate on an open connection. Answer with `Connection.renewed`."""
+
+    correlation_id: int
+    token: str
+
+
+class Credited(NamedTuple):
+    """The method of a `Request`: the credit of the subscription has grown."""
+
+
+CREDITED: Final = Credited()
+
+
+class UpdateAnswered(NamedTuple):
+    """The method of a `Request`: the client has answered the latest ConsumerUpdate, which said `is_active`."""
+
+    is_active: bool
+    start: OffsetSpec

@@ -1,0 +1,130 @@
+"""What publishers and subscriptions share: an id that the client has chosen, and the answers that open and end them."""
+
+from typing import Any
+
+from node.connection.lifecycle import Events
+from node.errors import AmqpError
+from node.message.channel_events import ChannelClosed, ChannelClosing
+from node.protocols.stream.wire import frames
+from node.protocols.stream.wire.codes import Code, code_of
+
+
+class Shared:
+    """The part of a connection that its handles use.
+
+    Attributes:
+        chunks: the output of the connection.
+        events: for the session, in order.
+        gathered: the handles whose `write_gathered` has work.
+        handles: all that have not ended.
+        held_bytes: of chunks that wait for credit.
+        updates: how often ConsumerUpdate was sent.
+    """
+
+    __slots__ = (
+        "chunks",
+        "deliver_version",
+        "events",
+        "frame_max",
+        "gathered",
+        "handles",
+        "held_bytes",
+        "updates",
+    )
+
+    def __init__(self, chunks: list[bytes], frame_max: int) -> None:
+        self.chunks = chunks
+        self.frame_max = frame_max
+        self.handles: dict[Handle, None] = {}
+        self.events: Events = []
+        self.gathered: dict[Handle, None] = {}
+        self.deliver_version = 1
+        self.held_bytes = self.updates = 0
+
+
+class Handle:
+    """A `ChannelHandle`. It is in its table from the request that opens it until the one that closes it is read.
+
+    Attributes:
+        is_ended: nothing more is sent for it.
+    """
+
+    __slots__ = ("_closing", "_opening", "_shared", "_table", "is_ended", "number", "session", "stream")
+
+    def __init__(self, shared: Shared, table: dict[int, Any], number: int, opening: Any) -> None:
+        self._shared = shared
+        self._table = table
+        self._opening = opening  # None: it is answered
+        self._closing: Any = None
+        self.number = number
+        self.stream: str = opening.stream
+        self.session: Any = None
+        self.is_ended = False
+        table[number] = self
+        shared.handles[self] = None
+
+    @property
+    def is_open(self) -> bool:
+        return self._table.get(self.number) is self
+
+    def accept(self) -> None:
+        """Answer the request that has opened it, unless that is done."""
+        self._answer_opening(Code.OK)
+
+    def leave(self, closing: Any) -> None:
+        """The client has asked for its end. `finish` answers that."""
+        self._closing = closing
+        del self._table[self.number]
+        self._shared.events.append(ChannelClosing(self, None))
+
+    def finish(self) -> None:
+        self._end(Code.UNAVAILABLE)
+
+    def fail(self, error: AmqpError) -> None:
+        """Refuse it, or else tell the client that its stream is gone: the protocol has no other way to end it.
+
+        The client then drops all that it has of this stream, and uses their ids again. So they end here too.
+        """
+        is_unexpected = self.is_open and self._opening is None
+        self._end(code_of(error))
+        if not is_unexpected:
+            return
+        for other in list(self._shared.handles):
+            if other.stream == self.stream and other.is_open and other._opening is None:
+                other.write_gathered()
+                other.release()
+                self._shared.events.append(ChannelClosed(other))
+        self._shared.chunks.append(frames.metadata_update(self.stream))
+
+    def confirm(self, ranges: list[tuple[int, int]], *, ok: bool = True) -> None:
+        """Only a publisher has messages."""
+        raise NotImplementedError
+
+    def write_gathered(self) -> None:
+        """Write the answers that it has gathered in this turn."""
+
+    def release(self) -> None:
+        """End it without a word."""
+        self.is_ended = True
+        self._shared.gathered.pop(self, None)
+        self._shared.handles.pop(self, None)
+        if self.is_open:
+            del self._table[self.number]
+
+    def _refuse_unanswered(self, code: Code) -> None:
+        """Give this code to whatever else the client still waits for."""
+
+    def _end(self, code: Code) -> None:
+        if self.is_ended:
+            return
+        self._answer_opening(code)
+        self._refuse_unanswered(code)
+        self.write_gathered()
+        if self._closing is not None:
+            self._shared.chunks.append(frames.response(self._closing, Code.OK))
+        self.release()
+
+    def _answer_opening(self, code: Code) -> None:
+        if self._opening is not None and not self.is_ended:
+            self._shared.chunks.append(frames.response(self._opening, code))
+            self._opening = None

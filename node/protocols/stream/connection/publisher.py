@@ -1,0 +1,145 @@
+"""A publisher: its bursts, and the publishing ids that wait for their outcome.
+
+The session numbers messages, and the client numbers entries. A sub-entry is answered when all its messages are.
+"""
+
+from bisect import bisect_left
+from dataclasses import dataclass
+from operator import attrgetter
+from typing import Any, NamedTuple
+
+from node.message.channel_events import Publish
+from node.message.field_types import encode_shortstr
+from node.message.published_run import MANDATORY_FLAG, PublishedRun
+from node.protocols.stream.connection.handle import Handle, Shared
+from node.protocols.stream.wire import frames
+from node.protocols.stream.wire.codes import Code
+from node.protocols.stream.wire.frames import ID_BYTES
+from node.protocols.stream.wire.messages import Target
+from node.protocols.stream.wire.requests import DeclarePublisher
+
+
+@dataclass(slots=True)
+class _Tally:
+    """Of one entry: how many of its messages have no outcome yet, and the code that it will get."""
+
+    open_count: int
+    code: Code = Code.OK
+
+
+class _Span(NamedTuple):
+    """Messages without an outcome. `ids` begin with that of the message `base`. With a tally, they share one id."""
+
+    first: int
+    last: int
+    base: int
+    ids: bytes
+    tally: _Tally | None
+
+
+_LAST = attrgetter("last")
+
+
+class Publisher(Handle):
+    """Its runs are mandatory, and never special: as in RabbitMQ, no property of a message is a directive.
+
+    Attributes:
+        published: entries, like `confirmed` and `errored`.
+    """
+
+    __slots__ = (
+        "_next_seq", "_outcomes", "_spans", "confirmed", "errored", "published", "reference", "request", "target",
+    )  # fmt: skip
+
+    def __init__(
+        self,
+        shared: Shared,
+        table: dict[int, Any],
+        request: DeclarePublisher,
+        *,
+        user: str,
+        message_bytes_max: int,
+    ) -> None:
+        super().__init__(shared, table, request.publisher_id, request)
+        self.request = request
+        self.reference = request.reference
+        args = b"\0" + encode_shortstr(request.stream) + MANDATORY_FLAG.to_bytes()
+        verified = user.encode(errors="surrogateescape")
+        self.target = Target(self.number, args, verified, message_bytes_max, bool(request.reference))
+        self.published = self.confirmed = self.errored = 0
+        self._next_seq = 1
+        self._spans: list[_Span] = []  # in the order of their numbers
+        self._outcomes: list[tuple[Code, list[bytes]]] = []  # of this turn
+
+    def publish(self, runs: list[PublishedRun], ids: bytes, counts: list[int] | None = None) -> None:
+        """Emit a burst. `ids` has one for each message, and `counts` the messages of each entry; None: one each."""
+        first = seq = self._next_seq
+        self._next_seq += len(ids) // ID_BYTES
+        if counts is None:
+            self._spans.append(_Span(first, self._next_seq - 1, first, ids, None))
+        for count in counts or ():
+            at = ID_BYTES * (seq - first)
+            self._spans.append(_Span(seq, seq + count - 1, seq, ids[at : at + ID_BYTES], _Tally(count)))
+            seq += count
+        self.published += self._next_seq - first if counts is None else len(counts)
+        self._shared.events.append(Publish(self, runs, first, ids))
+
+    def refuse(self, packed_id: bytes, code: Code) -> None:
+        """Answer an entry that is in no burst."""
+        self.published += 1
+        self._gather(code, packed_id)
+
+    def confirm(
+        self, ranges: list[tuple[int, int]], *, ok: bool = True, code: Code = Code.INTERNAL_ERROR
+    ) -> None:
+        """Ranges may come in any order. Numbers that have an outcome already are ignored."""
+        spans, code = self._spans, Code.OK if ok else code
+        for first, last in ranges:
+            start = end = bisect_left(spans, first, key=_LAST)
+            left: list[_Span] = []
+            while end < len(spans) and (span := spans[end]).first <= last:
+                end += 1
+                self._settle(span, max(first, span.first), min(last, span.last), code)
+                if span.first < first:
+                    left.append(span._replace(last=first - 1))
+                if span.last > last:
+                    left.append(span._replace(first=last + 1))
+            spans[start:end] = left
+
+    def _settle(self, span: _Span, first: int, last: int, code: Code) -> None:
+        _, _, base, ids, tally = span
+        if tally is None:
+            self._gather(code, ids[ID_BYTES * (first - base) : ID_BYTES * (last + 1 - base)])
+            return
+        tally.open_count -= last + 1 - first
+        if code is not Code.OK:
+            tally.code = code
+        if not tally.open_count:
+            self._gather(tally.code, ids)
+
+    def _gather(self, code: Code, ids: bytes) -> None:
+        if self.is_ended:
+            return
+        if code is Code.OK:
+            self.confirmed += len(ids) // ID_BYTES
+        else:
+            self.errored += len(ids) // ID_BYTES
+        if self._outcomes and self._outcomes[-1][0] is code:
+            self._outcomes[-1][1].append(ids)
+        else:
+            self._outcomes.append((code, [ids]))
+            self._shared.gathered[self] = None
+
+    def write_gathered(self) -> None:
+        shared = self._shared
+        for code, ids in self._outcomes:
+            shared.chunks += frames.publish_outcomes(self.number, b"".join(ids), code, shared.frame_max)
+        self._outcomes.clear()
+
+    def _refuse_unanswered(self, code: Code) -> None:
+        self.confirm([(1, self._next_seq)], ok=False, code=code)
+
+    def release(self) -> None:
+        super().release()
+        self._spans.clear()
+        self._outcomes.clear()

@@ -1,0 +1,118 @@
+"""A subscription: its credit, its chunks, and the ConsumerUpdate that waits for its answer."""
+
+from collections import deque
+from typing import Any, Final
+
+from node.message.channel_events import Request
+from node.protocols.stream.connection.events import CREDITED, UpdateAnswered
+from node.protocols.stream.connection.handle import Handle, Shared
+from node.protocols.stream.wire import frames
+from node.protocols.stream.wire.codec import chunk_entries
+from node.protocols.stream.wire.codes import FrameTooLarge
+from node.protocols.stream.wire.frames import CHUNK_MESSAGES_MAX, DELIVER_HEAD_BYTES
+from node.protocols.stream.wire.requests import ConsumerUpdateResponse, Subscribe
+
+IDS: Final = 256
+"""The correlation id of a ConsumerUpdate is the subscription's id, plus a multiple of this."""
+_CORRELATION_IDS: Final = 1 << 31
+
+
+class Subscription(Handle):
+    """Invariant: while chunks are held, there is no credit.
+
+    Attributes:
+        credit: how many more chunks the client takes.
+    """
+
+    __slots__ = ("_asked", "_held", "_update_id", "credit", "request")
+
+    def __init__(self, shared: Shared, table: dict[int, Any], request: Subscribe) -> None:
+        super().__init__(shared, table, request.subscription_id, request)
+        self.request = request
+        self.credit = request.credit
+        self._held: deque[bytes] = deque()
+        self._update_id = 0
+        self._asked: bool | None = None  # what the open ConsumerUpdate says
+
+    def send_records(
+        self,
+        data: bytes,
+        offset: int,
+        count: int,
+        *,
+        first_offset: int,
+        time_ms: int,
+        committed_offset: int = 0,
+    ) -> int:
+        """Deliver records in as few chunks as the frame size allows. Those beyond the credit are held.
+
+        Returns:
+            The bytes of their frames.
+
+        Raises:
+            FrameTooLarge: a message fits into no frame. Those before it are delivered.
+        """
+        if not self.is_open:
+            return 0
+        self.accept()
+        shared, size_bytes = self._shared, 0
+        version = shared.deliver_version
+        room = shared.frame_max - DELIVER_HEAD_BYTES[version]
+        while count:
+            entries, taken, offset = chunk_entries(data, offset, min(count, CHUNK_MESSAGES_MAX), room)
+            if not taken:
+                raise FrameTooLarge(
+                    f"the message at offset {first_offset} of stream '{self.stream}' does not fit into a frame of "
+                    f"{shared.frame_max} bytes: subscribe behind it, or read it by another protocol"
+                )
+            frame = frames.deliver(
+                version, self.number, entries,
+                count=taken, first_offset=first_offset, time_ms=time_ms, committed_offset=committed_offset,
+            )  # fmt: skip
+            if self.credit:
+                self.credit -= 1
+                shared.chunks.append(frame)
+            else:
+                self._held.append(frame)
+                shared.held_bytes += len(frame)
+            size_bytes += len(frame)
+            first_offset += taken
+            count -= taken
+        return size_bytes
+
+    def add_credit(self, chunks: int) -> None:
+        shared = self._shared
+        self.credit += chunks
+        while self._held and self.credit:
+            self.credit -= 1
+            shared.held_bytes -= len(self._held[0])
+            shared.chunks.append(self._held.popleft())
+        shared.events.append(Request(self, CREDITED))
+
+    def send_update(self, is_active: bool) -> None:
+        """Send ConsumerUpdate. A member that becomes inactive gets no more of its held chunks."""
+        if not self.is_open:
+            return
+        self.accept()
+        self._drop_held()
+        self._shared.updates += 1
+        self._asked, self._update_id = is_active, self._shared.updates * IDS % _CORRELATION_IDS + self.number
+        self._shared.chunks.append(frames.consumer_update(self._update_id, self.number, is_active=is_active))
+
+    def receive_answer(self, answer: ConsumerUpdateResponse) -> None:
+        if self._asked is not None and answer.correlation_id == self._update_id:
+            self._shared.events.append(Request(self, UpdateAnswered(self._asked, answer.start)))
+            self._asked = None
+
+    def leave(self, closing: Any) -> None:
+        super().leave(closing)
+        self.credit = 0
+
+    def release(self) -> None:
+        super().release()
+        self.credit = 0
+        self._drop_held()
+
+    def _drop_held(self) -> None:
+        self._shared.held_bytes -= sum(map(len, self._held))
+        self._held.clear()

@@ -1,0 +1,135 @@
+"""Unpacks the Publish frames that `pack_frames` leaves: those with sub-entries, or with an entry that is refused.
+
+A few bytes can decompress to megabytes, and one read can hold thousands of them. So the work is done in **steps**.
+Between two steps the connection has a backlog, and the node serves its other clients.
+"""
+
+from collections.abc import Generator
+from typing import Final
+
+from node.errors import ContentTooLarge, FrameError, PreconditionFailed, SoftError
+from node.limits import RUN_BYTES_MAX_DEFAULT, STREAM_SUB_ENTRY_BYTES_MAX
+from node.protocols.stream.connection.publisher import Publisher
+from node.protocols.stream.wire.codec import pack_batch
+from node.protocols.stream.wire.codes import code_of
+from node.protocols.stream.wire.entries import Entry, batch_of, check_claims, read_entries
+from node.protocols.stream.wire.messages import Target
+
+STEP_BYTES: Final = 8 << 20
+"""The work of one step: bytes that were decompressed, and bytes of records."""
+ENTRY_BYTES: Final = 2048
+"""Each entry counts as so many bytes more."""
+CONVERSION_RATIO: Final = 32
+"""A byte that Python must convert counts as so many."""
+PIECE_BYTES: Final = 16 << 10
+"""A step can end after so much of a batch."""
+RECORDS_BYTES_MAX: Final = 2 * STREAM_SUB_ENTRY_BYTES_MAX
+
+Steps = Generator[int, None, None]
+"""It yields at the end of a step, with the memory that it needs to go on."""
+
+
+class Unpacker:
+    """The work of one connection. `work_bytes` is that of the present step."""
+
+    __slots__ = ("work_bytes",)
+
+    def __init__(self) -> None:
+        self.work_bytes = 0
+
+    def unpack(self, publisher: Publisher, frame: bytes, version: int) -> Steps:
+        """Publish or refuse each entry of a frame. Raises FrameError, behind the entries before the fault."""
+        burst = _Burst(publisher)
+        try:
+            for entry in read_entries(frame, version):
+                self.work_bytes += ENTRY_BYTES
+                try:
+                    check_claims(entry)
+                    self.work_bytes += entry.batch_bytes
+                    records = yield from self._records_of(entry, burst, len(frame) + 2 * entry.batch_bytes)
+                except SoftError as error:
+                    publisher.refuse(entry.packed_id, code_of(error))
+                    error.drop_traceback()
+                else:
+                    burst.add(entry, records)
+                if self.work_bytes > STEP_BYTES:
+                    burst.emit()
+                    yield len(frame)
+                if publisher.is_ended:
+                    return
+        except FrameError:
+            burst.emit()
+            raise
+        burst.emit()
+
+    def _records_of(self, entry: Entry, burst: "_Burst", needed_bytes: int) -> Generator[int, None, bytes]:
+        if self.work_bytes > STEP_BYTES:
+            burst.emit()
+            yield needed_bytes
+        batch, target = batch_of(entry), burst.publisher.target
+        pieces: list[bytes] = []
+        offset = count = size_bytes = 0
+        while offset < len(batch):
+            if pieces and self.work_bytes > STEP_BYTES:
+                burst.emit()
+                yield needed_bytes
+            target.converted_bytes = 0
+            records, taken, offset = pack_batch(
+                batch, offset, offset + PIECE_BYTES, entry.filter_value, target
+            )
+            if not taken:
+                raise _fault_at(batch, offset, target)
+            pieces.append(records)
+            count += taken
+            size_bytes += len(records)
+            self.work_bytes += len(records) + CONVERSION_RATIO * target.converted_bytes
+            if count > entry.messages:
+                break
+            if size_bytes > RECORDS_BYTES_MAX:
+                raise ContentTooLarge(f"the records of a sub-entry take more than {RECORDS_BYTES_MAX} bytes")
+        if count != entry.messages:
+            raise PreconditionFailed(
+                f"a sub-entry does not have the {entry.messages} messages that it claims"
+            )
+        return b"".join(pieces)
+
+
+def _fault_at(batch: bytes, offset: int, target: Target) -> SoftError:
+    if offset + 4 + int.from_bytes(batch[offset : offset + 4]) > len(batch):
+        return PreconditionFailed("a sub-entry ends within a message")
+    return ContentTooLarge(f"a message has more than {target.message_bytes_max} bytes")
+
+
+class _Burst:
+    """Joins entries to runs. No entry is cut, and the ids of a named publisher rise."""
+
+    __slots__ = ("_counts", "_ids", "_run_bytes", "_runs", "publisher")
+
+    def __init__(self, publisher: Publisher) -> None:
+        self.publisher = publisher
+        self._runs: list[list[tuple[int, bytes]]] = []
+        self._ids: list[bytes] = []
+        self._counts: list[int] = []
+        self._run_bytes = 0
+
+    def add(self, entry: Entry, records: bytes) -> None:
+        if self._ids and self.publisher.target.is_named and entry.packed_id <= self._ids[-1]:
+            self.emit()
+        if not self._runs or self._run_bytes + len(records) > RUN_BYTES_MAX_DEFAULT:
+            self._runs.append([])
+            self._run_bytes = 0
+        self._runs[-1].append((entry.messages, records))
+        self._run_bytes += len(records)
+        self._ids.append(entry.packed_id)
+        self._counts.append(entry.messages)
+
+    def emit(self) -> None:
+        publisher, counts = self.publisher, self._counts
+        if counts and not publisher.is_ended:
+            runs = [
+                (publisher.target.args, sum([count for count, _ in run]), b"".join([each for _, each in run]))
+                for run in self._runs
+            ]
+            ids = b"".join([packed_id * count for packed_id, count in zip(self._ids, counts, strict=True)])
+            publisher.publish(runs, ids, counts)
+        self._runs, self._ids, self._counts = [], [], []
