@@ -21,6 +21,8 @@ class Rejection(Enum):
     OTHER_USER = "other user"  # open_session: the stored session to resume is another user's
     PRECEDED = "preceded"  # attach or open_session `in_turn`: a predecessor must answer or end first
     TOO_MANY_NAMES = "too many names"  # attach_reader or store_offset: the stream stores no more offsets
+    TOO_MANY_PUBLISHERS = "too many publishers"  # declare_publisher: the stream stores no more marks
+    MIXED_GROUP = "mixed group"  # attach_reader: the readers of this name take turns by another rule
 
 
 class Pending(IntEnum):
@@ -196,6 +198,26 @@ class Rewound(NamedTuple):
     consumer: int
 
 
+class Dated(NamedTuple):
+    """The times of the messages in the next `Deliver` of a stream's reader, if that has asked for them.
+
+    Args:
+        end: the offset of the stream's next message.
+        times: pairs of a delivery id and the time of the messages from there on, ascending.
+    """
+
+    consumer: int
+    end: int
+    times: list[tuple[int, int]]
+
+
+class TurnChanged(NamedTuple):
+    """A member of a group must begin or stop reading. The group waits for `answer_turn`; see streams/groups.py."""
+
+    consumer: int
+    is_active: bool
+
+
 class Followed(NamedTuple):
     """A followed message is assigned to a consumer of this node, or no longer; see node/broker/queues/witness.py.
 
@@ -323,6 +345,8 @@ QueueEffect = (
     | Probed
     | Recall
     | Rewound
+    | Dated
+    | TurnChanged
     | Followed
     | Challenged
     | Vouched

@@ -8,6 +8,7 @@ from node.broker.effects import (
     AskedToLeave,
     Cancelled,
     Challenged,
+    Dated,
     Deliver,
     Followed,
     GetResult,
@@ -22,11 +23,12 @@ from node.broker.effects import (
     SessionOpened,
     Slice,
     TakenOver,
+    TurnChanged,
     Vouched,
 )
 
 DONE, COUNT, REJECTED, OVERFLOWED, GOT, STATE, DELIVER, CANCELLED, RECALL, REWOUND = range(10)
-OPENED, TAKEN_OVER, BLOB, CHALLENGED, VOUCHED, ASKED_TO_LEAVE, FOLLOWED = range(10, 17)
+OPENED, TAKEN_OVER, BLOB, CHALLENGED, VOUCHED, ASKED_TO_LEAVE, FOLLOWED, DATED, TURN_CHANGED = range(10, 19)
 IS_LATE, IS_ORDERED = 1, 2
 """The flags of a `DELIVER`."""
 REJECTIONS: Final = tuple(Rejection)
@@ -57,6 +59,9 @@ def encode(items: Iterable[tuple[int, list[Any]]]) -> tuple[list[int], list[Slic
             elif kind is Followed:
                 numbers += (FOLLOWED, len(blobs), *effect[:-2])
                 blobs += (effect.event.encode(), effect.mark)
+            elif kind is Dated:
+                numbers += (DATED, effect.consumer, effect.end, len(effect.times))
+                numbers += chain.from_iterable(effect.times)
             else:
                 numbers += (_PLAIN_TAGS[kind], *effect)
     return numbers, slices, blobs
@@ -144,6 +149,7 @@ _PLAIN_TAGS: Final[dict[type, int]] = {
     Challenged: CHALLENGED,
     Vouched: VOUCHED,
     AskedToLeave: ASKED_TO_LEAVE,
+    TurnChanged: TURN_CHANGED,
 }
 _WITH_BLOBS: Final[dict[int, Callable[[Next, Sequence[bytes]], QueueEffect]]] = {
     BLOB: lambda take, blobs: Reply(take(), blobs[take()]),
@@ -165,4 +171,6 @@ _DECODERS: Final[dict[int, Callable[[Next], QueueEffect]]] = {
     CHALLENGED: lambda take: Challenged(take(), take(), take()),
     VOUCHED: lambda take: Vouched(take()),
     ASKED_TO_LEAVE: lambda take: AskedToLeave(take(), take(), take(), take()),
+    DATED: lambda take: Dated(take(), take(), list(_pairs(take))),
+    TURN_CHANGED: lambda take: TurnChanged(take(), bool(take())),
 }

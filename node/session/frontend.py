@@ -17,12 +17,14 @@ from node.broker.effects import (
     ALL_REFUSED,
     Cancelled,
     Challenged,
+    Dated,
     Deliver,
     Followed,
     Probed,
     Recall,
     Reply,
     Rewound,
+    TurnChanged,
     Vouched,
 )
 from node.broker.metadata.effects import LimitsChanged, QueueDeleted, RowsChanged, UserChanged, VhostDeleted
@@ -40,6 +42,7 @@ from node.session.clients.client import ClientSession, SessionFactory
 from node.session.clients.connection import ClientConnection
 from node.session.clients.shared_port import SharedPort, UndecidedClient
 from node.session.context import SessionContext, SessionOptions
+from node.session.delivery.chunk_reader import ChunkReader
 from node.session.flow_control import charges
 from node.session.flow_control.held_input import HeldInput
 from node.session.flow_control.memory_guard import Room
@@ -95,7 +98,9 @@ class Frontend:
         self.lag_control = self._context.lag_control
         self.moves = self._context.moves
         self.effect_handlers: dict[type, Callable[[Any], None]] = {
-            Followed: self._context.consumers.notes.on_effect
+            Followed: self._context.consumers.notes.on_effect,
+            Dated: partial(_tell_reader, self._context.consumers.by_id, ChunkReader.dated),
+            TurnChanged: partial(_tell_reader, self._context.consumers.by_id, ChunkReader.turn_changed),
         }
         self.left_over: tuple[Sized, ...] = (self._context.stalled, self._context.closes.waiting)
         self.services: tuple[Service, ...] = ()
@@ -637,3 +642,10 @@ class Frontend:
         text = self._condemned.pop(session.conn, None)
         if text is not None and session.conn in self._sessions:
             session.fail(ConnectionForced(text))
+
+
+def _tell_reader(
+    consumers: Mapping[int, object], method: Callable[[ChunkReader, Any], None], effect: Dated | TurnChanged
+) -> None:
+    if isinstance(reader := consumers.get(effect.consumer), ChunkReader):
+        method(reader, effect)

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from node.broker.argument_tables import encode_table
 from node.broker.queues import commands
 from node.broker.queues.commands import MessageOptions, Parts, QueueConfig
+from node.broker.queues.commands.publishing import PublishingIds
 from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams.commands import Seek, Whence
 from node.message.field_types import Table
@@ -21,6 +22,8 @@ def make_stream_commands(rng: random.Random, ts: int, index: int) -> Parts:
         made = _create(uid, {"x-max-length-bytes": 1_000}) + _enqueue(uid, (1, 2) * 15) * 17
         return made + streams.skip_merge(uid, 0, rng.choice((0, 30)))
     made = _create(uid, rng.choice(RETENTIONS)) + _enqueue(uid, (1, 30, 30)) + _enqueue(uid, (30, 30))
+    if rng.random() < 0.3:
+        return made + _with_names(rng, ts, uid)
     for reader, name in enumerate((b"a", b"a", b""), uid):
         attach = commands.attach(
             1, 1, reader, uid, prefetch=3, no_ack=False, exclusive=False, priority=0, is_pinned=name == b"a"
@@ -41,6 +44,23 @@ def make_stream_commands(rng: random.Random, ts: int, index: int) -> Parts:
         streams.delete_offset(1, uid, rng.choice((b"a", b"b"))),
     ]
     return made + tuple(part for step in rng.sample(steps, 8) for part in step)
+
+
+def _with_names(rng: random.Random, ts: int, uid: int) -> Parts:
+    """Named publishers, stored offsets, and a group whose members come, answer and go."""
+    made = streams.declare_publisher(1, uid, b"p")
+    for name in (b"p", b"p", b"q"):
+        ids = b"".join([each.to_bytes(8) for each in sorted(rng.choices(range(6), k=3))])
+        options = MessageOptions(named=PublishingIds(name, ids))
+        made += commands.enqueue_with(1, commands.targets([uid]), 3, _records((1, 2, 2)), options)
+    for reader, partition in enumerate((1, 1, rng.choice((1, -1))), uid):
+        attach = commands.attach(1, 1, reader, uid, prefetch=3, no_ack=True, exclusive=False, priority=0)
+        made += streams.attach_reader(attach, Seek(), b"g", is_dated=True, partition=partition)
+        made += streams.answer_turn(rng.randint(uid, reader), _seek(rng, ts))
+    made += streams.store_last_offset(1, uid, b"g", rng.randrange(9)) + commands.detach(
+        1, rng.randint(uid, uid + 2)
+    )
+    return made + streams.query_stream(1, uid, rng.choice((b"g", b"p")), _seek(rng, ts))
 
 
 def _create(uid: int, arguments: Table) -> Parts:

@@ -25,6 +25,7 @@ from node.broker.queues.commands import (
     links,
 )
 from node.broker.queues.commands.internal import query_pending
+from node.broker.queues.commands.publishing import PublishingIds
 from node.broker.queues.moves import commands as moves
 from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.replay import commands as replay
@@ -146,6 +147,8 @@ _ATTACH_LINK = links.attach_link(1, NEW, NEW, Q, prefetch=2, priority=0, link=LI
 _DELETE = commands.delete_queue(1, Q, if_unused=False, if_empty=False)
 _REPLAY = replay.start_replay(1, Q, replay.Period())
 _ENDING: Any = {"has_will": True, "expiry_s": 0, "first_unsent": 0}
+_DECLARE = streams.declare_publisher(1, Q, b"new")
+_JOIN = streams.attach_reader(attach(NEW), Seek(), b"new", is_dated=True, partition=1)
 _IMPORT = moves.import_queue(1, 9, 1, export_queue(Queue(9, QueueConfig())))
 
 _PUBLISH = dict.fromkeys(("readers", "named readers", "standbys"), SCAN)  # it wakes those that wait
@@ -226,6 +229,15 @@ SHARD_ROWS = (
     Row(K.TRUNCATE, lambda _: streams.truncate(1, Q, Seek(Whence.LAST)), {"stream": BLOCKS}),
     Row(K.STORE_OFFSET, lambda _: streams.store_offset(1, Q, b"new", Seek(Whence.AGE, 5))),
     Row(K.DELETE_OFFSET, lambda _: streams.delete_offset(1, Q, b"new")),
+    Row(K.DECLARE_PUBLISHER, lambda _: _DECLARE),
+    Row(
+        K.ENQUEUE_NAMED,
+        lambda _: _DECLARE + enqueue_with([Q], 2, records(2), named=PublishingIds(b"new", bytes(16))),
+        _PUBLISH,
+    ),
+    Row(K.STORE_LAST_OFFSET, lambda _: streams.store_last_offset(1, Q, b"new", 5)),
+    Row(K.QUERY_STREAM, lambda _: streams.query_stream(1, Q, b"new", Seek(Whence.AGE, 5))),
+    Row(K.ANSWER_TURN, lambda _: _JOIN + streams.answer_turn(NEW, Seek(Whence.FIRST))),
     Row(K.MERGE, _merge),
     Row(K.START_REPLAY, lambda _: _REPLAY),
     Row(K.CANCEL_REPLAY, lambda _: _REPLAY + replay.cancel_replay(1, Q)),

@@ -6,6 +6,7 @@ from node.broker.effects import (
     AskedToLeave,
     Cancelled,
     Challenged,
+    Dated,
     Deliver,
     GetResult,
     Overflowed,
@@ -17,6 +18,7 @@ from node.broker.effects import (
     SessionOpened,
     Slice,
     TakenOver,
+    TurnChanged,
     Vouched,
 )
 from node.relay import effect_codec, payload
@@ -36,6 +38,8 @@ EFFECTS = [
     Cancelled(9),
     Recall(10, needs_reply=True, is_all=False),
     Rewound(11),
+    Dated(11, 9, [(1, 1 << 41), (4, 1 << 42)]),
+    TurnChanged(11, is_active=True),
     Challenged(12, 2, 13),
     Vouched(13),
     Reply(12, SessionOpened(1 << 59, True, 7, 9, ((3, 8), (1, 7)), (65535, 2), has_will_pending=False)),

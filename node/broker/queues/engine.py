@@ -109,7 +109,7 @@ class Engine:
     def begin(self, now: int, version: int, incarnation: int) -> None:
         """Start an entry: resume unfinished assignments, and fire the timers that are due."""
         effects = self.effects
-        effects.items, effects.deliveries, self.witness.marked = [], {}, None
+        effects.items, effects.deliveries, effects.dates, self.witness.marked = [], {}, {}, None
         self.now = effects.now = self.observers.now = now
         self.version, self.incarnation = version, incarnation
         self.slices_left = ASSIGN_SLICES_MAX

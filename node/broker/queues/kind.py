@@ -222,4 +222,4 @@ class Kind(Generic[Q, E]):
         return {}
 
     def restore_blocks(self, queue: Q) -> None:
-        """Read those from `Queue.saved_blocks`. The queue has all its other state."""
+        """Read those from `Queue.saved_blocks`, and build its indexes. The queue has all its other state."""

@@ -48,6 +48,7 @@ from node.session.flow_control import charges
 from node.session.flow_control.accounting import EVENT_BYTES, charged_bytes
 from node.session.monitoring.counters import Traffic
 from node.session.pending_requests import Runner, Script
+from node.session.publishing.named import NamedPublisher
 from node.session.publishing.numbering import Numbering
 from node.session.publishing.outcomes import Outcomes
 from node.session.publishing.publish import publish
@@ -93,7 +94,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
         self.limit: SharedPrefetch | ClientCredit | None = None
         self.transaction: Transaction | None = None
         self.last_link: tuple[int, LinkConsumer] | None = None  # the key of a link, and its newest consumer
-        self.numbering: Numbering | None = None
+        self.numbering: Numbering | NamedPublisher | None = None
         self.outcomes: Outcomes | None = None
         self.reply_consumer: ReplyConsumer | None = None
         self.consumers: dict[str, ClientConsumer] = {}
@@ -143,6 +144,10 @@ class ClientChannel(Sequencer[ChannelEvent]):
 
     def write_numbers(self, consumer: LinkConsumer, piece: Slice) -> None:
         """Tell a link the numbers of the next messages. Only a protocol that serves links needs it."""
+        raise NotImplementedError
+
+    def write_chunk(self, reader: Any, data: bytes, offset: int, piece: Slice) -> None:
+        """In place of `write_records`, for a `ChunkReader`. Its channel is a `ChunkWriter`, too."""
         raise NotImplementedError
 
     def send_returned(self, count: int, packed: bytes) -> None:
@@ -292,11 +297,14 @@ class ClientChannel(Sequencer[ChannelEvent]):
         except InternalError as error:
             self.fail_to_write(piece, error)
             return
-        if type(consumer) is LinkConsumer:
-            self.write_numbers(consumer, piece)
-        elif consumer.reads_stream:
-            data, offset = with_offsets(data, offset, piece, self.header_bytes_max), 0
-        self.write_records(data, offset, piece, consumer.head, 0 if consumer.no_ack else consumer.id)
+        if consumer.reads_chunks:
+            self.write_chunk(consumer, data, offset, piece)
+        else:
+            if type(consumer) is LinkConsumer:
+                self.write_numbers(consumer, piece)
+            elif consumer.reads_stream:
+                data, offset = with_offsets(data, offset, piece, self.header_bytes_max), 0
+            self.write_records(data, offset, piece, consumer.head, 0 if consumer.no_ack else consumer.id)
         count = piece.count
         holder = self.holders[consumer.id]
         if self.session.vhost in self.session.context.firehose.vhosts:

@@ -18,6 +18,7 @@ from node.errors import (
     AmqpNotImplemented,
     InternalError,
     NotAllowed,
+    NotFound,
     PreconditionFailed,
     ResourceError,
     ResourceLocked,
@@ -32,6 +33,7 @@ from node.session.channels.consumer_arguments import ConsumerArguments, Reading
 from node.session.channels.events import consumer_created
 from node.session.channels.holder import ConsumerOptions, Holder, ReplyConsumer
 from node.session.clients.client import ClientSession
+from node.session.delivery.chunk_reader import ChunkReader
 from node.session.delivery.client_credit import ClientCredit
 from node.session.delivery.consumer import ENDED, ClientConsumer, window_of
 from node.session.delivery.filtered_reader import FilteredReader
@@ -95,11 +97,12 @@ def _start_consumer(
         if options.exclusive and is_single_active:
             raise rejection_error(session, Rejection.EXCLUSIVE_USE, name)
         group, uid = record.group, record.uid
-        arguments = ConsumerArguments(options.arguments, resource_name("queue", name, session.vhost))
+        table = options.arguments if options.reading is None else {}
+        arguments = ConsumerArguments(table, resource_name("queue", name, session.vhost))
         priority, timeout_ms = arguments.integer("x-priority"), arguments.integer("x-consumer-timeout")
         if options.link and record.settings.is_stream:  # by this text, the link learns that it is one
             raise PreconditionFailed(f"invalid arg 'x-warren-link' for {arguments.queue}: it is a stream")
-        reading = arguments.reading(options.filter) if record.settings.is_stream else None
+        reading = _reading(record, options, arguments)
     limit = channel.limit.prefetch if channel.limit is not None else 0
     no_ack = options.no_ack and not isinstance(channel.limit, ClientCredit)
     consumer = _consumer_class(channel, options, reading)(
@@ -135,6 +138,14 @@ def _start_consumer(
         channel.attaching = None
         revocation.watch(session)
     _register(channel, consumer, name, options, is_single_active=is_single_active)
+
+
+def _reading(record: QueueRecord, options: ConsumerOptions, arguments: ConsumerArguments) -> Reading | None:
+    if record.settings.is_stream:
+        return options.reading or arguments.reading(options.filter)
+    if options.reading is not None:
+        raise NotFound(f"{arguments.queue} is no stream")
+    return None
 
 
 def _register(
@@ -173,6 +184,9 @@ def _consumer_class(
 ) -> Callable[..., ClientConsumer]:
     if reading is None:
         return LinkConsumer if options.link else ClientConsumer
+    if reading.in_chunks:
+        is_member = reading.partition is not None
+        return partial(ChunkReader, channel.session, reading.filter, reading.start, is_member=is_member)
     return partial(FilteredReader, channel.session, reading.filter) if reading.filter else StreamReader
 
 
@@ -194,7 +208,11 @@ def _open_reply_queue(channel: ClientChannel, tag: str, *, no_ack: bool) -> tupl
 
 def _attach_command(reading: Reading | None, request_id: int, **fields: Any) -> commands.Parts:
     command = commands.attach(request_id, **fields)
-    return command if reading is None else attach_reader(command, reading.start, reading.name)
+    if reading is None:
+        return command
+    return attach_reader(
+        command, reading.start, reading.name, is_dated=reading.in_chunks, partition=reading.partition
+    )
 
 
 def _attach_in_turn(

@@ -1,5 +1,6 @@
 """Reads the x-* arguments of a consumer. Other protocols translate their options into these."""
 
+from collections.abc import Iterable
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -15,11 +16,16 @@ _PLACES: Final = {"first": Whence.FIRST, "last": Whence.LAST, "next": Whence.NEX
 
 
 class Reading(NamedTuple):
-    """What a consumer asks of a stream. The stream stores its offset under `name`, unless that is empty."""
+    """What a consumer asks of a stream. The stream stores its offset under `name`, unless that is empty.
+
+    With a `partition`, `name` is that of its group instead; see `Member`. `in_chunks`: it is a `ChunkReader`.
+    """
 
     start: Seek
     name: bytes
     filter: RecordFilter | None
+    partition: int | None = None
+    in_chunks: bool = False
 
 
 class ConsumerArguments(NamedTuple):
@@ -67,12 +73,16 @@ class ConsumerArguments(NamedTuple):
         unfiltered = self.table.get("x-stream-match-unfiltered", False)
         if not isinstance(unfiltered, bool):
             raise self._invalid("x-stream-match-unfiltered", f'"expected bool, got {type_name(unfiltered)}"')
-        if unfiltered:
-            values |= {None, b""}
-        return partial(codec.match_header, name=FILTER_HEADER, values=frozenset(values))
+        return filter_by(values, match_unfiltered=unfiltered)
 
     def _invalid(self, key: str, reason: str) -> PreconditionFailed:
         return PreconditionFailed(f"invalid arg '{key}' for {self.queue}: {reason}")
+
+
+def filter_by(values: Iterable[bytes | None], *, match_unfiltered: bool) -> RecordFilter:
+    """It passes the messages that have one of the values in `FILTER_HEADER`, and perhaps those that have none."""
+    wanted = frozenset([*values, None, b""] if match_unfiltered else values)
+    return partial(codec.match_header, name=FILTER_HEADER, values=wanted)
 
 
 def _bytes_of(value: FieldValue) -> bytes | None:

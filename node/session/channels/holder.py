@@ -4,6 +4,7 @@ from typing import NamedTuple
 
 from node.broker.metadata.records import BindingRecord
 from node.message.field_types import Table
+from node.session.channels.consumer_arguments import Reading
 from node.session.delivery.filtered_reader import RecordFilter
 from node.session.delivery.getter import Getter
 from node.session.delivery.progress import Progress
@@ -16,6 +17,7 @@ class ConsumerOptions(NamedTuple):
     `link` is the key of the link that consumes, or 0. `filter` is for a stream, beside that of the arguments.
     `bound` is the binding that a protocol has made for a subscription to an exchange.
     `is_pinned`: the reader of a stream wants its incarnations, and ends before another one begins.
+    With `reading`, the queue must be a stream, and the arguments are only shown.
     """
 
     arguments: Table
@@ -25,6 +27,7 @@ class ConsumerOptions(NamedTuple):
     filter: RecordFilter | None = None
     bound: BindingRecord | None = None
     is_pinned: bool = False
+    reading: Reading | None = None
 
 
 class Holder(NamedTuple):

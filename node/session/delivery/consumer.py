@@ -219,6 +219,7 @@ class ClientConsumer:
     )  # fmt: skip
 
     reads_stream: ClassVar[bool] = False
+    reads_chunks: ClassVar[bool] = False
 
     def __init__(  # noqa: PLR0917 - what it is, then how it behaves
         self,

@@ -125,7 +125,7 @@ class Bundle:
         options = commands.MessageOptions(
             priority, times_ms[0], times_ms[1], times_ms[2], shared.source_uid, shared.source_low, shared.source_seq,
             tuple(dedup_ids) if dedup_ids and any(dedup_ids) else (), shared.bcc,
-            commands.TimeColumns(*differing) if differing else None,
+            commands.TimeColumns(*differing) if differing else None, shared.named,
         )  # fmt: skip
         if options != NO_OPTIONS:
             self.options = options

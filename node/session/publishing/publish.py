@@ -13,6 +13,7 @@ from node.message.published_run import SPECIAL_FLAG, PublishedRun, exchange_of
 from node.session.clients.client_events import traced_client
 from node.session.flow_control.accounting import RUN_BYTES, charged_bytes
 from node.session.publishing.bundler import Bundler
+from node.session.publishing.named import NamedBundler, NamedPublisher
 from node.session.publishing.numbering import NumberedBundler, Numbering
 from node.session.publishing.outcomes import Outcomes, ReportingBundler
 from node.session.publishing.publisher import Publisher
@@ -28,7 +29,7 @@ def publish(
     publisher: Publisher,
     runs: list[PublishedRun],
     first_seq: int,
-    numbering: Numbering | None = None,
+    numbering: Numbering | NamedPublisher | None = None,
     outcomes: Outcomes | None = None,
     *,
     is_current: bool = False,
@@ -38,7 +39,7 @@ def publish(
     Args:
         publisher: charged for it already.
         first_seq: confirm number of the first message; 0 without confirms.
-        numbering: if the publisher is a link.
+        numbering: if the publisher is a link, or has a name. The latter needs `outcomes`.
         outcomes: with confirm numbers, it gets what would be returned or raised. Then `runs` may be changed in place.
         is_current: the metadata is no older than the burst.
 
@@ -56,12 +57,12 @@ def publish(
     cached = plans.known(session.node.metadata.routes_version)
     if session.vhost in context.firehose.vhosts:
         cached = {}  # the compiled loop would not tell which run takes which plan
-    if outcomes is not None and first_seq:
-        bundler: Bundler = ReportingBundler(publisher, first_seq, outcomes)
-    elif numbering is None or not first_seq:
-        bundler = Bundler(publisher, first_seq)
+    if numbering is not None and first_seq:
+        bundler, runs = _numbered(publisher, runs, first_seq, numbering, outcomes)
+    elif outcomes is not None and first_seq:
+        bundler = ReportingBundler(publisher, first_seq, outcomes)
     else:
-        bundler, runs = NumberedBundler(publisher, first_seq, numbering), numbering.addressed(runs)
+        bundler = Bundler(publisher, first_seq)
     sizes = context.counters.sizes
     unroutable: Unroutable = {}
     done = published = 0
@@ -98,6 +99,19 @@ def publish(
     return done
 
 
+def _numbered(
+    publisher: Publisher,
+    runs: list[PublishedRun],
+    first_seq: int,
+    numbering: Numbering | NamedPublisher,
+    outcomes: Outcomes | None,
+) -> tuple[Bundler, list[PublishedRun]]:
+    if isinstance(numbering, Numbering):
+        return NumberedBundler(publisher, first_seq, numbering), numbering.addressed(runs)
+    assert outcomes is not None, "a refusal must not close the channel"
+    return NamedBundler(publisher, first_seq, outcomes, numbering), runs
+
+
 def _add_routed(
     publisher: Publisher, run: PublishedRun, bundler: Bundler, unroutable: Unroutable, *, is_current: bool
 ) -> bool:
@@ -113,7 +127,7 @@ def _add_routed(
         bundler.drop(plan, count, packed, len(packed) + RUN_BYTES)
         return True
     parts, error = route(publisher, run, is_current=is_current)
-    if error is not None and type(bundler) is ReportingBundler:
+    if error is not None and isinstance(bundler, ReportingBundler):
         raise error  # before any part: `_refuse` takes the run apart
     if key is not None and parts and not parts[0].plan.groups:
         unroutable[key, flags] = parts[0].plan

@@ -20,6 +20,7 @@ from node.broker.queues.commands import (
     pause_queue,
 )
 from node.broker.queues.commands.internal import announce
+from node.broker.queues.commands.publishing import PublishingIds
 from node.broker.queues.moves import commands as moving
 from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.replay import commands as replay
@@ -122,6 +123,11 @@ VALID = [
     replay.drop_history(REQUEST_ID, 1, replay.Period()),
     commands.drop_outbox(4),
     commands.trace({0: commands.Mark(1, 0, 5, False, MessageIds("x", "key", "id"))}),
+    enqueue_with([2, 7], 2, packed(2, 2), named=PublishingIds(b"a", bytes(15) + b"\1")),
+    streams.declare_publisher(REQUEST_ID, 2, b"a"),
+    streams.store_last_offset(REQUEST_ID, 2, b"a", 1),
+    streams.query_stream(REQUEST_ID, 2, b"a"),
+    streams.answer_turn(3, streams.Seek(streams.Whence.FIRST)),
 ]
 INTEGERS = [0, 1, 2, 7, 8, 9, 0xFFFF, 1 << 31, (1 << 32) - 1, 1 << 63, (1 << 64) - 1]
 

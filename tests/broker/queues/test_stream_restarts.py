@@ -6,9 +6,10 @@ import pytest
 
 from node.broker.argument_tables import encode_table
 from node.broker.queues import commands, engine
+from node.broker.queues.commands.publishing import PublishingIds
 from node.broker.queues.state import consumer, history
 from node.broker.queues.streams import commands as streams
-from node.broker.queues.streams import merging, readers
+from node.broker.queues.streams import groups, merging, publishers, readers
 from node.broker.queues.streams.commands import Seek, Whence
 from tests.broker.queues.driver import enqueue_with
 from tests.broker.queues.test_streams import UID, Scene
@@ -26,8 +27,14 @@ def draw(rng, scene, revision):
         1, number, number, UID, prefetch=rng.randrange(4), no_ack=False, exclusive=False, priority=0
     )
     sizes = rng.choices((0, 4, 4, 9), k=rng.randint(1, 3))
+    named = PublishingIds(name, b"".join([(first + each).to_bytes(8) for each in sorted(sizes)]))
     options = rng.choice(
-        ({}, {}, {"delay_ms": 300}, {"dedup_ids": tuple([b"%d" % (first + each) for each in sizes])})
+        (
+            {},
+            {"named": named},
+            {"delay_ms": 300},
+            {"dedup_ids": tuple([b"%d" % (first + each) for each in sizes])},
+        )
     )
     arguments = encode_table({"x-queue-type": "stream"} | rng.choice(ARGUMENTS))
     return rng.choice(
@@ -39,6 +46,10 @@ def draw(rng, scene, revision):
             ]
             * 8,
             *[streams.attach_reader(attach, seek, rng.choice((b"", name)))] * 3,
+            *[streams.attach_reader(attach, seek, name, is_dated=True, partition=rng.choice((1, 1, -1)))] * 3,
+            *[streams.answer_turn(number, seek)] * 5,
+            streams.declare_publisher(1, UID, name),
+            streams.store_last_offset(1, UID, name, first),
             *[commands.settle(number, ids)] * 4,
             *scene.merges() * 5,
             commands.discard(number, ids),
@@ -65,8 +76,14 @@ def test_a_restart_changes_nothing(seed, monkeypatch):
     monkeypatch.setattr(readers, "WINDOW_MAX", 8)
     monkeypatch.setattr(merging, "WINDOW_WEIGHT", 5 * merging.EXTENT_WEIGHT)
     monkeypatch.setattr(merging, "COMMANDS_MIN", 2)
+    monkeypatch.setattr(groups, "ANSWER_MS", 2000)
+    monkeypatch.setattr(publishers, "MARKS_MAX", 1 + seed % 2)
+    monkeypatch.setattr(publishers, "UNUSED_DAYS", 0)
     rng, scene = random.Random(seed), Scene()
     for revision in range(1, 150):
         scene.submit([part for _ in range(rng.randint(1, 4)) for part in draw(rng, scene, revision)])
         scene.now_ms += rng.choice((0, 10, 400))
         audit("n1", scene.machine)
+        for named in scene.machine._queues[UID].consumers.by_name.values():
+            turns = [each.member.turn for each in named if each.member]
+            assert not turns or (len(turns), sum(map(bool, turns))) == (len(named), 1)

@@ -16,19 +16,21 @@ from node.broker.queues.checkpoint.layout import (
     encode_keyed,
 )
 from node.broker.queues.commands.links import pack_sequences, unpack_sequences
-from node.broker.queues.state.consumer import Consumer, ConsumerKey, Held
+from node.broker.queues.state.consumer import Consumer, ConsumerKey, Held, Member, Turn
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, EXPIRES_AT, PRIORITY, PRIORITY_MASK, TRAITS, size_of
 
 CONSUMER_VALUE = struct.Struct(">QQBiQQQ")  # session, window, flags, priority, next id, timeout, number
-IS_ATTACHED, NO_ACK, IS_EXCLUSIVE, HAS_READ_AHEAD, HAS_LINK, HAS_NAME, IS_PINNED = (
-    1 << bit for bit in range(7)
+IS_ATTACHED, NO_ACK, IS_EXCLUSIVE, HAS_READ_AHEAD, HAS_LINK, HAS_NAME, IS_PINNED, IS_DATED = (
+    1 << bit for bit in range(8)
 )
 """Its flags. Three say which of the next parts follow it: a part whose values are all 0 is left out."""
 READ_AHEAD = struct.Struct(">QQQ")  # read-ahead, purged, request id
 LINK = struct.Struct(">QI")  # key, bytes of the sequences that follow
-NAMED = struct.Struct(">?QB")  # on standby, first returned id, bytes of the name that follows
+NAMED = struct.Struct(">BQB")  # flags, first returned id, bytes of the name that follows
+IS_STANDBY, IS_MEMBER = 1, 2
+MEMBER = struct.Struct(">iBQ")  # a `Member`, behind the name
 ASSIGNED_AT = struct.Struct(">QQ")  # first delivery id, time of assignment
 HELD_VALUE = struct.Struct(">QQIIIHHBQI")
 SINCE = struct.Struct(">Q")  # before the name of the user who has paused the queue
@@ -85,6 +87,7 @@ def _consumer_value(consumer: Consumer) -> bytes:
         | consumer.no_ack * NO_ACK
         | consumer.exclusive * IS_EXCLUSIVE
         | consumer.is_pinned * IS_PINNED
+        | consumer.is_dated * IS_DATED
     )
     ahead = b""
     if consumer.read_ahead or consumer.purged or consumer.request_id:
@@ -98,7 +101,9 @@ def _consumer_value(consumer: Consumer) -> bytes:
     named = b""
     if consumer.name:
         flags |= HAS_NAME
-        named = NAMED.pack(consumer.is_standby, consumer.returned_id, len(consumer.name)) + consumer.name
+        role = consumer.is_standby * IS_STANDBY | (consumer.member is not None) * IS_MEMBER
+        named = NAMED.pack(role, consumer.returned_id, len(consumer.name)) + consumer.name
+        named += MEMBER.pack(*consumer.member) if consumer.member is not None else b""
     head = CONSUMER_VALUE.pack(
         consumer.session[1],
         consumer.window,
@@ -123,6 +128,7 @@ def read_consumer(queue: Queue, key: bytes, value: bytes) -> None:
         no_ack=bool(flags & NO_ACK),
         exclusive=bool(flags & IS_EXCLUSIVE),
         is_pinned=bool(flags & IS_PINNED),
+        is_dated=bool(flags & IS_DATED),
         priority=priority,
         timeout_ms=timeout_ms,
         number=order,
@@ -137,9 +143,12 @@ def read_consumer(queue: Queue, key: bytes, value: bytes) -> None:
         at += LINK.size + size_bytes
         consumer.sequences = unpack_sequences(value[at - size_bytes : at])
     if flags & HAS_NAME:
-        consumer.is_standby, consumer.returned_id, size_bytes = NAMED.unpack_from(value, at)
+        role, consumer.returned_id, size_bytes = NAMED.unpack_from(value, at)
         at += NAMED.size + size_bytes
-        consumer.name = value[at - size_bytes : at]
+        consumer.name, consumer.is_standby = value[at - size_bytes : at], bool(role & IS_STANDBY)
+        if role & IS_MEMBER:
+            partition, turn, due_ts = MEMBER.unpack_from(value, at)
+            consumer.member, at = Member(partition, Turn(turn), due_ts), at + MEMBER.size
     consumer.assigned_at.extend((first_id, ts) for first_id, ts in ASSIGNED_AT.iter_unpack(value[at:]))
     queue.consumers.by_key[consumer.key] = consumer
     if consumer.request_id:

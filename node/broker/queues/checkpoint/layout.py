@@ -21,6 +21,7 @@ Keys, all big-endian:
     Q uid 14                                 its history: the next position, and how far it is merged or replayed
     Q uid 15 position u64                    a block of the history
     Q uid 16 name                            the stored offset of a stream's reader
+    Q uid 17 name                            the high-water mark of a stream's publisher
     Q uid 20 part u8 number u64              its order by key: the head, times of keys, parked runs, their slots,
                                              and since version 20 their index: spans of keys, segments
     Q uid 30                                 it has ended, and only its outbox is left
@@ -57,7 +58,7 @@ CHUNK_SHIFT = 8
 VERSION_KEY = b"0"  # it comes before all other keys
 HEADER, READY, RETURNED, CONSUMER, HELD, DELAYED, DEAD_LETTER, DEDUP, SOURCE, PAUSE = range(10)
 READY_BLOCK, DELAYED_BLOCK, DELAYED_TAKEN, DEAD_LETTER_BLOCK = range(10, 14)
-HISTORY, HISTORY_BLOCK, STORED_OFFSET = range(14, 17)
+HISTORY, HISTORY_BLOCK, STORED_OFFSET, PUBLISHER = range(14, 18)
 ORDER = 20
 ENDED = 30
 EXPIRED_KEY = struct.Struct(">cQ")

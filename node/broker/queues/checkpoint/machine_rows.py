@@ -147,7 +147,7 @@ def _read_section(queue: Queue, section: int, key: bytes, value: bytes, decoder:
             duplicates.read_dedup(queue, key, value)
         case layout.SOURCE:
             duplicates.read_source(queue, key, value)
-        case layout.HISTORY | layout.HISTORY_BLOCK | layout.STORED_OFFSET:
+        case layout.HISTORY | layout.HISTORY_BLOCK | layout.STORED_OFFSET | layout.PUBLISHER:
             histories.read(queue, section, key, value)
         case _:
             raise _foreign_row(key)

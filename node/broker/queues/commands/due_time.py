@@ -7,7 +7,7 @@ from node.broker.queues.commands.fields import U32
 from node.broker.queues.commands.publishing import (
     ENQUEUE,
     KIND_ENQUEUE,
-    KIND_ENQUEUE_COLUMNS,
+    KIND_ENQUEUE_WITH,
     OPTIONS,
     OPTIONS_LENGTH,
     UID_BYTES,
@@ -27,7 +27,7 @@ def due_ms(data: bytes, command_offset: int, record: int, ts: int) -> int:
     at = command_offset + ENQUEUE.size + UID_BYTES * ENQUEUE.unpack_from(data, command_offset)[-1]
     at += OPTIONS_LENGTH.size
     _, *times, _, _, _, dedup_ids = OPTIONS.unpack_from(data, at)
-    if kind == KIND_ENQUEUE_COLUMNS and not dedup_ids:
+    if kind != KIND_ENQUEUE_WITH and not dedup_ids:
         at += OPTIONS.size
         for column in range(len(times)):
             (count,) = U32.unpack_from(data, at)

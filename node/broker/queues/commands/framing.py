@@ -94,6 +94,11 @@ class CommandKind(IntEnum):
     DROP_HISTORY = 65
     DROP_OUTBOX = 66
     TRACE = 67
+    ENQUEUE_NAMED = 68
+    DECLARE_PUBLISHER = 69
+    STORE_LAST_OFFSET = 70
+    QUERY_STREAM = 71
+    ANSWER_TURN = 72
 
 
 # Read for each command. A constant is faster than an attribute of an enum.
@@ -122,6 +127,7 @@ _WITHOUT_REPLY = frozenset(
         CommandKind.RELEASE_LINK,
         CommandKind.MERGE,
         CommandKind.TRACE,
+        CommandKind.ANSWER_TURN,
         CommandKind.PROBE,  # these two have a request id, but another group replies to it
         CommandKind.ANSWER,
     )

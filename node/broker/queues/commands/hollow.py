@@ -158,7 +158,7 @@ def _union(spans: Iterable[Span]) -> list[Span]:
 
 
 def _excerpts(data: bytes, command_offset: int, spans: Iterable[Span]) -> Iterator[tuple[bytes, ...]]:
-    """An enqueue command for each of the ascending spans, without what only `apply` reads: queues and dedup ids."""
+    """An enqueue command for each of the ascending spans, without what only `apply` reads: queues and ids."""
     is_plain = data[command_offset] == publishing.KIND_ENQUEUE
     options = None if is_plain else publishing.options_of(data, command_offset)
     passed, end = 0, publishing.enqueue_layout(data, command_offset)[0]
@@ -170,7 +170,7 @@ def _excerpts(data: bytes, command_offset: int, spans: Iterable[Span]) -> Iterat
             yield publishing.enqueue(0, b"", count, records)
         else:
             columns = options.columns and TimeColumns(*[column[first:passed] for column in options.columns])
-            own = options._replace(dedup_ids=(), columns=columns)
+            own = options._replace(dedup_ids=(), columns=columns, named=None)
             yield publishing.enqueue_with(0, b"", count, records, own)
 
 

@@ -6,7 +6,7 @@ from itertools import repeat
 from typing import Final, NamedTuple
 
 from cluster.replication.hollow import MARK
-from node.broker.queues.commands.fields import U32, FieldReader, pack_numbers, pack_text
+from node.broker.queues.commands.fields import U32, FieldReader, pack_blob, pack_numbers, pack_text
 from node.broker.queues.commands.framing import HEAD, U64, CommandKind, MalformedCommand, Parts
 from node.broker.queues.commands.special_ids import IF_CONSUMED, NUMBER_END, NUMBERED
 from node.message import codec
@@ -21,10 +21,13 @@ RECORD_BYTES_MIN = RECORD.size
 KIND_ENQUEUE = int(CommandKind.ENQUEUE)
 KIND_ENQUEUE_WITH = int(CommandKind.ENQUEUE_WITH)
 KIND_ENQUEUE_COLUMNS = int(CommandKind.ENQUEUE_COLUMNS)
-ENQUEUE_KINDS = (KIND_ENQUEUE, KIND_ENQUEUE_WITH, KIND_ENQUEUE_COLUMNS)
+KIND_ENQUEUE_NAMED = int(CommandKind.ENQUEUE_NAMED)
+ENQUEUE_KINDS = (KIND_ENQUEUE, KIND_ENQUEUE_WITH, KIND_ENQUEUE_COLUMNS, KIND_ENQUEUE_NAMED)
+ID_BYTES = 8  # of a publishing id
 COLUMN_MS_MAX = 1 << 60
 """The highest time in a column. The sum of a few still fits into a row."""
 
+_NO_COLUMNS: Final = pack_numbers("q", ()) * 3
 _new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
 RecordFinder = Callable[[bytes, int, int], list[bytes]]
@@ -40,6 +43,16 @@ class TimeColumns(NamedTuple):
     ttls_ms: Sequence[int] = ()
     delays_ms: Sequence[int] = ()
     deliver_ats_ms: Sequence[int] = ()
+
+
+class PublishingIds(NamedTuple):
+    """The ids that a named publisher has given to the messages of a command (`Behaviour.RELEASE_1_0`).
+
+    `ids` has a u64 for each message, and they never fall. Neighbours with the same id were sent as one batch.
+    """
+
+    name: bytes
+    ids: bytes
 
 
 class MessageOptions(NamedTuple):
@@ -58,6 +71,7 @@ class MessageOptions(NamedTuple):
         bcc: the keys of the header BCC, encoded by `pack_keys` (`Behaviour.RELEASE_0_4`). Consumers must not see
             them, so the messages are stored without them. Dead letters are routed by them.
         columns: None: all messages have the same times.
+        named: only a stream acts on it; see streams/publishers.py.
     """
 
     priority: int = 0
@@ -70,6 +84,7 @@ class MessageOptions(NamedTuple):
     dedup_ids: tuple[bytes, ...] = ()
     bcc: bytes = b""
     columns: TimeColumns | None = None
+    named: PublishingIds | None = None
 
     def times(self, count: int, now: int) -> tuple[Sequence[int], Sequence[int]]:
         """For each of `count` messages that come at `now`: when it is due, at least `now`, and its time to live."""
@@ -152,12 +167,19 @@ def enqueue_with(
 ) -> Parts:
     """Like `enqueue`, for messages with options. With `columns`, the kind is `ENQUEUE_COLUMNS`.
 
-    If a full queue rejected messages, the reply to both commands is `effects.Overflowed`.
+    `ENQUEUE_NAMED` has `named` behind the columns.
+    If a queue rejected messages, the reply to all these commands is `effects.Overflowed`.
     """
     dedup = b"".join([bytes((len(name),)) + name for name in options.dedup_ids])
     kind, columns = KIND_ENQUEUE_WITH, b""
     if options.columns is not None:
         kind, columns = KIND_ENQUEUE_COLUMNS, b"".join([pack_numbers("q", one) for one in options.columns])
+    if options.named is not None:
+        columns = columns or _NO_COLUMNS
+        kind, columns = (
+            KIND_ENQUEUE_NAMED,
+            columns + pack_blob(options.named.name) + pack_blob(options.named.ids),
+        )
     extra = OPTIONS.pack(*options[:7], len(options.dedup_ids)) + dedup + columns + options.bcc
     size_bytes = ENQUEUE_BODY.size + len(uids) + OPTIONS_LENGTH.size + len(extra)
     for piece in packed:
@@ -185,18 +207,22 @@ def decode_enqueue_with(data: bytes, body: int, end: int) -> tuple[int, int, tup
         dedup_ids.append(data[first:at])
     if at > stop or not fixed[6] + count < NUMBER_END:
         raise MalformedCommand
-    columns = None
-    if data[body - HEAD.size] == KIND_ENQUEUE_COLUMNS:
+    kind, columns, named = data[body - HEAD.size], None, None
+    if kind != KIND_ENQUEUE_WITH:
         reader = FieldReader(data, at, stop)
         columns = TimeColumns(
             _read_column(reader, count), _read_column(reader, count), _read_column(reader, count)
         )
+        if kind == KIND_ENQUEUE_NAMED:
+            columns, named = columns if any(columns) else None, PublishingIds(reader.blob(), reader.blob())
+            if len(named.ids) != ID_BYTES * count:
+                raise MalformedCommand
         at = reader.offset
     return (
         request_id,
         count,
         uids,
-        _new(MessageOptions, (*fixed[:7], tuple(dedup_ids), data[at:stop], columns)),
+        _new(MessageOptions, (*fixed[:7], tuple(dedup_ids), data[at:stop], columns, named)),
     )
 
 

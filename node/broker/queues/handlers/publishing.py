@@ -94,8 +94,10 @@ def _decode_with_options(
 ) -> tuple[int, int, tuple[int, ...], MessageOptions]:
     """Like `decode_enqueue_with`, by the rules of the group's version."""
     request_id, count, uids, options = decode_enqueue_with(data, body, end)
-    if (options.bcc and engine.version < RELEASE_0_4) or (
-        options.columns is not None and engine.version < RELEASE_0_5
+    if (
+        (options.bcc and engine.version < RELEASE_0_4)
+        or (options.columns is not None and engine.version < RELEASE_0_5)
+        or (options.named is not None and engine.version < RELEASE_1_0)
     ):
         raise MalformedCommand
     if engine.version >= RELEASE_0_5 and not all(map(engine.queues.__contains__, uids)):

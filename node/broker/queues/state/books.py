@@ -39,7 +39,7 @@ class Exit(IntEnum):
     TRUNCATED = 14
     REFUSED = 15  # at their arrival, because the queue is full
     SENT_BACK = 16  # the same, but a link or the outbox of another queue answers for them
-    DUPLICATE = 17  # at their arrival, by their x-dedup-id
+    DUPLICATE = 17  # at their arrival, by their x-dedup-id or their publishing id
     FORWARDED = 32  # from here on: out of the outbox
     UNROUTABLE = 33
     CYCLE = 34  # they have died in all their targets before

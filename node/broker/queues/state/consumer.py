@@ -4,8 +4,10 @@ from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
+from enum import IntEnum
 from itertools import accumulate
 from operator import itemgetter
+from typing import NamedTuple
 
 from node.broker.queues.commands.links import Sequences
 from node.broker.queues.state.runs import COUNT, PLAIN, Run, count_of, first_part, last_part
@@ -21,6 +23,28 @@ million deliveries changes one chunk only."""
 
 _NO_RUN: Run = (-1, 0, 0, 0, 0, 0, PLAIN)
 _run_of: Callable[[Held], Run] = itemgetter(1)
+
+
+class Turn(IntEnum):
+    """Where a member of a group stands; see streams/groups.py. The numbers are stored."""
+
+    WAITING = 0
+    STARTING = 1  # it is to say where it begins
+    ACTIVE = 2
+    STOPPING = 3  # it is to say that it has stopped
+
+
+class Member(NamedTuple):
+    """A reader's place in its group.
+
+    Args:
+        partition: the index of the stream in its super stream; -1: the group knows of none.
+        due_ts: when it must have answered; 0: it is not asked.
+    """
+
+    partition: int
+    turn: Turn = Turn.WAITING
+    due_ts: int = 0
 
 
 @dataclass(slots=True, eq=False)
@@ -52,6 +76,8 @@ class Consumer:
     name: bytes = b""  # under which a stream stores its offset; see streams/readers.py
     is_standby: bool = False  # it waits for another reader of that name
     is_pinned: bool = False  # it is cancelled before its stream begins another incarnation
+    is_dated: bool = False  # it gets the times of its messages
+    member: Member | None = None  # its name is that of a group
     returned_id: int = 0  # the first delivery that a named reader has returned; 0: none
     chunks: dict[int, list[Held]] = field(default_factory=dict)  # ascending numbers, each list ascending ids
     dirty_chunks: dict[int, None] = field(default_factory=dict)

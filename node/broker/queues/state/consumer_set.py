@@ -142,6 +142,13 @@ class ConsumerSet:
             self.pending_gets.pop(consumer.key, None)
         self.dirty[consumer.key] = None
 
+    def stand_by(self, reader: Consumer) -> None:
+        """Assign no more messages to an attached reader of a stream."""
+        reader.is_standby = True
+        self.dirty[reader.key] = None
+        self._revoke_credit(reader)
+        self._revoke_read_ahead_credit(reader)
+
     def resize(self, consumer: Consumer, window: int) -> None:
         """Set the window of an attached consumer."""
         consumer.window = window

@@ -37,7 +37,7 @@ def admit(  # noqa: PLR0917 - as `Kind.admit`
     engine: Engine,
     data: bytes,
 ) -> None:
-    """A stream rejects nothing. Of the options, it follows only the deduplication ids and the delays."""
+    """Of the options, it follows only the deduplication ids and the delays."""
     now, runs = engine.now, [run]
     heads = records_bytes(data, run[OFFSET]) - sum(sizes) if engine.version >= Behaviour.RELEASE_1_0 else 0
     head_bytes = -(-heads // len(sizes)) if heads > 0 else 0

@@ -1,4 +1,4 @@
-"""The commands of streams (`Behaviour.RELEASE_0_5`)."""
+"""The commands of streams (`Behaviour.RELEASE_0_5`, unless they name a later one)."""
 
 import struct
 from collections.abc import Iterable
@@ -12,8 +12,15 @@ SEEK: Final = struct.Struct(">BQ")
 AT_SEEK: Final = struct.Struct(">QQBQ")  # request id, uid, and a `Seek`
 REQUEST: Final = struct.Struct(">QQ")  # request id, uid
 MERGE: Final = struct.Struct(">QQQQ")
+LAST_OFFSET: Final = struct.Struct(">QQQ")  # request id, uid, offset
+ANSWER_TURN: Final = struct.Struct(">QBQ")  # consumer, and a `Seek`
+_PARTITION: Final = struct.Struct(">i")
+_FACTS: Final = struct.Struct(">QQ?Q?QQ")
+_IS_DATED, _IS_MEMBER = 0x80, 0x40
+"""Added to the `Whence` of a reader. The partition of a member follows its `Seek`."""
 
 NAME_BYTES_MAX: Final = 255
+PARTITION_MAX: Final = (1 << 31) - 1
 SEEK_VALUE_MAX: Final = 1 << 61
 """No stream reaches this offset, and its delivery id is still below `ALL_IDS`."""
 
@@ -34,26 +41,54 @@ class Seek(NamedTuple):
     value: int = 0
 
 
+NEXT: Final = Seek()
+
+
 def decode_seek(whence: int, value: int) -> Seek:
     if whence > max(Whence) or value > SEEK_VALUE_MAX:
         raise MalformedCommand
     return Seek(Whence(whence), value)
 
 
-def attach_reader(attach: Parts, start: Seek, name: bytes = b"") -> Parts:
+class Start(NamedTuple):
+    """The arguments of `attach_reader`."""
+
+    seek: Seek = NEXT
+    name: bytes = b""
+    is_dated: bool = False
+    partition: int | None = None
+
+
+def attach_reader(
+    attach: Parts, start: Seek, name: bytes = b"", *, is_dated: bool = False, partition: int | None = None
+) -> Parts:
     """Extend the command `attach`, whose reader would begin at the next message. The reply is the same.
 
     A reader with a `name` begins at its stored offset, and at `start` only if there is none.
+
+    Args:
+        is_dated: it gets the effect `Dated` (`Behaviour.RELEASE_1_0`).
+        partition: it is a member of the group `name`; see `Member` (`Behaviour.RELEASE_1_0`).
     """
-    return frame(CommandKind.ATTACH_READER, b"".join(attach)[HEAD.size :] + SEEK.pack(*start) + name)
+    whence = start.whence | is_dated * _IS_DATED | (partition is not None) * _IS_MEMBER
+    added = SEEK.pack(whence, start.value) + (b"" if partition is None else _PARTITION.pack(partition))
+    return frame(CommandKind.ATTACH_READER, b"".join(attach)[HEAD.size :] + added + name)
 
 
-def decode_start(start: bytes) -> tuple[Seek, bytes]:
+def decode_start(start: bytes) -> Start:
     """Decode what `attach_reader` has added."""
     whence, value, name = decode_head(SEEK, start, 0, len(start))
-    if len(name) > NAME_BYTES_MAX:
+    partition = None
+    if whence & _IS_MEMBER:
+        partition, name = decode_head(_PARTITION, name, 0, len(name))
+    if len(name) > NAME_BYTES_MAX or (partition is not None and not name):
         raise MalformedCommand
-    return decode_seek(whence, value), name
+    return Start(decode_seek(whence % _IS_MEMBER, value), name, bool(whence & _IS_DATED), partition)
+
+
+def answer_turn(consumer: int, start: Seek) -> Parts:
+    """Answer the effect `TurnChanged`. A member that is to begin does so at `start` (`Behaviour.RELEASE_1_0`)."""
+    return frame(CommandKind.ANSWER_TURN, ANSWER_TURN.pack(consumer, *start))
 
 
 def truncate(request_id: int, uid: int, before: Seek) -> Parts:
@@ -64,6 +99,50 @@ def truncate(request_id: int, uid: int, before: Seek) -> Parts:
 def store_offset(request_id: int, uid: int, name: bytes, place: Seek) -> Parts:
     """Set where a named reader goes on. The reply is the offset or a `Rejection`: IN_USE while it is attached."""
     return frame(CommandKind.STORE_OFFSET, AT_SEEK.pack(request_id, uid, *place) + name)
+
+
+def store_last_offset(request_id: int, uid: int, name: bytes, offset: int) -> Parts:
+    """Let a name go on behind an offset, which is below `SEEK_VALUE_MAX` (`Behaviour.RELEASE_1_0`).
+
+    Unlike `store_offset`, it takes one that the stream has dropped, and a name that has readers.
+    The reply is None or a `Rejection`.
+    """
+    return frame(CommandKind.STORE_LAST_OFFSET, LAST_OFFSET.pack(request_id, uid, offset) + name)
+
+
+def declare_publisher(request_id: int, uid: int, name: bytes) -> Parts:
+    """Make room for the mark of a publisher. The reply is None or a `Rejection` (`Behaviour.RELEASE_1_0`)."""
+    return frame(CommandKind.DECLARE_PUBLISHER, REQUEST.pack(request_id, uid) + name)
+
+
+class StreamFacts(NamedTuple):
+    """The stream has the offsets [start, end).
+
+    Args:
+        last_offset: the one before that at which the readers of the name go on. None: there is none.
+        last_id: the highest that the stream has taken from the publishers of the name. None: there is none.
+        offset: of the place that the query has named.
+    """
+
+    start: int
+    end: int
+    last_offset: int | None
+    last_id: int | None
+    offset: int
+
+    def pack(self) -> bytes:
+        start, end, stored, mark, offset = self
+        return _FACTS.pack(start, end, stored is not None, stored or 0, mark is not None, mark or 0, offset)
+
+    @classmethod
+    def unpack(cls, packed: bytes) -> "StreamFacts":
+        start, end, is_stored, stored, has_mark, mark, offset = _FACTS.unpack(packed)
+        return cls(start, end, stored if is_stored else None, mark if has_mark else None, offset)
+
+
+def query_stream(request_id: int, uid: int, name: bytes, place: Seek = NEXT) -> Parts:
+    """Change nothing. The reply is packed `StreamFacts` or a `Rejection` (`Behaviour.RELEASE_1_0`)."""
+    return frame(CommandKind.QUERY_STREAM, AT_SEEK.pack(request_id, uid, *place) + name)
 
 
 def delete_offset(request_id: int, uid: int, name: bytes) -> Parts:

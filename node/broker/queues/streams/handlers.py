@@ -10,23 +10,75 @@ from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import consuming
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.streams import merging, readers
+from node.broker.queues.streams import groups, merging, publishers, readers
 from node.broker.queues.streams.commands import (
+    ANSWER_TURN,
     AT_SEEK,
+    LAST_OFFSET,
     MERGE,
     NAME_BYTES_MAX,
     REQUEST,
+    SEEK_VALUE_MAX,
+    StreamFacts,
     decode_seek,
     decode_start,
 )
 from node.broker.queues.streams.kind import stream_of
 from node.broker.queues.streams.stream import Stream
+from node.broker.version import Behaviour
 
 
 def attach_reader(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     start = data[body + ATTACH.size : end]
-    decode_start(start)  # a malformed command must get no reply
+    decoded = decode_start(start)  # a malformed command must get no reply
+    if decoded.is_dated or decoded.partition is not None:
+        _require_1_0(engine)
     consuming.attach(engine, meta, data, body, body + ATTACH.size, start=start)
+
+
+def answer_turn(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    number, *seek = decode_exact(ANSWER_TURN, data, body, end)
+    start = decode_seek(*seek)
+    reader, queue = engine.consumers.by_key.get((meta.origin, number), (None, None))
+    if reader and reader.member and reader.member.due_ts and queue and (stream := stream_of(queue)):
+        groups.answer(queue, stream, reader, start, meta.ts)
+        engine.changed(queue)
+
+
+def declare_publisher(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    _require_1_0(engine)
+    request_id, uid, name = decode_head(REQUEST, data, body, end)
+    _check_name(name)
+    if found := _find(engine, meta, request_id, uid):
+        has_room = publishers.declare(found[1], name, meta.ts)
+        engine.effects.reply(meta, request_id, None if has_room else Rejection.TOO_MANY_PUBLISHERS)
+
+
+def query_stream(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    _require_1_0(engine)
+    request_id, uid, whence, value, name = decode_head(AT_SEEK, data, body, end)
+    place = decode_seek(whence, value)
+    if (stream := stream_of(engine.queues.get(uid))) is None:
+        engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
+        return
+    stored, mark = stream.offsets.get(name), stream.marks.get(name)
+    last_offset = stored.offset - 1 if stored and stored.offset else None
+    last_id = mark.last_id if mark and mark.last_id >= 0 else None
+    offset = readers.offset_of(stream.history, place, meta.ts)
+    facts = StreamFacts(stream.history.start, stream.history.end, last_offset, last_id, offset)
+    engine.effects.reply(meta, request_id, facts.pack())
+
+
+def store_last_offset(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    _require_1_0(engine)
+    request_id, uid, offset, name = decode_head(LAST_OFFSET, data, body, end)
+    _check_name(name)
+    if offset >= SEEK_VALUE_MAX:
+        raise MalformedCommand
+    if found := _find(engine, meta, request_id, uid):
+        if has_room := readers.has_room_for(found[1], name):
+            found[1].store(name, offset + 1, meta.ts)
+        engine.effects.reply(meta, request_id, None if has_room else Rejection.TOO_MANY_NAMES)
 
 
 def truncate(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
@@ -78,6 +130,16 @@ def merge(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     engine.follow_up(queue)
 
 
+def _require_1_0(engine: Engine) -> None:
+    if engine.version < Behaviour.RELEASE_1_0:
+        raise MalformedCommand
+
+
+def _check_name(name: bytes) -> None:
+    if not 0 < len(name) <= NAME_BYTES_MAX:
+        raise MalformedCommand
+
+
 def _find(engine: Engine, meta: Meta, request_id: int, uid: int) -> tuple[Queue, Stream] | None:
     """The stream that a command will change. None: the command is rejected."""
     if (stream := stream_of(engine.queues.get(uid))) is None:
@@ -89,8 +151,7 @@ def _find(engine: Engine, meta: Meta, request_id: int, uid: int) -> tuple[Queue,
 
 def _free_name(engine: Engine, meta: Meta, request_id: int, uid: int, name: bytes) -> Stream | None:
     """Like `_find`, for a change to a stored offset. No reader has the name afterwards."""
-    if not 0 < len(name) <= NAME_BYTES_MAX:
-        raise MalformedCommand
+    _check_name(name)
     if not (found := _find(engine, meta, request_id, uid)):
         return None
     queue, stream = found

@@ -1,12 +1,13 @@
 """The kind of a stream: all its messages are in its history, and its consumers are readers."""
 
 import struct
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from cluster.replication import incarnations
 from node.broker.effects import Rejection
 from node.broker.queues import retention
-from node.broker.queues.checkpoint.layout import QUEUE_KEY, STORED_OFFSET
+from node.broker.queues.checkpoint.layout import PUBLISHER, QUEUE_KEY, STORED_OFFSET
 from node.broker.queues.commands import MessageOptions, Range
 from node.broker.queues.commands.consuming import UNSENT
 from node.broker.queues.engine import Engine
@@ -16,15 +17,16 @@ from node.broker.queues.state.books import Exit
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.history import History
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import Run
-from node.broker.queues.streams import appending, merging, overtaking, readers
-from node.broker.queues.streams.commands import Seek, decode_start
-from node.broker.queues.streams.stream import StoredOffset, Stream
+from node.broker.queues.state.runs import COUNT, FIRST, Run
+from node.broker.queues.streams import appending, groups, merging, overtaking, publishers, readers
+from node.broker.queues.streams.commands import Start, decode_start
+from node.broker.queues.streams.stream import HighWaterMark, StoredOffset, Stream
 from node.broker.version import Behaviour
 
 _MERGING: Final = struct.Struct(">Qq?")
 """In the head of the history: `merged_end`, `unweighed`, `is_merge_due`. The incarnations follow."""
 _OFFSET_VALUE: Final = struct.Struct(">QQ")
+_MARK_VALUE: Final = struct.Struct(">?QQ")  # whether there is an id, and a `HighWaterMark`
 
 
 class StreamKind(Kind[Queue, Engine]):
@@ -46,20 +48,36 @@ class StreamKind(Kind[Queue, Engine]):
         *,
         is_warned: bool = True,
     ) -> list[Range]:
-        appending.admit(queue, self.stream, run, options, sizes, engine, data)
+        """A stream rejects only the messages of a named publisher that has no mark."""
+        new: Run | None = run
+        rejected: list[Range] = []
+        if options is not None and options.named is not None:
+            if options.named.name in self.stream.marks:
+                new = publishers.take_new(queue, self.stream, run, options.named, engine.now)
+            else:
+                new, rejected = None, [(run[FIRST], run[FIRST] + run[COUNT] - 1)]
+                queue.drop([run], Exit.REFUSED)
+        if new is not None:
+            appending.admit(queue, self.stream, new, options, sizes, engine, data)
         engine.follow_up(queue)
-        return []
+        return rejected
 
     # --- serving ---
 
     def attach(
         self, queue: Queue, consumer: Consumer, start: bytes, now: int, *, is_pinned: bool
     ) -> Rejection | bytes | None:
-        seek, name = decode_start(start) if start else (Seek(), b"")
-        if not readers.has_room_for(self.stream, name):
+        seek, name, is_dated, partition = decode_start(start) if start else Start()
+        if name and not groups.fits(queue, name, partition):
+            return Rejection.MIXED_GROUP
+        if partition is not None:
+            readers.place(self.stream, consumer, seek, b"", now)
+            groups.join(queue, consumer, name, partition)
+        elif readers.has_room_for(self.stream, name):
+            readers.place(self.stream, consumer, seek, name, now)
+        else:
             return Rejection.TOO_MANY_NAMES
-        readers.place(self.stream, consumer, seek, name, now)
-        consumer.is_pinned = is_pinned
+        consumer.is_pinned, consumer.is_dated = is_pinned, is_dated
         return incarnations.pack(self.stream.own_incarnations(queue.uid)) if is_pinned else None
 
     def serve(self, queue: Queue, engine: Engine, *, allow_read_ahead: bool) -> bool:
@@ -71,7 +89,8 @@ class StreamKind(Kind[Queue, Engine]):
             end := retention.aged_end(history, age_ms, history.end, now)
         ):
             retention.truncate(queue, history, end, Exit.RETENTION)
-        if queue.consumers.changed_names:
+        if queue.consumers.changed_names or stream.answers_due:
+            groups.advance(queue, stream, engine)
             readers.promote(queue, stream)
         readers.assign(queue, stream, engine)
         retention.enforce_size(queue, history)  # last, so that a reader at the end gets a message of any size
@@ -136,12 +155,16 @@ class StreamKind(Kind[Queue, Engine]):
     def next_due(self, queue: Queue) -> int:
         age_ms, overtaken_ts = queue.settings.retention_ms, self.stream.overtaken_ts
         aged = retention.next_due(self.history, age_ms, self.history.end) if age_ms else 0
-        return aged if 0 < aged < overtaken_ts else overtaken_ts or aged
+        due = aged if 0 < aged < overtaken_ts else overtaken_ts or aged
+        answers_due = self.stream.answers_due
+        return min(filter(None, (due, *answers_due.values()))) if answers_due else due
 
     # --- checksums and rows ---
 
     def checksum_numbers(self) -> tuple[int, ...]:
-        return self.stream.merged_end, sum([each.offset for each in self.stream.offsets.values()])
+        stream = self.stream
+        marks = sum([each.last_id + 1 for each in stream.marks.values()])
+        return stream.merged_end, sum([each.offset for each in stream.offsets.values()]) + marks
 
     def history_head(self) -> tuple[tuple[int, int], bytes]:
         stream = self.stream
@@ -156,23 +179,38 @@ class StreamKind(Kind[Queue, Engine]):
         queue.is_timed = queue.is_timed or stream.overtaken_ts > 0
 
     def all_rows(self, uid: int) -> dict[bytes, bytes]:
-        return {
-            _offset_key(uid, name): _OFFSET_VALUE.pack(*each) for name, each in self.stream.offsets.items()
-        }
+        return {key: value for key, value in self._rows(uid, self.stream.offsets, self.stream.marks) if value}
 
     def take_changed_rows(self, uid: int) -> dict[bytes, bytes | None]:
-        offsets, names, self.stream.dirty_offsets = self.stream.offsets, self.stream.dirty_offsets, {}
-        return {
-            _offset_key(uid, name): _OFFSET_VALUE.pack(*offsets[name]) if name in offsets else None
-            for name in names
-        }
+        stream = self.stream
+        rows = dict(self._rows(uid, stream.dirty_offsets, stream.dirty_marks))
+        stream.dirty_offsets, stream.dirty_marks = {}, {}
+        return rows
+
+    def _rows(
+        self, uid: int, of_readers: Iterable[bytes], of_publishers: Iterable[bytes]
+    ) -> Iterator[tuple[bytes, bytes | None]]:
+        for name in of_readers:
+            stored = self.stream.offsets.get(name)
+            yield (
+                QUEUE_KEY.pack(b"Q", uid, STORED_OFFSET) + name,
+                _OFFSET_VALUE.pack(*stored) if stored else None,
+            )
+        for name in of_publishers:
+            mark = self.stream.marks.get(name)
+            value = _MARK_VALUE.pack(mark.last_id >= 0, max(mark.last_id, 0), mark.ts) if mark else None
+            yield QUEUE_KEY.pack(b"Q", uid, PUBLISHER) + name, value
 
     def read_row(self, key: bytes, value: bytes) -> None:
-        self.stream.offsets[key[QUEUE_KEY.size :]] = StoredOffset(*_OFFSET_VALUE.unpack(value))
+        name = key[QUEUE_KEY.size :]
+        if QUEUE_KEY.unpack_from(key)[2] == PUBLISHER:
+            has_id, last_id, ts = _MARK_VALUE.unpack(value)
+            self.stream.marks[name] = HighWaterMark(last_id if has_id else -1, ts)
+        else:
+            self.stream.offsets[name] = StoredOffset(*_OFFSET_VALUE.unpack(value))
 
-
-def _offset_key(uid: int, name: bytes) -> bytes:
-    return QUEUE_KEY.pack(b"Q", uid, STORED_OFFSET) + name
+    def restore_blocks(self, queue: Queue) -> None:
+        groups.index(queue, self.stream)
 
 
 def stream_of(queue: Queue | None) -> Stream | None:

@@ -9,7 +9,8 @@ In a stream, the rotations of the `ConsumerSet` are work lists: a reader leaves 
 brings it back. So an ack costs the same with any number of readers, and a publish nothing for those without credit.
 
 Of the attached readers with one name, only the oldest is served. The others are on standby. The name's stored offset
-is that of the first message which its reader has neither acked nor rejected for good.
+is that of the first message which its reader has neither acked nor rejected for good. The members of a group
+(groups.py) have a name too, but only their clients store offsets.
 """
 
 from operator import attrgetter
@@ -87,13 +88,13 @@ def promote(queue: Queue, stream: Stream) -> None:
 def disown(queue: Queue, reader: Consumer) -> None:
     """Keep the late acks of a cancelled reader from changing the stored offset."""
     queue.consumers.remove_name(reader)
-    reader.name, reader.returned_id, reader.is_standby = b"", 0, False
+    reader.name, reader.member, reader.returned_id, reader.is_standby = b"", None, 0, False
     queue.consumers.dirty[reader.key] = None
 
 
 def store_progress(stream: Stream, reader: Consumer, now: int) -> None:
     """Call this when a reader has settled messages."""
-    if reader.name and not reader.is_standby:
+    if reader.name and not reader.is_standby and reader.member is None:
         first_id = reader.first_held(1) or reader.next_id
         offset = min(first_id, reader.returned_id or first_id) - 1
         if offset > stream.offsets[reader.name].offset:
@@ -141,6 +142,8 @@ def assign(queue: Queue, stream: Stream, engine: Engine) -> None:
                 run = first_part(run, credit)
             live[run[LOG_INDEX]] += run[COUNT]
             queue.unacked_count += run[COUNT]
+            if reader.is_dated:
+                engine.effects.date(reader, extent.ts, history.end)
             engine.effects.deliver(reader, run, reader.hold(run), 0)
             credit -= run[COUNT]
             engine.slices_left -= 1

@@ -18,11 +18,20 @@ class StoredOffset(NamedTuple):
     ts: int
 
 
+class HighWaterMark(NamedTuple):
+    """The highest id that a stream has taken of a named publisher, or -1, and when the name was last used."""
+
+    last_id: int
+    ts: int
+
+
 @dataclass(slots=True, eq=False)
 class Stream:
     """`StreamKind` has the rules.
 
     Attributes:
+        marks: by the name of the publisher; see `publishers`.
+        answers_due: by the name of a group, the `due_ts` of the member that is asked. It follows from the members.
         merged_end: the extents before this offset are merged, or need no merging.
         unweighed: how much more the stream may take before it looks for something to merge; see `merging`.
         is_merge_due: the leader must merge the extents at `merged_end`.
@@ -37,6 +46,9 @@ class Stream:
     history: History
     offsets: dict[bytes, StoredOffset] = field(default_factory=dict)  # by the name of the reader
     dirty_offsets: dict[bytes, None] = field(default_factory=dict)
+    marks: dict[bytes, HighWaterMark] = field(default_factory=dict)
+    dirty_marks: dict[bytes, None] = field(default_factory=dict)
+    answers_due: dict[bytes, int] = field(default_factory=dict)
     merged_end: int = 0
     unweighed: int = 0
     is_merge_due: bool = False
@@ -60,3 +72,7 @@ class Stream:
     def store(self, name: bytes, offset: int, now: int) -> None:
         self.offsets[name] = StoredOffset(offset, now)
         self.dirty_offsets[name] = None
+
+    def mark(self, name: bytes, last_id: int, now: int) -> None:
+        self.marks[name] = HighWaterMark(last_id, now)
+        self.dirty_marks[name] = None

@@ -56,7 +56,7 @@ def number_publishes(channel: AmqpChannel, method: LinkPublishes) -> None:
         method.queue,
         lambda tag: channel.send(LinkUnroutable(tag)),
     )
-    if channel.numbering is not None:
+    if isinstance(channel.numbering, Numbering):
         numbering.follow(channel.numbering)
     channel.numbering = numbering
     session.keeps_original = True  # type: ignore[misc]  # AmqpSession has the slot

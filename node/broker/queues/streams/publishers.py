@@ -1,0 +1,50 @@
+"""Deduplication by publishing id: a stream takes from a named publisher only ids above its high-water mark.
+
+Ids may have gaps, so the mark cannot tell a retry from a duplicate: no id may be taken behind one that was refused.
+That is why a name gets its place in the table when it is declared, and never by a publish.
+"""
+
+from bisect import bisect_right
+from operator import attrgetter
+from typing import Final
+
+from node.broker.queues.commands.framing import U64
+from node.broker.queues.commands.publishing import ID_BYTES, PublishingIds
+from node.broker.queues.state.books import Exit
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import COUNT, FIRST, Run, first_part, last_part
+from node.broker.queues.streams.stream import Stream
+
+MARKS_MAX: Final = 10_000
+"""Names of publishers in one stream."""
+UNUSED_DAYS: Final = 7
+"""In a full table, the mark that has been unused for longest gives way, if it is so old."""
+
+_ts_of = attrgetter("ts")
+
+
+def declare(stream: Stream, name: bytes, now: int) -> bool:
+    """Returns whether the stream has a mark for the name now."""
+    marks = stream.marks
+    if name not in marks and len(marks) >= MARKS_MAX:
+        used_ts, oldest = min(zip(map(_ts_of, marks.values()), marks, strict=True))
+        if now - used_ts < UNUSED_DAYS * 86_400_000:
+            return False
+        del marks[oldest]
+        stream.dirty_marks[oldest] = None
+    stream.mark(name, marks[name].last_id if name in marks else -1, now)
+    return True
+
+
+def take_new(queue: Queue, stream: Stream, run: Run, named: PublishingIds, now: int) -> Run | None:
+    """Drop the duplicates at the front of a run, and raise the mark. Returns the rest, if there is any."""
+
+    def id_of(record: int) -> int:
+        return int(U64.unpack_from(named.ids, ID_BYTES * record)[0])
+
+    last_id, records = stream.marks[named.name].last_id, range(run[FIRST], run[FIRST] + run[COUNT])
+    known = 0 if id_of(records[0]) > last_id else bisect_right(records, last_id, key=id_of)
+    stream.mark(named.name, max(last_id, id_of(records[-1])), now)
+    if known:
+        queue.drop([first_part(run, known)], Exit.DUPLICATE)
+    return last_part(run, known) if known < run[COUNT] else None

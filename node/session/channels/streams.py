@@ -1,0 +1,136 @@
+"""Scripts for a protocol that works on streams alone: named publishers, stored offsets, and readers of chunks.
+
+Only `read_chunks` checks a permission. For the others, a protocol says which one its request needs.
+"""
+
+from collections.abc import Collection, Generator
+from typing import Any, Final
+
+from node.broker.effects import Rejection
+from node.broker.metadata.accounts.permissions import resource_name
+from node.broker.metadata.records import QueueRecord
+from node.broker.queues.commands import sync_point
+from node.broker.queues.streams import commands
+from node.broker.queues.streams.commands import (
+    NAME_BYTES_MAX,
+    PARTITION_MAX,
+    SEEK_VALUE_MAX,
+    Seek,
+    StreamFacts,
+)
+from node.broker.version import Behaviour
+from node.errors import NotFound, PreconditionFailed
+from node.message.field_types import Table
+from node.session.access.access_control import require_access
+from node.session.channels.channel import ClientChannel
+from node.session.channels.consume import consume
+from node.session.channels.consumer_arguments import Reading, filter_by
+from node.session.channels.holder import ConsumerOptions
+from node.session.clients.client import ClientSession
+from node.session.clients.sequencer import Sequencer
+from node.session.delivery.chunk_reader import ChunkReader, trimming
+from node.session.flow_control.accounting import EVENT_BYTES
+from node.session.pending_requests import NoReply, Runner, Script
+from node.session.publishing.named import NamedPublisher
+from node.session.topology.lookup import find_queue, rejection_error
+
+NEEDS_UPGRADE: Final = "this request needs a cluster in which all nodes run the newest release"
+_STORE_BYTES: Final = 4 * EVENT_BYTES
+"""What an offset counts for until it is stored."""
+
+
+def find_stream(script: Sequencer[Any], name: str) -> Generator[None, Any, QueueRecord]:
+    """Raises 404 unless the queue is a stream, and 406 if its group does not know the commands of this module."""
+    record, node = (yield from find_queue(script, name)), script.session.node
+    if not record.settings.is_stream:
+        raise NotFound(f"{resource_name('queue', name, script.session.vhost)} is no stream")
+    if not node.has_version(record.group, Behaviour.RELEASE_1_0):
+        yield from script.ask(
+            record.group, sync_point
+        )  # a node that has just started may not know the version
+        if not node.has_version(record.group, Behaviour.RELEASE_1_0):
+            raise PreconditionFailed(NEEDS_UPGRADE)
+    return record
+
+
+def query_stream(
+    script: Sequencer[Any], record: QueueRecord, name: bytes = b"", place: Seek = commands.NEXT
+) -> Generator[None, Any, StreamFacts]:
+    """The query passes through the log. So it sees all that was confirmed, and all that this node has submitted."""
+    reply = yield from script.ask(record.group, commands.query_stream, record.uid, name, place)
+    if isinstance(reply, Rejection):
+        raise rejection_error(script.session, reply, record.name)
+    return StreamFacts.unpack(reply)
+
+
+def store_last_offset(session: ClientSession, record: QueueRecord, name: bytes, offset: int) -> None:
+    """Store the offset that a client has processed last. It waits for no answer, so a refusal goes to the log."""
+    if 0 < len(name) <= NAME_BYTES_MAX and 0 <= offset < SEEK_VALUE_MAX:
+        session.requests.run(_store, session, record, name, offset, session=session)
+    else:
+        session.log(
+            f"offset {offset} of {resource_name('queue', record.name, session.vhost)} is not stored: it must be "
+            f"below {SEEK_VALUE_MAX}, and have a name of 1 to {NAME_BYTES_MAX} bytes"
+        )
+
+
+def _store(runner: Runner, session: ClientSession, record: QueueRecord, name: bytes, offset: int) -> Script:
+    session.charge(_STORE_BYTES)
+    try:
+        reply = yield from runner.ask(record.group, commands.store_last_offset, record.uid, name, offset)
+    except NoReply:
+        reply = None
+    session.release(_STORE_BYTES)
+    if isinstance(reply, Rejection):
+        session.log(f"offset {offset} is not stored: {rejection_error(session, reply, record.name).text}")
+
+
+def declare_publisher(
+    channel: ClientChannel, record: QueueRecord, name: bytes
+) -> Generator[None, Any, NamedPublisher]:
+    """From now on, the channel publishes under this name."""
+    _check_name(name)
+    reply = yield from channel.ask(record.group, commands.declare_publisher, record.uid, name)
+    if isinstance(reply, Rejection):
+        raise rejection_error(channel.session, reply, record.name)
+    named = channel.numbering = NamedPublisher(record, name)
+    return named
+
+
+def read_chunks(
+    channel: ClientChannel,
+    name: str,
+    tag: str,
+    start: Seek,
+    *,
+    values: Collection[bytes] = (),
+    match_unfiltered: bool = False,
+    group: bytes = b"",
+    partition: int = -1,
+    arguments: Table | None = None,
+) -> Generator[None, Any, ChunkReader]:
+    """Like `consume`, for a channel that is a `ChunkWriter`.
+
+    Args:
+        values: of a filter; see `trimming`. Empty: there is none.
+        group: the name of its group of single active consumers. Empty: it reads by itself.
+        partition: the index of the stream in the super stream that the group reads; -1: there is none.
+        arguments: are only shown.
+    """
+    if group:
+        _check_name(group)
+    if not -1 <= partition <= PARTITION_MAX:
+        raise PreconditionFailed(f"the index of a partition must be from 0 to {PARTITION_MAX}")
+    yield from require_access(channel, "read", "queue", name)
+    yield from find_stream(channel, name)
+    record_filter = trimming(filter_by(values, match_unfiltered=match_unfiltered)) if values else None
+    reading = Reading(start, group, record_filter, partition if group else None, in_chunks=True)
+    yield from consume(channel, name, tag, ConsumerOptions(arguments or {}, no_ack=True, reading=reading))
+    reader = channel.consumers[tag]
+    assert isinstance(reader, ChunkReader)
+    return reader
+
+
+def _check_name(name: bytes) -> None:
+    if not 0 < len(name) <= NAME_BYTES_MAX:
+        raise PreconditionFailed(f"a name must have 1 to {NAME_BYTES_MAX} bytes")

@@ -1,0 +1,130 @@
+"""A reader of a stream whose client counts its credit in chunks, and sends no acks. A slice is one chunk.
+
+A group counts messages. So the window is what the client's credit would take in chunks of the present size, and the
+messages without credit wait here, as slices. The window never shrinks; flow_control/windows.py caps it.
+"""
+
+from collections import deque
+from typing import Any, Final, Protocol, cast
+
+from node.broker.effects import Dated, Slice, TurnChanged
+from node.broker.queues.streams.commands import Seek, answer_turn
+from node.broker.queues.streams.readers import WINDOW_MAX
+from node.session.clients.client import ClientSession
+from node.session.delivery.consumer import UNLIMITED
+from node.session.delivery.filtered_reader import FilteredReader, RecordFilter
+from node.session.delivery.read_ahead import ReadAheadBuffer
+from node.session.delivery.stream_reader import StreamReader
+
+CHUNKS_MIN: Final = 16
+"""The window has room for so many chunks, whatever the credit: a client that renews each one waits for no round."""
+
+
+class ChunkWriter(Protocol):
+    """What the `DeliveryWriter` of a `ChunkReader` does too."""
+
+    @property
+    def chunk_credit(self) -> int:
+        """It falls as slices are written. Flush the reader when it has risen."""
+
+    def ask_turn(self, reader: "ChunkReader", *, is_active: bool) -> None:
+        """Tell the client to begin or to stop, and pass its answer to `ChunkReader.answer_turn`."""
+
+
+def trimming(record_filter: RecordFilter) -> RecordFilter:
+    """A filter that skips only the misses before the first match and behind the last. Any other would cut a chunk."""
+
+    def test(data: bytes, offset: int, count: int) -> bytes:
+        verdicts = record_filter(data, offset, count)
+        start, stop = verdicts.find(1), verdicts.rfind(1) + 1
+        return verdicts[:start] + b"\1" * (stop - start) + verdicts[stop:] if stop else verdicts
+
+    return test
+
+
+class ChunkReader(FilteredReader):
+    """The other arguments are those of `ClientConsumer`, with `no_ack`.
+
+    Args:
+        start: where a member of a group begins, if its client names no other place.
+
+    Attributes:
+        is_active: False: it is a member of a group, and another has the turn, or its client has yet to answer.
+        last_offset: the newest one that the stream had when it last assigned messages.
+    """
+
+    __slots__ = ("_asked", "_is_filtered", "_start", "_times", "is_active", "last_offset")
+
+    reads_chunks = True
+
+    def __init__(
+        self,
+        session: ClientSession,
+        record_filter: RecordFilter | None,
+        start: Seek,
+        *args: Any,
+        is_member: bool,
+        **options: Any,
+    ) -> None:
+        super().__init__(session, cast("RecordFilter", record_filter), *args, **options)
+        self._is_filtered = record_filter is not None
+        self._start = start
+        self._times: deque[tuple[int, int]] = deque()  # as in `Dated`
+        self._asked: TurnChanged | None = None
+        self.is_active = not is_member
+        self.last_offset = 0
+
+    @property
+    def _credit(self) -> int:
+        return 0 if self.writer is None else cast("ChunkWriter", self.writer).chunk_credit
+
+    def deliver(self, slices: list[Slice], *, is_late: bool) -> None:
+        end_id = slices[-1].first_id + slices[-1].count
+        self.last_offset = max(self.last_offset, end_id - 2)  # the stream may have grown behind the `Dated`
+        window = min(max(self._credit, CHUNKS_MIN) * (end_id - slices[0].first_id) // len(slices), WINDOW_MAX)
+        if window > self.window and self.writer is not None:
+            self.resize(min(2 * window, WINDOW_MAX))
+        super().deliver(slices, is_late=is_late)
+
+    def flush(self, count_max: int = UNLIMITED) -> bool:  # noqa: ARG002 - no limit is shared
+        buffer, has_sent = self.read_ahead, False
+        self._session.stalled.pop(self.id, None)
+        while buffer.count and self._credit > 0:
+            count = self._skip_misses() if self._is_filtered else next(buffer.peek(1)).count
+            before = buffer.count
+            if count:
+                has_sent |= StreamReader.flush(self, count)
+            if buffer.count == before:
+                break
+        return has_sent
+
+    def dated(self, effect: Dated) -> None:
+        times = self._times
+        while times and times[-1][0] >= effect.times[0][0]:  # ids come again after a rewind
+            times.pop()
+        times += effect.times
+        self._forget_times(self.read_ahead.next_id if self.read_ahead.count else effect.times[0][0])
+        self.last_offset = effect.end - 1
+
+    def time_ms(self, piece: Slice) -> int:
+        """When the stream stored the slice that is being written. A merge changes the time of its entry, not this."""
+        self._forget_times(piece.first_id)
+        return self._times[0][1]
+
+    def _forget_times(self, next_id: int) -> None:
+        times = self._times
+        while len(times) > 1 and times[1][0] <= next_id:
+            times.popleft()
+
+    def turn_changed(self, effect: TurnChanged) -> None:
+        """The group has taken back all that it had assigned, and the next ids may be lower."""
+        self._asked, self.is_active, self.read_ahead = effect, False, ReadAheadBuffer()
+        if self.writer is not None:
+            cast("ChunkWriter", self.writer).ask_turn(self, is_active=effect.is_active)
+
+    def answer_turn(self, start: Seek | None = None) -> None:
+        """Submit the client's answer, behind the offsets that it has stored. One that nobody waits for is ignored."""
+        asked, self._asked = self._asked, None
+        if asked is not None and self.writer is not None:
+            self.is_active = asked.is_active
+            self._submit(answer_turn(self.id, start or self._start))
