@@ -35,6 +35,7 @@ from node.session.publishing.router import Router
 from node.session.topology.metadata_sync import MetadataSync
 from node.session.topology.moving_queues import MovingQueues
 from node.session.topology.queue_creation import QueueCreator
+from node.session.topology.watchers import QueueWatchers
 from node.session.tracing.deliveries import DeliveryNotes
 from node.session.tracing.publishes import PublishNotes
 from node.session.tracing.tracer import Tracer
@@ -82,8 +83,9 @@ class SessionContext:
     __slots__ = (
         "channel_counts", "closes", "consumers", "counters", "dirty", "events", "firehose", "input_budget",
         "lag_control", "local_transient", "locator", "memory", "metadata_sync", "moves", "node", "options",
-        "output_budget", "outputs", "pressure", "publish_notes", "queue_creator", "readers", "requests", "router",
-        "stalled", "stopwatch", "successions", "taps", "throttles", "tickets", "timers", "topics", "tracer", "windows",
+        "output_budget", "outputs", "pressure", "publish_notes", "queue_creator", "queue_watchers", "readers",
+        "requests", "router", "stalled", "stopwatch", "successions", "taps", "throttles", "tickets", "timers", "topics",
+        "tracer", "windows",
     )  # fmt: skip
 
     def __init__(
@@ -127,6 +129,7 @@ class SessionContext:
         self.successions = Successions(self.consumers, options.request_timeout_ms)
         self.moves = MovingQueues(node, self.requests, self.consumers)
         self.queue_creator = QueueCreator(node)
+        self.queue_watchers = QueueWatchers()
         self.router: Router = Router(node, self.moves, self.queue_creator, self.counters)
         self.topics = self.router.topics
         self.events = EventPublisher(node, self._sender(EVENT_EXCHANGE), self.requests, self.metadata_sync)

@@ -605,6 +605,7 @@ class Frontend:
         if isinstance(effect, QueueDeleted):
             self._context.queue_creator.created.pop(effect.record.uid, None)
             self._context.tracer.on_queue_deleted(effect.record)
+            self._context.queue_watchers.on_queue_deleted(effect.record.uid)
         elif isinstance(effect, SubscriptionsChanged):
             for topic_filter in effect.filters:
                 self._context.topics.changed(effect.vhost, topic_filter)

@@ -78,6 +78,8 @@ class Dialect(NamedTuple):
         variant: tells it from the others of its column.
         is_long: its tests have the mark `long`. Each column has one dialect without it.
         needs_credit: a client may publish only after the node has allowed it.
+        has_topics: False: the protocol knows no exchanges and no acks. A topic is then the name of a stream, which its
+            driver creates.
     """
 
     protocol: str
@@ -86,6 +88,7 @@ class Dialect(NamedTuple):
     variant: str = ""
     is_long: bool = False
     needs_credit: bool = False
+    has_topics: bool = True
 
     def __str__(self) -> str:
         return f"{self.column} {self.variant}".strip().replace(" ", "-")

@@ -8,7 +8,10 @@ from node.limits import HEARTBEAT_S_DEFAULT, MESSAGE_SIZE_BYTES_MAX_DEFAULT, STR
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StreamOptions:
-    """`frame_max` and `heartbeat_s` are what Tune offers. Clients enable features by the property "version"."""
+    """`frame_max` and `heartbeat_s` are what Tune offers. Clients enable features by the property "version".
+
+    Without `advertised_host` or `advertised_port`, that of each connection's local address counts.
+    """
 
     frame_max: int = STREAM_FRAME_BYTES_MAX
     heartbeat_s: int = HEARTBEAT_S_DEFAULT
@@ -16,3 +19,5 @@ class StreamOptions:
     server_properties: Mapping[str, str] = field(default_factory=dict, hash=False)
     takes_passwords: bool = True
     logs_in_by_certificate: bool = False
+    advertised_host: str = ""
+    advertised_port: int = 0

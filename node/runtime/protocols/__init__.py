@@ -16,13 +16,14 @@ from node.runtime.protocols.amqp10 import AMQP10
 from node.runtime.protocols.client_protocol import ClientPort, ClientProtocol
 from node.runtime.protocols.mqtt import MQTT
 from node.runtime.protocols.stomp import STOMP
+from node.runtime.protocols.stream import STREAM
 
 if TYPE_CHECKING:
     from node.core import NodeCore
     from node.session.clients.client import SessionFactory
     from node.session.service import Service
 
-PROTOCOLS: Final = {"amqp091": AMQP, "amqp10": AMQP10, "mqtt": MQTT, "stomp": STOMP}
+PROTOCOLS: Final = {"amqp091": AMQP, "amqp10": AMQP10, "mqtt": MQTT, "stomp": STOMP, "stream": STREAM}
 """By the name of its package in node/protocols/."""
 
 

@@ -73,6 +73,8 @@ class ClientSession(ClientConnection):
     """Selects the level of a message without a priority in a priority queue."""
     renews_tokens = False
     """Its clients can send a new token, also after the old one has expired."""
+    writes_to_queues = False
+    """Its protocol knows no exchanges: a message needs the right to write to the queue that its key names."""
 
     def __init__(
         self,
@@ -312,6 +314,12 @@ class ClientSession(ClientConnection):
         if size_bytes <= UNREAD_BYTES_MAX and self._reply_bytes:
             reply_bytes, self._reply_bytes = self._reply_bytes, 0
             self.release(reply_bytes)
+
+    def set_held(self, size_bytes: int) -> None:
+        """Output that the core holds back takes memory like that which waits for the socket."""
+        if size_bytes != self.held_bytes and not self.ended:
+            socket_bytes, self.held_bytes = self.unread_bytes - self.held_bytes, size_bytes
+            self.set_unread(socket_bytes, self.pinned_bytes)
 
     def end(self) -> None:
         """End the session: ignore further events, and free its share of all budgets."""

@@ -50,6 +50,8 @@ CONNECTION: Final = Charge("connection", Need.ESSENTIAL, 12 << 10, is_shared=Fal
 LOGIN: Final = Charge("login", Need.ESSENTIAL, 0, is_shared=False)
 """What the handshake brings: client properties, or a client id with a will."""
 CHANNEL: Final = Charge("channel", Need.ESSENTIAL, 4 << 10, is_shared=False)
+PUBLISHER: Final = Charge("publisher", Need.OPTIONAL, 6 << 10, is_shared=False)
+"""Of the stream protocol."""
 CONSUMER: Final = Charge("consumer", Need.ESSENTIAL, 6 << 10)
 GETTER: Final = Charge("getter", Need.ESSENTIAL, 6 << 10)
 """The first basic.get of a channel from a queue."""

@@ -324,7 +324,9 @@ def _are_short(keys: tuple[str, ...]) -> bool:
 
 
 def _check_exchange(session: ClientSession, name: str, routing_key: str) -> None:
-    check_access(session, "write", "exchange", name)
+    check_access(
+        session, "write", *(("queue", routing_key) if session.writes_to_queues else ("exchange", name))
+    )
     metadata = session.node.metadata
     # Older releases fail when they show or move such a message.
     if metadata.version < Behaviour.RELEASE_0_5 and shown_text(routing_key) != routing_key:

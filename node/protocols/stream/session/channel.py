@@ -1,0 +1,55 @@
+"""What the channels of a connection share. It has one for each publisher and subscription, and one for the rest."""
+
+from typing import cast
+
+from node.broker.effects import Slice
+from node.errors import AmqpError, ConnectionForced, InternalError, NotFound, ResourceError
+from node.protocols.stream.connection.connection import Connection
+from node.protocols.stream.wire.codes import Code, StreamError
+from node.session.channels.channel import ClientChannel
+from node.session.clients.client import ClientSession
+
+
+class StreamChannel(ClientChannel):
+    """A client knows nothing of channels, so no limit or statistic counts them."""
+
+    __slots__ = ()
+
+    @property
+    def core(self) -> Connection:
+        return cast("Connection", self.session.core)
+
+    def fail(self, error: AmqpError) -> None:
+        """A MetadataUpdate ends all that the connection has on the stream, so other channels may end too."""
+        super().fail(reported(self.session, error))
+        self.session.handle(self.core.take_events())
+
+    def expired(self) -> None:
+        """Clients take "no such stream" as final, and recover from a closed connection."""
+        self.fail(
+            ConnectionForced(f"the cluster has not answered in time for {self._subject()}; connect again")
+        )
+
+    def count_held(self) -> None:
+        self.session.set_held(self.core.held_bytes)
+
+    def _subject(self) -> str:
+        return f"a stream in vhost '{self.session.vhost}'"
+
+    def write_records(self, data: bytes, offset: int, piece: Slice, head: bytes, holder: int) -> None:
+        """Subscriptions get chunks instead."""
+        raise NotImplementedError
+
+    def unacked_holders(self) -> set[int]:
+        return set()
+
+
+def reported(session: ClientSession, error: AmqpError) -> AmqpError:
+    """Log a refusal, because the client gets only a code. Returns the error whose code that is.
+
+    A lack of memory refuses one request: the connection may have hundreds of subscriptions, which go on.
+    """
+    error.drop_traceback()
+    if not isinstance(error, NotFound | InternalError):
+        session.log(error.text)
+    return StreamError(Code.UNAVAILABLE, error.text) if isinstance(error, ResourceError) else error

@@ -1,0 +1,96 @@
+"""The channel of one publisher: its declaration, its bursts, and its end with its stream or its right."""
+
+from collections.abc import Callable
+
+from node.broker.metadata.records import QueueRecord
+from node.errors import AmqpError, NotFound
+from node.message.channel_events import ChannelEvent, Publish
+from node.protocols.stream.connection.publisher import Publisher
+from node.protocols.stream.session.channel import StreamChannel
+from node.protocols.stream.session.streams import permitted_stream
+from node.protocols.stream.wire.codes import code_of
+from node.session.channels.channel import ClientChannel
+from node.session.channels.streams import declare_publisher
+from node.session.clients.client import ClientSession, Row
+from node.session.flow_control import charges
+from node.session.pending_requests import Runner, Script
+from node.session.publishing.named import NamedPublisher
+
+
+class PublisherChannel(StreamChannel):
+    """It is its own `Outcomes`. `uid` is that of its stream; 0: it is not declared yet."""
+
+    __slots__ = ("_is_refused", "is_charged", "uid")
+
+    wire: Publisher
+    charge = charges.PUBLISHER
+
+    def __init__(
+        self, session: ClientSession, wire: Publisher, on_end: Callable[[ClientChannel], None]
+    ) -> None:
+        super().__init__(session, wire, lambda _channel, _request: None, on_end)  # it has only bursts
+        self.uid = 0
+        self._is_refused = self.is_charged = False
+
+    def begin(self) -> Script:
+        wire = self.wire
+        record = yield from permitted_stream(self, "write", wire.stream)
+        if wire.reference:
+            yield from declare_publisher(self, record, wire.reference.encode())
+        self._watch(record)
+        self.outcomes = self
+        if not self.is_silenced:
+            wire.accept()
+            self.session.touch()
+
+    def _watch(self, record: QueueRecord) -> None:
+        if self.session.node.metadata.topology.queue_by_uid(record.uid) is None:
+            raise self._gone()
+        self.uid = record.uid
+        self.session.context.queue_watchers.add(record.uid, self._on_deleted)
+
+    def _gone(self) -> NotFound:
+        return NotFound(f"stream '{self.wire.stream}' in vhost '{self.session.vhost}' is deleted")
+
+    def _on_deleted(self) -> None:
+        self.fail(self._gone())
+
+    def _dispatch(self, event: ChannelEvent) -> None:
+        if type(event) is Publish and isinstance(self.numbering, NamedPublisher):
+            self.numbering.begin(event.first_seq, event.details)
+        super()._dispatch(event)
+
+    def unroutable(self, first_seq: int, last_seq: int) -> None:
+        self.refused(first_seq, last_seq, self._gone())
+
+    def refused(self, first_seq: int, last_seq: int, error: AmqpError) -> None:
+        if self.is_silenced:
+            return
+        self.wire.confirm([(first_seq, last_seq)], ok=False, code=code_of(error))
+        self.session.touch()
+        if not self._is_refused:
+            self._is_refused = True
+            self.session.requests.run(self._end_when_confirmed, error, session=self.session)
+
+    def _end_when_confirmed(self, runner: Runner, error: AmqpError) -> Script:
+        """The client must declare it again. Messages from before the refusal get their confirms first."""
+        yield from runner.sleep(0)
+        while self.in_flight and not self.is_silenced:
+            yield from runner.sleep(0)
+        if not (self.is_silenced or self._is_leaving):
+            self.fail(error)
+
+    def end(self) -> None:
+        self.session.context.queue_watchers.remove(self.uid, self._on_deleted)
+        super().end()
+
+    def row(self) -> Row:
+        wire = self.wire
+        return {
+            "publisher_id": wire.number,
+            "reference": wire.reference,
+            "queue": wire.stream,
+            "published": wire.published,
+            "confirmed": wire.confirmed,
+            "errored": wire.errored,
+        }

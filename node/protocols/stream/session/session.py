@@ -1,0 +1,166 @@
+"""The session of one connection of the stream protocol: its login, its channels and its stats."""
+
+from collections.abc import Iterable, Iterator
+from functools import partial
+from typing import Any, Final
+
+from node.config.addresses import Address
+from node.connection.lifecycle import Login
+from node.errors import AmqpError, NotAllowed, ResourceError
+from node.protocols.stream.connection.connection import Connection
+from node.protocols.stream.connection.events import RenewToken
+from node.protocols.stream.connection.publisher import Publisher
+from node.protocols.stream.connection.subscription import Subscription
+from node.protocols.stream.options import StreamOptions
+from node.protocols.stream.session.channel import StreamChannel
+from node.protocols.stream.session.publishing import PublisherChannel
+from node.protocols.stream.session.requests import RequestChannel
+from node.protocols.stream.session.subscribing import SubscriptionChannel
+from node.protocols.stream.wire.requests import Open, StoreOffset
+from node.session.access import login
+from node.session.access.token_scopes import Grant
+from node.session.channels.channel import ClientChannel
+from node.session.channels.session import SessionWithChannels
+from node.session.channels.streams import store_last_offset
+from node.session.clients.client import Handshake, Row
+from node.session.context import SessionContext
+from node.session.delivery.consumer import ClientConsumer
+from node.session.flow_control import charges
+from node.session.pending_requests import Runner, Script
+
+_MAPPED_PREFIX: Final = "::ffff:"
+"""A socket for both families shows an IPv4 address with this prefix."""
+
+
+class StreamSession(SessionWithChannels[StreamChannel]):
+    """The `ClientSession` of the stream protocol."""
+
+    __slots__ = ("_options", "_requests")
+
+    core: Connection
+    protocol = protocol_label = "stream"
+    renews_tokens = writes_to_queues = True
+
+    def __init__(self, context: SessionContext, conn: int, *, options: StreamOptions, **client: Any) -> None:
+        super().__init__(context, conn, core=Connection(options, context.node.now_ms()), **client)
+        self.core.certified_user = self.certified_user
+        self._options = options
+        self._requests: RequestChannel | None = None
+
+    @property
+    def handshake(self) -> Handshake:
+        core = self.core
+        return Handshake(
+            "stream", core.mechanism, dict(core.client_properties), core.heartbeat_s, core.frame_max
+        )
+
+    @property
+    def _advertised(self) -> Address:
+        """Where the client is told that all streams are. By default, that is where it has reached this node."""
+        host, port = self.local.address
+        return Address(
+            self._options.advertised_host or (host.removeprefix(_MAPPED_PREFIX) if "." in host else host),
+            self._options.advertised_port or port,
+        )
+
+    def handle(self, received: Iterable[Any]) -> None:
+        self.set_held(self.core.held_bytes)
+        super().handle(received)
+
+    def _control(self, event: object) -> None:
+        match event:
+            case Login():
+                self.log_in(partial(self._authenticate, credentials=event), self.core.accept_login)
+            case Open():
+                self.log_in(partial(self.enter, vhost=event.vhost), self._open)
+            case RenewToken():
+                self.requests.run(self._renew, event, session=self)
+            case Publisher():
+                self._add(PublisherChannel(self, event, self.channel_closed))
+            case Subscription():
+                self._add(SubscriptionChannel(self, event, self.channel_closed))
+            case StoreOffset() if self._try_to_store(event):
+                pass
+            case _:
+                assert self._requests is not None
+                self._requests.add(event)
+
+    # The login
+
+    def _authenticate(self, runner: Runner, credentials: Login) -> Script:
+        charge = charges.LOGIN.plus(charges.CHANNEL.size_bytes).with_table(self.core.client_properties)
+        yield from login.authenticate(runner, self, credentials, charge)
+        self.core.user = self.user
+
+    def _open(self) -> None:
+        channel = self._requests = RequestChannel(self, self._advertised, self.channel_closed)
+        channel.wire.session = self.channels[channel.id] = channel
+        self.core.accept_open(*self._advertised)
+
+    def _renew(self, runner: Runner, event: RenewToken) -> Script:
+        """After a password login it has no effect, as in the other protocols."""
+        refusal = None
+        if self.waiting_login is not None:
+            refusal = NotAllowed("a new token has come before the last one was checked")
+            self.log(refusal.text)
+        elif isinstance(self.grant, Grant):
+            try:
+                yield from login.renew_token(runner, self, event.token)
+            except login.LoginFailed:
+                refusal = NotAllowed("the new token is refused")
+        self.core.renewed(event, refusal)
+        self.touch()
+        if refusal is not None:
+            self.fail(refusal)
+
+    def fail(self, error: AmqpError) -> None:
+        """The client gets no Close for such an error, so only the log has its reason."""
+        if self.vhost and not self.ended and isinstance(error, ResourceError):
+            self.log(error.text)
+        super().fail(error)
+
+    # Publishers and subscriptions
+
+    def _add(self, channel: PublisherChannel | SubscriptionChannel) -> None:
+        channel.wire.session = self.channels[channel.id] = channel
+        channel.run(self._begin(channel))
+
+    def _begin(self, channel: PublisherChannel | SubscriptionChannel) -> Script:
+        """An earlier request may create the stream, or store the offset that the client goes on from."""
+        assert self._requests is not None
+        if refusal := self.context.memory.take(self, channel.charge):
+            raise ResourceError(refusal)
+        channel.is_charged = True
+        yield from self._requests.await_earlier(channel)
+        yield from channel.begin()
+
+    def _try_to_store(self, request: StoreOffset) -> bool:
+        """A subscriber's offset waits for no other request: it must precede the answer that hands its turn on."""
+        for channel in self._subscriptions():
+            if channel.wire.stream == request.stream and (record := channel.readable) is not None:
+                store_last_offset(self, record, request.reference.encode(), request.offset)
+                return True
+        return False
+
+    def _subscriptions(self) -> Iterator[SubscriptionChannel]:
+        return (each for each in self.channels.values() if isinstance(each, SubscriptionChannel))
+
+    def _forget_channel(self, channel: ClientChannel) -> None:
+        if channel is self._requests:
+            self._requests = None
+        elif isinstance(channel, PublisherChannel | SubscriptionChannel) and channel.is_charged:
+            self.context.memory.release(self, channel.charge)
+
+    # Stats
+
+    def consumer_row(self, consumer: ClientConsumer) -> Row:
+        assert isinstance(consumer.writer, SubscriptionChannel)
+        return super().consumer_row(consumer) | consumer.writer.activity()
+
+    def publisher_rows(self) -> list[Row]:
+        return [
+            each.row() for each in self.channels.values() if isinstance(each, PublisherChannel) and each.uid
+        ]
+
+    def subscription_rows(self) -> list[Row]:
+        return [each.row() for each in self._subscriptions() if each.reader is not None]

@@ -1,0 +1,145 @@
+"""The channel of one subscription: its reader, its chunks, and its turns in a group of single active consumers."""
+
+from collections.abc import Callable
+from typing import Final
+
+from node.broker.effects import Slice
+from node.broker.metadata.records import QueueRecord
+from node.errors import NotFound, PreconditionFailed
+from node.protocols.stream.connection.events import UpdateAnswered
+from node.protocols.stream.connection.subscription import Subscription
+from node.protocols.stream.session.channel import StreamChannel
+from node.protocols.stream.session.streams import seek_of
+from node.protocols.stream.session.super_streams import index_of
+from node.protocols.stream.wire.codes import Code, FrameTooLarge, StreamError
+from node.protocols.stream.wire.requests import OffsetKind
+from node.session.channels.channel import ClientChannel
+from node.session.channels.streams import read_chunks
+from node.session.clients.client import ClientSession, Row
+from node.session.delivery.chunk_reader import ChunkReader
+from node.session.delivery.consumer import ClientConsumer
+from node.session.flow_control import charges
+from node.session.pending_requests import Script
+
+FILTER_PREFIX: Final = "filter."
+
+
+class SubscriptionChannel(StreamChannel):
+    """It is the `ChunkWriter` of its one reader."""
+
+    __slots__ = ("_consumed", "_is_member", "_offset", "is_charged", "reader")
+
+    wire: Subscription
+
+    def __init__(
+        self, session: ClientSession, wire: Subscription, on_end: Callable[[ClientChannel], None]
+    ) -> None:
+        super().__init__(session, wire, SubscriptionChannel._execute, on_end)
+        self.reader: ChunkReader | None = None
+        self._is_member = wire.request.properties.get("single-active-consumer") == "true"
+        self._consumed = self._offset = 0
+        self.is_charged = False
+
+    @property
+    def charge(self) -> charges.Charge:
+        return charges.CHANNEL.with_table(self.wire.request.properties)
+
+    def begin(self) -> Script:
+        """A `name` means something only in a group: any other client stores its offsets by itself."""
+        wire, properties = self.wire, self.wire.request.properties
+        group, partition = "", -1
+        if self._is_member:
+            if not (group := properties.get("name", "")):
+                raise PreconditionFailed(f"a single active consumer of stream '{wire.stream}' needs a name")
+            if "super-stream" in properties:
+                partition = yield from index_of(self, properties["super-stream"], wire.stream)
+        self.reader = yield from read_chunks(
+            self,
+            wire.stream,
+            f"stream.subid-{wire.number}",
+            seek_of(wire.request.start),
+            values=[value.encode() for key, value in properties.items() if key.startswith(FILTER_PREFIX)],
+            match_unfiltered=properties.get("match-unfiltered") == "true",
+            group=group.encode(),
+            partition=partition,
+            arguments=dict(properties),
+        )
+        if not self.is_silenced:
+            wire.accept()
+            self.session.touch()
+
+    @property
+    def readable(self) -> QueueRecord | None:
+        """Its stream, as long as it delivers. That ends with the right to read."""
+        if self.reader is None or self.reader.writer is None:
+            return None
+        return self.session.node.metadata.topology.queue_by_uid(self.reader.uid)
+
+    def _execute(self, request: object) -> None:
+        """It is a credit, unless it is the answer to a ConsumerUpdate."""
+        assert self.reader is not None, "requests wait for `begin`"
+        if isinstance(request, UpdateAnswered):
+            self.reader.answer_turn(None if request.start.kind is OffsetKind.NONE else seek_of(request.start))
+        else:
+            self.reader.flush()
+
+    @property
+    def chunk_credit(self) -> int:
+        return self.wire.credit
+
+    def write_chunk(self, reader: ChunkReader, data: bytes, offset: int, piece: Slice) -> None:
+        try:
+            size_bytes = self.wire.send_records(
+                data,
+                offset,
+                piece.count,
+                first_offset=piece.first_id - 1,
+                time_ms=reader.time_ms(piece),
+                committed_offset=reader.last_offset,
+            )
+        except FrameTooLarge as error:
+            error.drop_traceback()
+            self.session.log(error.text)
+            self.session.fail(error)
+            return
+        self._consumed += piece.count
+        self._offset = piece.first_id + piece.count - 2
+        self.count_output(size_bytes)
+        self.count_held()
+
+    def ask_turn(self, reader: ChunkReader, *, is_active: bool) -> None:  # noqa: ARG002 - it has only one
+        self.wire.send_update(is_active=is_active)
+        self.session.touch()
+        self.count_held()
+
+    def cancelled(self, consumer: ClientConsumer) -> None:
+        """Clients look for the stream again, and subscribe anew if it is there."""
+        super().cancelled(consumer)
+        text = (
+            f"subscription {self.wire.number} ends: stream '{self.wire.stream}' is deleted, "
+            "or the client has not answered a ConsumerUpdate in time"
+        )
+        self.fail(StreamError(Code.UNAVAILABLE, text) if self._is_member else NotFound(text))
+
+    def end(self) -> None:
+        super().end()
+        self.count_held()
+
+    def activity(self) -> Row:
+        is_active = self.reader is not None and self.reader.is_active
+        status = "up" if not self._is_member else "single_active" if is_active else "waiting"
+        return {"active": is_active, "activity_status": status}
+
+    def row(self) -> Row:
+        assert self.reader is not None
+        wire = self.wire
+        return {
+            "subscription_id": wire.number,
+            "consumer_id": self.reader.id,
+            "queue": wire.stream,
+            "credits": wire.credit,
+            "consumed": self._consumed,
+            "offset": self._offset,
+            "properties": dict(wire.request.properties),
+            **self.activity(),
+        }

@@ -1,0 +1,1 @@
+"""Each request of the stream protocol, on simulated nodes."""

@@ -1,0 +1,115 @@
+"""Publishers, with and without a name."""
+
+import pytest
+
+from node.protocols.stream.wire.codes import Code
+from node.session.flow_control.memory_guard import Room
+from tests.contract.broker import NONE, Broker
+from tests.contract.drivers import amqp091
+from tests.protocols.stream import frames as f
+from tests.protocols.stream.session.peer import OK, Peer, message
+
+NAMES = pytest.mark.parametrize("name", ["", "name"], ids=["unnamed", "named"])
+
+
+def test_without_a_name_each_message_is_stored(peer: Peer) -> None:
+    peer.fill(range(2), range(2))
+    assert peer.stored() == [message(each) for each in (0, 1, 0, 1)]
+
+
+def test_named_publisher_goes_on_through_another_node_without_duplicates(start) -> None:
+    broker = start(3)
+    first, second = Peer(broker), Peer(broker, node=3)
+    assert (first.code(f.create, "s"), first.ask(f.query_publisher_sequence, "name", "s")[2:]) == (
+        OK,
+        (OK, 0),
+    )
+    assert (first.code(f.declare_publisher, 0, "s", "name"), first.publish(0, 1, 5)) == (OK, [0, 1, 5])
+    assert second.ask(f.query_publisher_sequence, "name", "s").value == 5
+    assert (second.code(f.declare_publisher, 0, "s", "name"), second.publish(1, 4, 5, 6)) == (
+        OK,
+        [1, 4, 5, 6],
+    )
+    assert second.stored() == [message(each) for each in (0, 1, 5, 6)]
+
+
+def test_sub_entry_is_deduplicated_as_a_whole(peer: Peer) -> None:
+    entry = f.publish(0, [(7, f.sub_entry([message(1), message(2)], "gzip"))])
+    peer.send(f.declare_publisher(6, 0, "s", "name"), entry, entry)
+    assert [each for frame in peer.take(f.PUBLISH_CONFIRM) for each in frame.value[1]] == [7, 7]
+    assert peer.stored() == [message(1), message(2)]
+
+
+def test_connection_has_a_name_once_in_each_stream(peer: Peer) -> None:
+    peer.code(f.create, "t")
+    codes = [peer.code(f.declare_publisher, number, stream, "name") for number, stream in enumerate("sst")]
+    assert codes == [OK, Code.PRECONDITION_FAILED, OK]
+    assert [peer.code(f.delete_publisher, 0), peer.code(f.declare_publisher, 1, "s", "name")] == [OK, OK]
+
+
+@NAMES
+def test_requests_need_not_wait_for_their_answers(broker: Broker, name: str) -> None:
+    peer, entries = Peer(broker), [(1, message(1))]
+    peer.send(
+        f.create(6, "s"),
+        f.declare_publisher(7, 0, "s", name),
+        f.publish(0, entries),
+        f.delete_publisher(8, 0),
+    )
+    assert [each.key for each in peer.frames] == [
+        f.CREATE,
+        f.DECLARE_PUBLISHER,
+        f.PUBLISH_CONFIRM,
+        f.DELETE_PUBLISHER,
+    ]
+    assert peer.stored() == [message(1)]
+
+
+@NAMES
+def test_right_to_the_stream_is_enough_and_its_end_ends_the_publisher(peer: Peer, name: str) -> None:
+    peer.broker.permit(write="^s$")
+    assert (peer.code(f.declare_publisher, 0, "s", name), peer.publish(1)) == (OK, [1])
+    peer.broker.permit(write="^amq.default$")
+    assert (peer.publish(2, 3), peer.errors()) == ([], [(2, Code.ACCESS_REFUSED), (3, Code.ACCESS_REFUSED)])
+    assert peer.lost_streams() == ["s"]
+    peer.broker.permit()
+    assert (peer.code(f.declare_publisher, 0, "s", name), peer.publish(2)) == (OK, [2])
+    assert peer.stored() == [message(1), message(2)]
+
+
+def test_its_cached_route_lends_no_right_to_another_protocol(peer: Peer) -> None:
+    peer.broker.permit(write="^s$", read=NONE)
+    peer.fill(range(1))
+    other = peer.broker.client(dialect=amqp091.DIALECTS[0])
+    other.driver._amqp.publish(amqp091.CONFIRMED, "", "s", b"x", mandatory=True)
+    other.ack()
+    assert other.seen == "channel.close 403"
+
+
+def test_lack_of_memory_refuses_one_request_and_the_others_go_on(peer: Peer) -> None:
+    peer.fill()
+    peer.broker.cores[1].frontend.set_rooms(Room(0, 0), [])
+    assert {peer.code(f.declare_publisher, 1, "s"), peer.code(f.subscribe, 1, "s")} == {Code.UNAVAILABLE}
+    assert peer.publish(1) == [1]
+
+
+def test_connection_with_all_ids_in_use_leaves_nothing_behind(peer: Peer) -> None:
+    frontend = peer.broker.cores[1].frontend
+    peer.send(
+        *[
+            f.declare_publisher(each, each, "s", f"n{each}") + f.subscribe(each, each, "s")
+            for each in range(256)
+        ]
+    )
+    assert peer.publish(1, publisher=255) == [1]
+    (session,) = frontend.sessions()
+    assert (len(peer.chunks()), len(session.publisher_rows()), len(session.subscription_rows())) == (
+        256,
+        256,
+        256,
+    )
+    assert peer.code(f.close) is OK
+    peer.link.hang_up()
+    peer.broker.wait()
+    assert (frontend.consumer_count, frontend.open_requests, frontend.pending_bytes) == (0, 0, 0)
+    assert not frontend.context.queue_watchers._by_uid
