@@ -8,13 +8,15 @@ from functools import cache, partial
 from itertools import count
 from typing import Any
 
+import pytest
+
 from cluster.types import METADATA_GROUP
 from node.auth.authenticator import Authenticator
 from node.auth.backend_chain import make_chain
 from node.auth.oauth.tokens import make_tokens
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.passwords import import_hash
-from node.broker.metadata.records import Scope
+from node.broker.metadata.records import QueueRecord, Scope
 from node.config.settings import Config, load
 from node.core import NodeCore
 from node.net.listener import Listener
@@ -128,7 +130,21 @@ class Broker(SimCluster):
     def limit(self, scope: Scope, name: str, value: int | None) -> None:
         self.change(changes.set_limits(0, scope, USER if scope is Scope.USER else VHOST, {name: value}))
 
+    def add_store(self) -> QueueRecord:
+        """A queue in shard 1 that keeps what is published to the topic `t`."""
+        name, arguments = ("store", {}) if self.dialect.has_topics else ("t", {"x-queue-type": "stream"})
+        flags = {"durable": True, "exclusive": False, "auto_delete": False}
+        self.change(
+            changes.declare_queue(0, VHOST, name, arguments=arguments, group=1, session=0, **flags),
+            changes.bind_queue(0, VHOST, name, "amq.topic", "t", {}, session=0),
+        )
+        return self.cores[1].metadata.topology.queue(VHOST, name)
+
     # Clients
+
+    def require_topics(self) -> None:
+        if not self.dialect.has_topics:
+            pytest.skip("the protocol has no topics")
 
     def open(self, *, node: int = 1, host: str = LOCAL, dialect: Dialect | None = None) -> Client:
         """A client that has said nothing yet."""

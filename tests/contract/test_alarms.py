@@ -4,7 +4,8 @@ import pytest
 
 from cluster.replication.envelope import Health
 from node.broker.metadata import changes
-from node.broker.metadata.records import Scope
+from node.broker.metadata.records import QueueRecord, Scope
+from node.broker.queues import commands
 from node.session.flow_control import backpressure, charges
 from node.session.flow_control.memory_guard import UNMEASURED, Room
 from tests.contract.broker import PASSWORD, VHOST, WITNESS, Broker, user_with_rights
@@ -23,15 +24,12 @@ def set_alarm(broker: Broker, shortage: Health, node: int = 1) -> None:
     broker.wait(500)
 
 
-def fill_quota(broker: Broker) -> None:
-    flags = {"durable": True, "exclusive": False, "auto_delete": False}
-    broker.change(
-        changes.declare_queue(0, VHOST, "store", arguments={}, group=1, session=0, **flags),
-        changes.bind_queue(0, VHOST, "store", "amq.topic", "t", {}, session=0),
-    )
+def fill_quota(broker: Broker) -> QueueRecord:
+    store = broker.add_store()
     broker.limit(Scope.VHOST, "max-stored-bytes", 1_000)
     assert broker.client().publish(body=bytes(1_000)) is DONE
     broker.wait(1_500)  # a pass of the reconciler makes the queue count its bytes
+    return store
 
 
 @SHORTAGES
@@ -119,22 +117,28 @@ def test_publisher_cannot_get_around_a_block_by_connecting_again(
 def test_vhost_at_its_quota_blocks_its_own_publishers_until_it_has_room(broker: Broker, sees) -> None:
     broker.change(*user_with_rights(WITNESS, "/"))
     publisher, neighbour = broker.client(), broker.client(WITNESS, PASSWORD, "/")
-    fill_quota(broker)
+    store = fill_quota(broker)
     publisher.publish(body=b"read already")
     assert (publisher.publish(), neighbour.publish(), neighbour.publish()) == (WAITING, DONE, DONE)
     sees("`max-stored-bytes`", publisher)
-    broker.change(changes.delete_queue(0, broker.cores[1].metadata.topology.queue(VHOST, "store").uid))
+    if broker.dialect.has_topics:
+        broker.change(changes.delete_queue(0, store.uid))
+    else:  # a publisher would end with its stream
+        broker.cores[1].submit(store.group, commands.purge(0, store.uid))
+        broker.change()
     broker.wait(500)
     assert publisher.outcome is DONE
 
 
 def test_subscriber_that_settles_nothing_gets_only_its_share_when_no_room_is_left(broker: Broker) -> None:
-    """And the rest when there is room again. The messages of a clean session are in no queue."""
+    """And the rest when there is room again. A clean session has no queue, and chunks need no acks."""
     subscriber, publisher, frontend = broker.subscriber(), broker.client(), broker.cores[1].frontend
     frontend.set_rooms(Room(0, 64 * charges.ASSIGNED_RUN.size_bytes), [])
     broker.wait()
     publisher.publish(count=90)
-    assert len(subscriber.messages) == (90 if broker.dialect.variant == "clean" else 64)
+    assert len(subscriber.messages) == (
+        64 if broker.dialect.has_topics and broker.dialect.variant != "clean" else 90
+    )
     frontend.set_rooms(UNMEASURED, [])
     broker.wait()
     assert len(subscriber.messages) == 90

@@ -75,7 +75,7 @@ def test_large_message_is_refused(start, sees) -> None:
 def test_large_message_is_refused_before_its_end_and_not_kept(start) -> None:
     broker = start(message_size_bytes_max=SIZE_MAX)
     publisher = broker.client()
-    publisher.driver.publish(Message("t", bytes(100 * SIZE_MAX)), is_confirmed=True)
+    publisher.driver.publish(Message("t", bytes(200 * SIZE_MAX)), is_confirmed=True)
     publisher.link.send(publisher.driver.data_to_send()[: 50 * SIZE_MAX])
     broker.wait()
     assert publisher.outcome is REFUSED

@@ -14,7 +14,7 @@ from tests.management.api.client import Response
 from tests.management.api.simulated import apis_of
 
 Get = Callable[[str], Response]
-LABELS = {"amqp10": "amqp10", "stomp": "STOMP 1."}
+LABELS = {"amqp10": "amqp10", "stomp": "STOMP 1.", "stream": "stream"}
 """How the label `protocol` begins, if it is not amqp091."""
 
 
@@ -39,7 +39,7 @@ def test_messages_count_once_under_their_protocol_and_in_their_vhost(get: Get, d
                 assert sample.labels["protocol"].startswith(LABELS.get(dialect.protocol, "amqp091")), sample
                 counts[family.name.removeprefix("rabbitmq_global_")] += int(sample.value)
     kinds = ("received", "confirmed", "delivered", "acknowledged")
-    assert {kind: counts[f"messages_{kind}"] for kind in kinds} == dict.fromkeys(kinds, 2)
+    assert [counts[f"messages_{kind}"] for kind in kinds] == [2, 2, 2, 2 * dialect.has_topics]
     if dialect.protocol in LABELS:
         assert (counts["consumers"], counts["publishers"], counts["messages_routed"]) == (1, 1, 2)
 
@@ -62,6 +62,9 @@ def test_consumer_that_acks_nothing_is_stuck_and_its_messages_are_timed(
 ) -> None:
     if dialect.protocol == "mqtt" and "kept" not in str(dialect):
         assert get("consumers").json == [], "a clean session has no queue"
+        return
+    if not dialect.has_topics:
+        assert [each["ack_required"] for each in get("consumers").json] == [False]
         return
     monkeypatch.setattr(stats, "STUCK_MS", 1_000)
     broker.client().publish()

@@ -106,8 +106,11 @@ def test_events_of_odd_names_reach_a_subscriber(broker: Broker) -> None:
 
 
 def test_no_publisher_can_send_what_a_subscriber_cannot_take(broker: Broker, sees) -> None:
+    """For publishers of the stream protocol, see tests/protocols/stream/session/test_other_protocols.py."""
     subscriber = broker.subscriber("#")
-    for dialect in main_dialects():
+    if not broker.dialect.has_topics:
+        broker.change(changes.bind_queue(0, VHOST, "#", "amq.topic", "#", {}, session=0))
+    for dialect in [each for each in main_dialects() if each.has_topics]:
         for odd in ODD:
             for topic, headers in ((odd, {}), ("t", {"name": odd}), ("t", {odd: "value"})):
                 got = len(subscriber.messages)

@@ -43,6 +43,8 @@ def test_publishing_needs_write(oauth_broker: Broker, limited, sees) -> None:
 
 @pytest.mark.parametrize("action", ACTIONS)
 def test_subscribing_needs_each_permission(oauth_broker: Broker, limited, sees, action: str) -> None:
+    if action == "write":  # it is for the binding
+        oauth_broker.require_topics()
     client = limited(lacks=action)
     assert client.subscribe() is REFUSED
     sees("subscribing without configure, write or read", client)
@@ -51,6 +53,7 @@ def test_subscribing_needs_each_permission(oauth_broker: Broker, limited, sees, 
 
 
 def test_topic_permission_bounds_publishing(oauth_broker: Broker, limited, sees) -> None:
+    oauth_broker.require_topics()
     witness, client = oauth_broker.subscriber("#"), limited(topic="own")
     assert (client.publish("own"), client.publish("other")) == (DONE, REFUSED)
     sees("publishing to a forbidden topic", client)
@@ -58,6 +61,7 @@ def test_topic_permission_bounds_publishing(oauth_broker: Broker, limited, sees)
 
 
 def test_topic_permission_bounds_subscribing(oauth_broker: Broker, limited, sees) -> None:
+    oauth_broker.require_topics()
     client, publisher = limited(topic="own"), oauth_broker.client(WITNESS)
     assert client.subscribe("own") is DONE
     publisher.publish("own")
@@ -69,6 +73,7 @@ def test_topic_permission_bounds_subscribing(oauth_broker: Broker, limited, sees
 
 
 def test_nobody_publishes_in_the_name_of_the_broker(broker: Broker, sees) -> None:
+    broker.require_topics()
     witness, client = broker.subscriber("$SYS.broker.news.#"), broker.client()
     assert (client.publish("$SYS.broker.news"), witness.messages) == (REFUSED, [])
     sees("publishing to a forbidden topic", client)

@@ -66,6 +66,11 @@ def eve(broker: Broker, name: str = ""):
     return client
 
 
+def kind_for(broker: Broker, kind: str) -> str:
+    """A protocol without topics asks about the stream instead."""
+    return kind if broker.dialect.has_topics or kind == "vhost" else "queue"
+
+
 def done(broker: Broker, client):
     broker.wait_until(lambda: client.outcome is not WAITING)
     return client.outcome
@@ -91,7 +96,7 @@ def test_user_who_is_not_stored_publishes_and_subscribes(broker: Broker) -> None
 
 @pytest.mark.parametrize("kind", ["vhost", "exchange", "topic"])
 def test_each_answer_counts(broker: Broker, server: Server, kind: str) -> None:
-    witness, server.forbids = broker.subscriber(), lambda question: question.kind == kind
+    witness, server.forbids = broker.subscriber(), lambda question: question.kind == kind_for(broker, kind)
     for act in (publish, subscribe):
         client = eve(broker)
         assert (client.outcome if kind == "vhost" else act(broker, client)) is REFUSED
@@ -161,7 +166,7 @@ def test_revocation_reaches_a_known_route(start, server: Server, ttl_ms: int) ->
     broker = start(auth_backends="internal,http", auth_cache_ttl_ms=ttl_ms, **URLS)
     witness, client = broker.subscriber(), eve(broker)
     assert [publish(broker, client) for _ in range(2)] == [DONE] * 2
-    server.forbids = lambda question: question.kind == "topic"
+    server.forbids = lambda question: question.kind == kind_for(broker, "topic")
     broker.wait(max(ttl_ms, 5_000) + 500)
     assert (publish(broker, client), len(witness.messages)) == (REFUSED, 2)
 
@@ -211,7 +216,7 @@ def test_revocation_by_a_slow_server_is_not_lost(start, server: Server) -> None:
     broker = start(auth_backends="internal,http", auth_cache_ttl_ms=0, **URLS)
     client = eve(broker)
     assert publish(broker, client) is DONE
-    server.forbids, server.delay_s = lambda question: question.kind == "topic", 1.0
+    server.forbids, server.delay_s = lambda question: question.kind == kind_for(broker, "topic"), 1.0
     broker.wait(6_000)
     assert publish(broker, client) is DONE
     broker.wait(6_000)

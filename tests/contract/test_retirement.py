@@ -8,7 +8,7 @@ from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.control.retiring import ACKS_MS_MAX
 from node.session.pending_requests import Runner, Script
-from tests.contract.broker import VHOST, Broker
+from tests.contract.broker import Broker
 from tests.contract.client import DONE, REFUSED, WAITING
 from tests.sim.world import SimNode
 
@@ -27,12 +27,7 @@ def retire(broker: Broker, *, is_final: bool, node: int = 1) -> None:
 
 def bind_durable_queue(broker: Broker) -> Callable[[int], int]:
     """Returns what counts its ready messages at a node."""
-    flags = {"durable": True, "exclusive": False, "auto_delete": False}
-    broker.change(
-        changes.declare_queue(0, VHOST, "kept", **flags, arguments={}, group=1, session=0),
-        changes.bind_queue(0, VHOST, "kept", "amq.topic", "t", {}, 0),
-    )
-    record = broker.cores[1].metadata.topology.queue(VHOST, "kept")
+    record = broker.add_store()
     return lambda node: broker.cores[node].shards[1].counts(record.uid)[0]
 
 
@@ -51,10 +46,12 @@ def test_clients_are_closed_as_in_a_stop_and_return_when_it_is_cleared(broker: B
 def test_consumer_may_ack_what_it_holds_and_gets_nothing_more(broker: Broker) -> None:
     subscriber, publisher = broker.subscriber(), broker.client()
     publisher.publish(body=b"held")
-    consumers = list(broker.cores[1].frontend.context.consumers.by_id.values())
+    consumers = [
+        each for each in broker.cores[1].frontend.context.consumers.by_id.values() if not each.no_ack
+    ]
     retire(broker, is_final=False)
     assert publisher.publish(body=b"late") is DONE
-    if consumers:  # a clean session of MQTT has no queue
+    if consumers:  # a clean session of MQTT has no queue, and chunks need no acks
         broker.wait(ACKS_MS_MAX // 2)
         assert (subscriber.is_open, subscriber.bodies) == (True, [b"held"])
         subscriber.ack()

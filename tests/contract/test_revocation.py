@@ -9,6 +9,7 @@ from tests.auth.oauth.signer import Signer
 from tests.contract.broker import ALL, ALL_SCOPES, NONE, USER, VHOST, WITNESS, Broker
 from tests.contract.client import DONE, REFUSED
 
+NO_TOPIC = changes.set_topic_permission(0, USER, VHOST, "amq.topic", NONE, ALL)
 DELETIONS = pytest.mark.parametrize(
     "deletion", [changes.delete_user(0, USER), changes.delete_vhost(0, VHOST)], ids=["user", "vhost"]
 )
@@ -42,11 +43,13 @@ def test_no_login_slips_past_a_deletion(broker: Broker, deletion) -> None:
     [
         changes.set_permissions(0, USER, VHOST, ALL, NONE, ALL),
         changes.clear_permissions(0, USER, VHOST),
-        changes.set_topic_permission(0, USER, VHOST, "amq.topic", NONE, ALL),
+        NO_TOPIC,
     ],
     ids=["write", "vhost", "topic"],
 )
 def test_withdrawn_write_holds_at_once_for_a_known_route(broker: Broker, sees, withdrawal) -> None:
+    if withdrawal is NO_TOPIC:
+        broker.require_topics()
     witness, client = broker.subscriber(), broker.client()
     assert (client.publish(), client.publish()) == (DONE, DONE)
     broker.change(withdrawal)

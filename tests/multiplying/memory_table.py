@@ -20,6 +20,7 @@ from tests.protocols.amqp10 import client as amqp10
 from tests.protocols.amqp10.session.simulated import request
 from tests.protocols.mqtt import client as mqtt
 from tests.protocols.stomp.frames import encode as stomp_frame
+from tests.protocols.stream import frames as stream
 from tests.session.client import Client
 
 CONNECTED = {"connection", "login"}
@@ -40,6 +41,7 @@ def rows() -> Iterator[Row]:
         _amqp10,
         _mqtt,
         _stomp,
+        _stream,
         _topology,
         _settings,
         _links,
@@ -75,11 +77,13 @@ def _subscriptions() -> Iterator[Row]:
         charges = by_variant.get(
             dialect.variant, SUBSCRIBED | ({"link"} if dialect.protocol == "amqp10" else set())
         )
+        if not dialect.has_topics:
+            charges = {"queue", "channel", "consumer"}
         if dialect.variant == "shared":
             charges = charges - {"filter of a kept session"}
         yield Row(f"{dialect} subscription", partial(_subscribe, dialect), charges, (RowKind.SUBSCRIPTION,))
     for dialect in main_dialects():
-        if dialect.variant != "clean":
+        if dialect.variant != "clean" and dialect.has_topics:
             yield Row(f"{dialect} unacked message", partial(_deliver, dialect), RUN, count=RUNS)
 
 
@@ -354,6 +358,29 @@ def _in_stomp(command: str, headers: Callable[[int], dict[str, Any]], scene: Sce
         stomp_frame("STOMP", {"accept-version": "1.2", "login": "guest", "passcode": "guest"}, b"", "1.2")
     )
     return lambda number: peer.send(stomp_frame(command, headers(number), b"", "1.2"))
+
+
+def _stream() -> Iterator[Row]:
+    for name, reference in (("stream publisher", ""), ("named stream publisher", "name-{}")):
+        yield Row(name, partial(_in_stream, partial(_stream_publisher, reference)), {"publisher"})
+    filters = {f"filter.{number}": f"value-{number}" for number in range(100)}
+    for name, properties in {
+        "subscription to a stream": {},
+        "subscription with 100 filter values": filters,
+        "member of a group": {"single-active-consumer": "true", "name": "group"},
+    }.items():
+        subscribe = partial(stream.subscribe, 9, stream="s", properties=properties)
+        yield Row(name, partial(_in_stream, subscribe), {"channel", "consumer"})
+
+
+def _stream_publisher(reference: str, number: int) -> bytes:
+    return stream.declare_publisher(9, number, "s", reference.format(number))
+
+
+def _in_stream(request: Callable[[int], bytes], scene: Scene) -> Create:
+    peer = Peer(scene, "stream")
+    peer.send(stream.login_frames() + stream.create(5, "s"))
+    return lambda number: peer.send(request(number))
 
 
 # Queues, exchanges and bindings
