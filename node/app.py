@@ -41,6 +41,7 @@ from node.management.status import CoreStatus
 from node.net.listener import Listener
 from node.protocols.amqp091.wire import codec
 from node.protocols.amqp10.wire import codec as amqp10_codec
+from node.protocols.stream.wire import codec as stream_codec
 from node.runtime.bootstrap import Bootstrap
 from node.runtime.bootstrap_status import BootstrapStatus
 from node.runtime.client_ports import ClientPorts
@@ -165,7 +166,7 @@ class Node:
             self._out_of_memory.close()
 
     async def _run(self) -> None:
-        if not (codec.COMPILED and amqp10_codec.COMPILED and sorter.COMPILED):
+        if not (codec.COMPILED and amqp10_codec.COMPILED and stream_codec.COMPILED and sorter.COMPILED):
             logger.warning("the compiled codec is missing: the slower reference codec is used")
         for number in (signal.SIGTERM, signal.SIGINT):
             asyncio.get_running_loop().add_signal_handler(number, self._on_signal, number)

@@ -60,7 +60,8 @@ jobs:
           # A build only warns if the codec or the page is missing. A release must have both.
           CIBW_TEST_COMMAND: >-
             python -c "from node.protocols.amqp091.wire import codec; from node.management.http.page import Page;
-            import node.protocols.amqp10.wire._codec; assert codec.COMPILED; assert '/index.html' in Page().paths"
+            import node.protocols.amqp10.wire._codec, node.protocols.stream.wire._codec;
+            assert codec.COMPILED; assert '/index.html' in Page().paths"
       - uses: actions/upload-artifact@v4
         with:
           name: python-${{ matrix.runner }}
