@@ -1,1 +1,1 @@
-"""Tests of node/protocols/stomp/."""
+"""Tests of node/protocols/stream/."""

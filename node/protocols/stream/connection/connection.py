@@ -148,13 +148,15 @@ class Connection(ProtocolConnection):
 
     def receive_data(self, data: bytes, now_ms: int) -> Events:
         """With a backlog, only b"" takes its next step."""
-        if not (self.has_backlog and data):
-            return super().receive_data(data, now_ms)
-        self._buffer.add(data)
-        return []
+        if self.has_backlog and data:
+            self._buffer.add(data)
+            return []
+        if self.has_backlog or now_ms != self.now_ms:  # the reads of one turn share a step
+            self._unpacker.work_bytes = 0
+        return super().receive_data(data, now_ms)
 
     def _read(self, data: bytes, events: Events) -> None:
-        offset = self._unpacker.work_bytes = 0
+        offset = 0
         try:
             while self._unpack() and (end := self._frame_end(data, offset, self._shared.frame_max)):
                 offset = self._read_frame(data, offset, end)

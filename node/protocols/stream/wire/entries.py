@@ -80,7 +80,7 @@ def batch_of(entry: Entry) -> bytes:
     """The messages of an entry that has passed `check_claims`. No codec gets room for more than the entry claims.
 
     Raises:
-        PreconditionFailed: the data is damaged, or has another size.
+        PreconditionFailed: the data is damaged, or is more than that.
     """
     try:
         if entry.codec == _UNCOMPRESSED:
@@ -91,10 +91,10 @@ def batch_of(entry: Entry) -> bytes:
             is_whole = inflater.eof and not inflater.unused_data
         else:
             room = bytearray(entry.batch_bytes)
-            is_whole = _DECOMPRESSORS[entry.codec](entry.data, room) == len(room)
-            batch = bytes(room)
+            size_bytes = _DECOMPRESSORS[entry.codec](entry.data, room)
+            batch, is_whole = bytes(memoryview(room)[:size_bytes]), True
     except (zlib.error, cramjam.DecompressionError) as error:
         raise PreconditionFailed(f"a sub-entry cannot be decompressed: {error}") from None
-    if not is_whole or len(batch) != entry.batch_bytes:
-        raise PreconditionFailed(f"a sub-entry does not have the {entry.batch_bytes} bytes that it claims")
+    if not is_whole or len(batch) > entry.batch_bytes:
+        raise PreconditionFailed(f"a sub-entry is cut off, or has more than its {entry.batch_bytes} bytes")
     return batch
