@@ -244,7 +244,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
         kept = self.unacked_holders()
         kept.update(consumer.id for consumer in self.consumers.values())
         kept.update(getter.id for getter in self.getters.values())
-        for event in (*self._waiting, *(self.transaction.settled if self.transaction else ())):
+        for event in (*self._waiting, *(self.transaction.settled.get(self, ()) if self.transaction else ())):
             if isinstance(event, Settle):
                 kept.update(holder for holder, _, _ in event.deliveries)
         self.holders = {number: holder for number, holder in self.holders.items() if number in kept}
@@ -382,7 +382,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
     def settle(self, event: Settle) -> None:
         """Submit a settlement, or buffer it if the channel is transactional."""
         if self.transaction is not None:
-            self.transaction.add_settled(event)
+            self.transaction.add_settled(self, event)
         elif event.outcome is ACKED:
             ack(self, event.deliveries)
         else:

@@ -1,4 +1,4 @@
-"""The commit of a transaction: messages and acks of a channel take effect together, or not at all.
+"""The commit of a transaction: its messages and acks take effect together, or not at all.
 
 A message is routed when it is published, and then buffered until the commit. So are acks. A commit sends each group
 all that concerns it, the messages first, as part of one log entry. A transaction is atomic for each group, but not over
@@ -12,7 +12,7 @@ from node.broker.queues import commands
 from node.errors import PreconditionFailed
 from node.message.channel_events import Settle
 from node.session.channels.channel import ClientChannel
-from node.session.channels.settle import by_consumer, command, release, resume_deliveries
+from node.session.channels.settle import Settler, by_consumer, command, release, resume_deliveries
 from node.session.channels.transaction import Transaction
 from node.session.pending_requests import Script
 
@@ -90,26 +90,26 @@ def submit(channel: ClientChannel, transaction: Transaction, request: Callable[[
     for bundle in bundles:
         for position, group in enumerate(bundle.plan.groups):
             by_group.setdefault(group, []).extend(bundle.command(request(group), position))
-    settled_in = _add_settled(channel, settled, by_group) if settled else ()
+    settled_in = _add_settled(settled, by_group) if settled else ()
     for group, parts in by_group.items():
         if group in settled_in:
             parts.extend(commands.sync_point(request(group)))
         session.node.submit(group, tuple(parts))
-    for event in settled:
-        release(channel, event.deliveries, event.outcome)
-    for event in settled:
-        resume_deliveries(channel, event.deliveries)
+    for settler, events in settled.items():
+        for event in events:
+            release(settler, event.deliveries, event.outcome)
+        for event in events:
+            resume_deliveries(settler, event.deliveries)
 
 
-def _add_settled(
-    channel: ClientChannel, settled: list[Settle], by_group: dict[int, list[bytes]]
-) -> dict[int, None]:
+def _add_settled(settled: dict[Settler, list[Settle]], by_group: dict[int, list[bytes]]) -> dict[int, None]:
     """Add commands for what was settled to `by_group`. Returns the groups that have such commands."""
     groups: dict[int, None] = {}
-    for event in settled:
-        for consumer, ranges in by_consumer(event.deliveries).items():
-            holder = channel.holders.get(consumer)
-            if holder is not None:
-                groups[holder.group] = None
-                by_group.setdefault(holder.group, []).extend(command(event.outcome, consumer, ranges))
+    for channel, events in settled.items():
+        for event in events:
+            for consumer, ranges in by_consumer(event.deliveries).items():
+                holder = channel.holders.get(consumer)
+                if holder is not None:
+                    groups[holder.group] = None
+                    by_group.setdefault(holder.group, []).extend(command(event.outcome, consumer, ranges))
     return groups

@@ -2,6 +2,7 @@
 
 from node.errors import ContentTooLarge
 from node.message.channel_events import Settle
+from node.session.channels.settle import Settler
 from node.session.clients.client import ClientSession
 from node.session.flow_control.charges import UNCOMMITTED
 from node.session.publishing.bundle import Bundle
@@ -11,7 +12,7 @@ SETTLEMENT_BYTES = 64
 
 
 class Transaction:
-    """What a channel has published and settled since its last commit. `size_bytes` counts for back-pressure."""
+    """What channels of a client have published and settled for a commit. `size_bytes` counts for back-pressure."""
 
     __slots__ = ("_is_too_large", "_session", "bundles", "returned", "settled", "size_bytes")
 
@@ -19,7 +20,7 @@ class Transaction:
         self._session = session
         self.bundles: list[Bundle] = []
         self.returned: list[tuple[int, bytes]] = []  # count, packed
-        self.settled: list[Settle] = []
+        self.settled: dict[Settler, list[Settle]] = {}
         self._is_too_large = False
         self.size_bytes = 0
 
@@ -29,8 +30,8 @@ class Transaction:
 
     @property
     def ack_count(self) -> int:
-        settled = [delivery for event in self.settled for delivery in event.deliveries]
-        return sum([last - first + 1 for _, first, last in settled])
+        events = [event for events in self.settled.values() for event in events]
+        return sum([last - first + 1 for event in events for _, first, last in event.deliveries])
 
     def keep(self, bundles: list[Bundle], size_bytes: int) -> None:
         self.bundles += bundles
@@ -44,8 +45,8 @@ class Transaction:
         self.returned.append((count, packed))
         self._charge(len(packed))
 
-    def add_settled(self, event: Settle) -> None:
-        self.settled.append(event)
+    def add_settled(self, channel: Settler, event: Settle) -> None:
+        self.settled.setdefault(channel, []).append(event)
         self._charge(SETTLEMENT_BYTES * len(event.deliveries))
 
     def check(self) -> None:
@@ -55,7 +56,7 @@ class Transaction:
             raise ContentTooLarge(f"the transactions of this connection hold more than {bytes_max} bytes")
 
     def clear(self) -> None:
-        self.bundles, self.returned, self.settled = [], [], []
+        self.bundles, self.returned, self.settled = [], [], {}
         self._session.context.moves.transactions.pop(self, None)
         self._session.release_transaction(self.size_bytes)
         self.size_bytes = 0

@@ -48,7 +48,7 @@ def _execute(channel: StompChannel, step: Step) -> Script:
             transactions[name].keep([], size_bytes)
             transactions[name].check()
         case Commit(name, settled):
-            transactions[name].settled += settled  # `Extend` has charged them
+            transactions[name].settled[channel] = settled  # `Extend` has charged them
             yield from commit(channel, transactions[name])
             del transactions[name]
         case Abort(name):
