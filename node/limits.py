@@ -52,6 +52,8 @@ times its length on its way, and what is not bounded by the node's memory needs 
 SUBMITTED_BYTES_MAX: Final = 256 * 1024 * 1024
 """Published by all clients and not applied yet. More would not make the node faster, but confirms later."""
 
+AMQP10_TRANSACTIONS_MAX: Final = 4096
+"""Open ones of a connection. Each transacted session of JMS always has one."""
 AMQP10_LINKS_MAX: Final = 1024
 """Of one session. When its window opens, each is looked at."""
 AMQP10_WINDOW_FRAMES: Final = 16_384

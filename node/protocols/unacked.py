@@ -149,6 +149,11 @@ class UnackedWindow:
             taken.append((consumer, first_id + low - first, first_id + high - first))
         return merged(taken)
 
+    def runs_within(self, first_tag: int, last_tag: int) -> list[Run]:
+        """The runs that `take_within` would take from. They stay, and may reach beyond the range."""
+        start = bisect_left(self._runs, first_tag, lo=self._head, key=_LAST_TAG)
+        return self._runs[start : bisect_right(self._runs, last_tag, lo=start, key=_FIRST_TAG)]
+
     def retain(self, consumers: Container[int]) -> None:
         """Forget the deliveries to all other consumers."""
         self._runs, self._head = [run for run in self._runs[self._head :] if run[2] in consumers], 0

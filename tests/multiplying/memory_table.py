@@ -12,6 +12,7 @@ from node.broker.queues.replay.commands import Period, start_replay
 from node.management.links import LinkChanges
 from node.message.properties import BasicProperties, encode_header
 from node.protocols.amqp091.wire import methods as m
+from node.protocols.amqp10.wire import performatives as p
 from node.session.monitoring.taps import COPIES_MAX, TAPS_MAX, Target
 from tests.contract.driver import Dialect
 from tests.contract.drivers import dialects, main_dialects
@@ -248,6 +249,12 @@ def _amqp10() -> Iterator[Row]:
     )
     yield Row("AMQP-1.0 management links", partial(_in_amqp10, _management_links), {"link"})
     yield Row("AMQP-1.0 reply without credit", _waiting_reply, {"reply"}, count=24)
+    coordinator = partial(_in_amqp10, lambda _client, session, _: session.sender(p.Coordinator()))
+    yield Row("AMQP-1.0 coordinator link", coordinator, {"link"})
+    yield Row("AMQP-1.0 transaction", _declared, {"link"})
+    yield Row("AMQP-1.0 message in a transaction", _posted, {TRANSACTIONS, "uncommitted run"})
+    for name, settled in (("outcome", True), ("provisional outcome", False)):
+        yield Row(f"AMQP-1.0 {name} in a transaction", partial(_retired, settled=settled), {TRANSACTIONS})
 
 
 def _in_amqp10(do: Callable[[Any, Any, int], object], scene: Scene) -> Create:
@@ -280,6 +287,64 @@ def _waiting_reply(scene: Scene) -> Create:
             links.append(_management_links(client, session, number))
 
     return _in_amqp10(ask, scene)
+
+
+class _Controller:
+    """A client with a coordinator link. It forgets the outcomes, which would be measured too."""
+
+    def __init__(self, scene: Scene) -> None:
+        self._scene, self._client = scene, amqp10.Client()
+        self._peer = Peer(scene, "amqp10", self._client.receive_data)
+        self._client.connect("guest", "guest", "/")
+        self.session = self._client.begin()
+        self._link = self.session.sender(p.Coordinator())
+        self.flush()
+
+    def flush(self, wait_s: float = 0) -> None:
+        self._peer.send(self._client.data_to_send())
+        if wait_s:
+            self._scene.wait(wait_s)
+
+    def declare(self) -> bytes:
+        sent = self._link.send(amqp10.control_message(p.Declare()))
+        self.flush()
+        return self._link.outcomes.pop(sent).txn_id
+
+
+def _declared(scene: Scene) -> Create:
+    controller = _Controller(scene)
+    return lambda _: controller.declare()
+
+
+def _posted(scene: Scene) -> Create:
+    scene.here.queue("q")
+    controller = _Controller(scene)
+    link, txn = controller.session.sender("/queues/q"), controller.declare()
+    controller.flush(0.1)
+
+    def create(_number: int) -> None:
+        link.send(amqp10.data_message(b"m"), txn=txn, settled=True)
+        controller.flush()
+
+    return create
+
+
+def _retired(scene: Scene, *, settled: bool) -> Create:
+    """Every other delivery, so that none is joined to its neighbour."""
+    publisher = scene.here.queue("q")
+    for _ in range(80):
+        publisher.publish("q", b"m")
+    controller = _Controller(scene)
+    link, txn = controller.session.receiver("/queues/q", 80), controller.declare()
+    controller.flush(0.1)
+    assert len(link.deliveries) == 80
+
+    def create(number: int) -> None:
+        state = p.TransactionalState(txn, p.ACCEPTED)
+        controller.session.write(p.Disposition(p.RECEIVER, 2 * number, None, settled, state))
+        controller.flush()
+
+    return create
 
 
 def _mqtt() -> Iterator[Row]:

@@ -9,7 +9,7 @@ from itertools import count
 from typing import Any, NamedTuple
 
 from node.protocols.amqp10.wire import performatives as p
-from node.protocols.amqp10.wire.composites import Composite
+from node.protocols.amqp10.wire.composites import Composite, to_described
 from node.protocols.amqp10.wire.frames import (
     AMQP_HEADER,
     SASL_HEADER,
@@ -18,7 +18,7 @@ from node.protocols.amqp10.wire.frames import (
     encode_frame,
     frame_size,
 )
-from node.protocols.amqp10.wire.sections import Message, data_body, decode_message, encode_message
+from node.protocols.amqp10.wire.sections import Message, data_body, decode_message, encode_message, value_body
 
 WRAP = 1 << 32
 WIDE_WINDOW = (1 << 31) - 1
@@ -26,6 +26,10 @@ WIDE_WINDOW = (1 << 31) - 1
 
 def data_message(body: bytes) -> bytes:
     return encode_message(Message(body=data_body(body)))
+
+
+def control_message(body: p.Declare | p.Discharge) -> bytes:
+    return encode_message(Message(body=value_body(to_described(body))))
 
 
 class Delivery(NamedTuple):
@@ -65,12 +69,21 @@ class Link:
         end = self.detached or self.session.ended or self.session.client.closed
         return end.error if end else None
 
-    def send(self, message: Message | bytes, *, settled: bool = False, piece_bytes: int = 0) -> int:
+    def send(
+        self,
+        message: Message | bytes,
+        *,
+        settled: bool = False,
+        piece_bytes: int = 0,
+        txn: bytes | None = None,
+    ) -> int:
         """Send a message, or its encoding, whatever the credit. Returns its delivery id."""
         payload = message if isinstance(message, bytes) else encode_message(message)
         opened = self.session.client.opened
         size = piece_bytes or (opened.max_frame_size if opened else 512) - 64
-        delivery_id = self.start(payload[:size], settled=settled, more=len(payload) > size)
+        state = None if txn is None else p.TransactionalState(txn)
+        size -= 0 if piece_bytes or txn is None else 32
+        delivery_id = self.start(payload[:size], settled=settled, more=len(payload) > size, state=state)
         for at in range(size, len(payload), size):
             self.transfer(payload[at : at + size], more=at + size < len(payload))
         return delivery_id
@@ -92,6 +105,9 @@ class Link:
             },
         )
         return delivery_id
+
+    def discharge(self, txn: bytes, *, fail: bool = False) -> int:
+        return self.send(control_message(p.Discharge(txn, fail)))
 
     def transfer(self, payload: bytes, **fields: Any) -> None:
         self.session.next_outgoing_id += 1
@@ -156,6 +172,7 @@ class Session:
         self.ended: p.End | None = None
         self.is_ending = False
         self.unsettled: dict[int, Link] = {}
+        self.settlements: list[p.Disposition] = []  # of the server's own deliveries
         self._links: list[Link] = []
         self._by_remote_handle: dict[int, Link] = {}
         self.write(p.Begin(next_outgoing_id=first_id, incoming_window=window, outgoing_window=WIDE_WINDOW))
@@ -231,6 +248,8 @@ class Session:
                 for step in range(1 if last is None else (last - first) % WRAP + 1):
                     delivery_id = (first + step) % WRAP
                     self.unsettled.pop(delivery_id).outcomes[delivery_id] = body.state
+            case p.Disposition():
+                self.settlements.append(body)
             case p.End():
                 self.ended = body
                 if self.client.answers_ends:

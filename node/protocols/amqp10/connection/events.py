@@ -8,6 +8,10 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Generic, TypeVar
 
+from node.errors import AmqpError
+from node.message.channel_events import Settle
+from node.protocols.amqp10.connection.transactions import Txn
+
 L = TypeVar("L")
 
 
@@ -39,6 +43,34 @@ class Transfers(Generic[L]):
     link: L
     messages: list[bytes]
     first_seq: int
+    txn: Txn | None = None
+
+
+@dataclass(slots=True)
+class Retired(Generic[L]):
+    """A transaction has outcomes for deliveries of a link. `settle` is None as long as they are provisional."""
+
+    link: L
+    txn: Txn
+    settle: Settle | None
+
+
+class Verb(Enum):
+    DECLARE = auto()
+    COMMIT = auto()
+    ROLL_BACK = auto()
+    REFUSE = auto()  # the message is wrong
+
+
+@dataclass(slots=True)
+class Control(Generic[L]):
+    """A message to a coordinator. Answer with the link's `settle` for `seq`. It has `txn`, or else `error`."""
+
+    link: L
+    seq: int
+    verb: Verb
+    txn: Txn | None = None
+    error: AmqpError | None = None
 
 
 class CreditChange(Enum):

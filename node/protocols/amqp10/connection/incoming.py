@@ -8,9 +8,17 @@ from node.limits import ASSEMBLY_MESSAGES_MAX
 from node.protocols.amqp10.connection.events import Transfers
 from node.protocols.amqp10.connection.link import ACTIVE, Link
 from node.protocols.amqp10.connection.serial import unwrap
+from node.protocols.amqp10.connection.transactions import Txn, unknown_id
 from node.protocols.amqp10.connection.windows import Windows
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
-from node.protocols.amqp10.wire.performatives import Attach, Flow, TransactionalState, Transfer
+from node.protocols.amqp10.wire.performatives import (
+    Attach,
+    Flow,
+    Rejected,
+    TransactionalState,
+    Transfer,
+    error_of,
+)
 from node.protocols.amqp10.wire.to_record import HEADERS_BYTES_MAX
 
 TAG_BYTES_MAX = 32
@@ -19,7 +27,11 @@ TAG_BYTES_MAX = 32
 
 @dataclass(slots=True)
 class _Partial:
+    """`txn` is the transaction with `txn_id`, if that was open."""
+
     delivery_id: int
+    txn_id: bytes | None = None
+    txn: Txn | None = None
     is_settled: bool = False
     reserved_bytes: int = 0
     data: bytearray = field(default_factory=bytearray)
@@ -65,27 +77,33 @@ class IncomingLink(Link):
     def receive_transfer(self, transfer: Transfer, payload: bytes) -> None:
         _check_supported(transfer)
         partial = self._partial_for(transfer)
+        if type(transfer.state) is TransactionalState:
+            self._enlist(partial, transfer.state.txn_id)
         self._check_room(0 if transfer.aborted else len(partial.data) + len(payload))
-        if transfer.aborted:  # the broker never learns of it, so its credit is renewed here
+        if transfer.aborted:
             self._drop_partial()
-            self.delivery_count += 1
-            self.send_flow()
+            self._skip()
             return
         partial.data += payload
         self.windows.shared.arrived_bytes += len(payload)
         partial.is_settled |= bool(transfer.settled)
         if transfer.more:
             self._reserve(partial)
-        else:
-            self._drop_partial()
+            return
+        self._drop_partial()
+        if partial.txn_id is None:
             self._emit(partial.delivery_id, [bytes(partial.data)], is_settled=partial.is_settled)
+        else:
+            self._post(
+                partial.txn_id, partial.delivery_id, bytes(partial.data), is_settled=partial.is_settled
+            )
 
     def leave(self, error: AmqpError | None) -> None:
-        self._drop_partial()  # now, since the input budget learns of it only after a read
+        self._lose_partial()  # now, since the input budget learns of it only after a read
         super().leave(error)
 
     def end(self) -> None:
-        self._drop_partial()
+        self._lose_partial()
         super().end()
 
     def _partial_for(self, transfer: Transfer) -> _Partial:
@@ -101,6 +119,17 @@ class IncomingLink(Link):
             )
         return self._partial
 
+    def _enlist(self, partial: _Partial, txn_id: bytes) -> None:
+        """One frame that names the transaction is enough."""
+        if partial.txn_id is None:
+            partial.txn_id, partial.txn = txn_id, self.windows.shared.transactions.open.get(txn_id)
+            if partial.txn is not None:
+                partial.txn.partial_count += 1
+        elif partial.txn_id != txn_id:
+            raise Amqp10Error(
+                Condition.INVALID_FIELD, f"delivery {partial.delivery_id} names two transactions"
+            )
+
     def _check_room(self, size_bytes: int) -> None:
         if not self.credit:
             raise Amqp10Error(Condition.TRANSFER_LIMIT_EXCEEDED, "the link has no credit")
@@ -111,6 +140,31 @@ class IncomingLink(Link):
         self.credit -= len(messages)
         self.delivery_count += len(messages)
         self.windows.shared.events.append(Transfers(self, messages, 0 if is_settled else first_id + 1))
+
+    def _post(self, txn_id: bytes, delivery_id: int, message: bytes, /, *, is_settled: bool) -> None:
+        """`scan` joins no transfers that have a state, so the neighbours in a transaction are joined here."""
+        shared, seq = self.windows.shared, 0 if is_settled else delivery_id + 1
+        txn = shared.transactions.open.get(txn_id)
+        if txn is None:
+            if is_settled:
+                raise unknown_id(txn_id)
+            self.settle(seq, seq, Rejected(error_of(unknown_id(txn_id))))
+            self._skip()
+            return
+        self.credit -= 1
+        self.delivery_count += 1
+        match shared.events[-1:]:
+            case [Transfers(link, messages, first_seq) as last] if (
+                link is self and last.txn is txn and seq == (first_seq and first_seq + len(messages))
+            ):
+                messages.append(message)
+            case _:
+                shared.events.append(Transfers(self, [message], seq, txn))
+
+    def _skip(self) -> None:
+        """The broker never learns of this delivery, so its credit is renewed here."""
+        self.delivery_count += 1
+        self.send_flow()
 
     def _reserve(self, partial: _Partial) -> None:
         """Reserve the whole message early: clients that each hold a part of the input budget could not finish.
@@ -133,8 +187,15 @@ class IncomingLink(Link):
                 f"the unfinished messages of this connection have more than {bytes_max} bytes"
             )
 
+    def _lose_partial(self) -> None:
+        if self._partial is not None and self._partial.txn is not None:
+            self._partial.txn.doom("a link has ended in the middle of a message")
+        self._drop_partial()
+
     def _drop_partial(self) -> None:
         if self._partial is not None:
+            if self._partial.txn is not None:
+                self._partial.txn.partial_count -= 1
             self.windows.shared.partial_bytes -= self._partial.reserved_bytes
             self.windows.shared.arrived_bytes -= len(self._partial.data)
             self._partial = None
@@ -143,8 +204,6 @@ class IncomingLink(Link):
 def _check_supported(transfer: Transfer) -> None:
     if transfer.resume:
         raise Amqp10Error(Condition.NOT_IMPLEMENTED, "link recovery is not supported")
-    if type(transfer.state) is TransactionalState:
-        raise Amqp10Error(Condition.NOT_IMPLEMENTED, "transactions are not supported")
     if transfer.message_format:
         raise Amqp10Error(
             Condition.NOT_IMPLEMENTED, f"message-format {transfer.message_format} is not supported"

@@ -22,10 +22,10 @@ from node.protocols.amqp10.wire.performatives import (
     RECEIVER,
     Attach,
     Coordinator,
+    DeliveryState,
     Detach,
     Error,
     Flow,
-    Outcome,
     Rejected,
     Source,
     Target,
@@ -110,7 +110,7 @@ class Link(ABC):
         for first_seq, last_seq in ranges:
             self.settle(first_seq, last_seq, ACCEPTED if ok else _NOT_STORED)
 
-    def settle(self, first_seq: int, last_seq: int, outcome: Outcome) -> None:
+    def settle(self, first_seq: int, last_seq: int, outcome: DeliveryState) -> None:
         """Give the outcome of messages of `Transfers`. A confirm number is the delivery id plus one."""
         if self.state is not ENDED:
             self.windows.shared.outcomes.append((self.number, first_seq - 1, last_seq - 1, outcome))

@@ -11,6 +11,7 @@ from node.protocols.amqp10.connection.link import ACTIVE, ENDED, Link
 from node.protocols.amqp10.connection.serial import MASK, remaining
 from node.protocols.amqp10.connection.windows import Windows
 from node.protocols.amqp10.wire.codec import transfer_frames
+from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
 from node.protocols.amqp10.wire.performatives import RELEASED, SEND_SETTLED, Attach, Flow, Outcome
 from node.protocols.amqp10.wire.reference import message_frames
 
@@ -110,6 +111,10 @@ class OutgoingLink(Link):
         self.send_flow()
 
     def receive_flow(self, flow: Flow) -> None:
+        if flow.properties and flow.properties.get("txn-id") is not None:
+            text = "transactional acquisition is not supported: give the outcomes in the transaction instead"
+            self.leave(Amqp10Error(Condition.NOT_IMPLEMENTED, text))
+            return
         if flow.link_credit is not None:
             self.credit = remaining(flow.link_credit, seen=flow.delivery_count or 0, sent=self.delivery_count)
         self.is_draining = self._wants_drain = flow.drain

@@ -9,12 +9,14 @@ from enum import Enum, auto
 from node.errors import AmqpError, FrameError, SoftError
 from node.limits import AMQP10_LINKS_MAX, AMQP10_WINDOW_FRAMES
 from node.message.channel_events import ACKED, Deliveries, Disposition, Request, Settle
-from node.protocols.amqp10.connection.events import Attached, CreditChange
+from node.protocols.amqp10.connection.coordinator import CoordinatorLink
+from node.protocols.amqp10.connection.events import Attached, CreditChange, Retired
 from node.protocols.amqp10.connection.incoming import IncomingLink
 from node.protocols.amqp10.connection.link import ACTIVE, LEAVING, Link
 from node.protocols.amqp10.connection.outgoing import OutgoingLink
 from node.protocols.amqp10.connection.serial import HALF, MASK
 from node.protocols.amqp10.connection.shared import Shared
+from node.protocols.amqp10.connection.transactions import Provisional, Txn, unknown_id
 from node.protocols.amqp10.connection.windows import OUTGOING_WINDOW, Windows
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
@@ -24,6 +26,7 @@ HANDLE_BYTES = 512
 """What they are charged. A link is also charged its `attach`."""
 _REFUSAL_BYTES = 64
 """The most that an `attach` without termini has, besides its name."""
+REQUEUED = "a link has ended, and the deliveries that the transaction has taken from it are requeued"
 
 
 class SessionState(Enum):
@@ -66,6 +69,8 @@ class Session:
         match body:
             case p.End():
                 self._receive_end()
+            case p.Transfer() | p.Disposition() if self.state is not MAPPED:
+                self._doom(body.state, "a session has ended")
             case _ if self.state is not MAPPED:
                 pass
             case p.Flow():
@@ -92,7 +97,8 @@ class Session:
         if handle in self.links or handle in self._detached:
             raise Amqp10Error(Condition.HANDLE_IN_USE, f"handle {handle} is in use")
         shared.keep(HANDLE_BYTES)
-        kind = OutgoingLink if attach.role is p.RECEIVER else IncomingLink
+        incoming = CoordinatorLink if type(attach.target) is p.Coordinator else IncomingLink
+        kind = OutgoingLink if attach.role is p.RECEIVER else incoming
         link = self.links[handle] = kind(self.windows, attach, self._link_ended)
         if refusal := _refusal_of(attach):
             link.fail(refusal)
@@ -163,12 +169,27 @@ class Session:
                 link.leave(error)
 
     def _receive_transfer(self, transfer: p.Transfer, payload: bytes) -> None:
-        if link := self._receiver(transfer.handle, 1):
-            try:
-                link.receive_transfer(transfer, payload)
-            except SoftError as error:
-                error.drop_traceback()
-                link.leave(error)
+        try:
+            link = self._receiver(transfer.handle, 1)
+        except SoftError as error:
+            self._doom(transfer.state, error.text)
+            raise
+        if link is None:
+            self._doom(transfer.state, "a message was sent on a link that had ended")
+            return
+        try:
+            link.receive_transfer(transfer, payload)
+        except SoftError as error:
+            error.drop_traceback()
+            self._doom(transfer.state, error.text)
+            link.leave(error)
+
+    def _doom(self, state: p.DeliveryState | None, fault: str) -> None:
+        """A frame with this state has no effect."""
+        if isinstance(state, p.TransactionalState) and (
+            txn := self.windows.shared.transactions.open.get(state.txn_id)
+        ):
+            txn.doom(fault)
 
     def _receiver(self, handle: int, frame_count: int) -> IncomingLink | None:
         """Count transfers, and find their link. None: it is ending."""
@@ -176,30 +197,32 @@ class Session:
         link = self._link(handle)
         if link is None or link.state is not ACTIVE:
             return None
-        if type(link) is not IncomingLink:
-            raise Amqp10Error(Condition.ILLEGAL_STATE, f"the client is the receiver of handle {handle}")
-        return link
+        if type(link) is IncomingLink or type(link) is CoordinatorLink:
+            return link
+        raise Amqp10Error(Condition.ILLEGAL_STATE, f"the client is the receiver of handle {handle}")
 
     # Dispositions
 
     def _receive_disposition(self, body: p.Disposition) -> None:
+        last = body.first if body.last is None else body.last
         if isinstance(body.state, p.TransactionalState):
-            raise Amqp10Error(Condition.NOT_IMPLEMENTED, "transactions are not supported")
-        outcome = None if isinstance(body.state, p.Received) else body.state
+            self._retire(body.first, last, body.state, is_settled=body.settled)
+            return
+        outcome = body.state if isinstance(body.state, p.Outcome) else None
         if outcome is None and not body.settled:
             return
-        self.settle(body.first, body.first if body.last is None else body.last, outcome)
+        self.settle(body.first, last, outcome)
         if not body.settled:  # the client waits for the server to settle first
             state = None if outcome is None else type(outcome)()
             self.windows.write(p.Disposition(p.SENDER, body.first, body.last, settled=True, state=state))
 
-    def settle(self, first: int, last: int, outcome: p.Outcome | None) -> None:
+    def settle(self, first: int, last: int, outcome: p.Outcome | None, txn: Txn | None = None) -> None:
         """Settle the deliveries in a range that are unsettled. The work does not depend on its width."""
         windows, width = self.windows, (last - first) & MASK
         if width >= HALF:
-            raise Amqp10Error(
-                Condition.INVALID_FIELD, f"a disposition ends at {last}, before its first id {first}"
-            )
+            raise _reversed(first, last)
+        if windows.provisional.runs:
+            self._supersede(*windows.sent_tags(first, width), outcome, txn)
         by_handle: dict[int, Deliveries] = {}
         for run in windows.take_unsettled(first, width):
             if run[0] in windows.handles:
@@ -209,9 +232,77 @@ class Session:
             assert type(link) is OutgoingLink, "it has sent them"
             link.unsettled_count -= sum([last_id - first_id + 1 for _, first_id, last_id in deliveries])
             if link.state is ACTIVE:
-                windows.shared.events.append(
-                    Settle(link, _effect_of(outcome or link.default_outcome), deliveries)
-                )
+                event = Settle(link, effect_of(outcome or link.default_outcome), deliveries)
+                windows.shared.events.append(event if txn is None else Retired(link, txn, event))
+
+    # Dispositions in transactions (section 4.4.2)
+
+    def _retire(self, first: int, last: int, state: p.TransactionalState, *, is_settled: bool) -> None:
+        """Clients repeat the state when they settle after the discharge, so an id that has ended is no error."""
+        windows, width = self.windows, (last - first) & MASK
+        if not windows.shared.transactions.was_declared(state.txn_id):
+            raise unknown_id(state.txn_id)
+        if width >= HALF:
+            self._doom(state, "a disposition is reversed")
+            raise _reversed(first, last)
+        txn = windows.shared.transactions.open.get(state.txn_id)
+        if txn is None or state.outcome is None:
+            if is_settled:
+                self.settle(first, last, None, txn)
+            return
+        tags = windows.sent_tags(first, width)
+        runs = self._runs_to_retire(*tags, txn, state.outcome)
+        if is_settled:
+            self.settle(first, last, state.outcome, txn)
+            return
+        self._supersede(*tags, state.outcome, txn)
+        txn.provisional[windows.provisional] = self._finalize
+        for run in runs:
+            if windows.provisional.add(run):
+                windows.shared.events.append(Retired(run.link, txn, None))
+
+    def _runs_to_retire(
+        self, first_tag: int, last_tag: int, txn: Txn, outcome: p.Outcome
+    ) -> list[Provisional]:
+        """The unsettled deliveries in a range. The disposition may have crossed the `detach` of their link."""
+        windows, runs = self.windows, list[Provisional]()
+        if first_tag > last_tag:
+            return runs
+        if isinstance(outcome, p.Modified):  # what is ignored is not kept
+            outcome = p.Modified(outcome.delivery_failed, outcome.undeliverable_here)
+        elif isinstance(outcome, p.Rejected):
+            outcome = p.Rejected()
+        for first, last, holder, _ in windows.unsettled.runs_within(first_tag, last_tag):
+            if holder in windows.handles and (link := self.links[windows.handles[holder]]).state is ACTIVE:
+                runs.append(Provisional(max(first, first_tag), min(last, last_tag), link, txn, outcome))
+            else:
+                txn.doom(REQUEUED)
+        count = sum([run.last_tag - run.first_tag + 1 for run in runs])
+        if count <= last_tag - first_tag and first_tag < windows.lost_tag:
+            txn.doom(REQUEUED)
+        return runs
+
+    def _supersede(self, first_tag: int, last_tag: int, outcome: p.Outcome | None, txn: Txn | None) -> None:
+        """A later disposition replaces a provisional outcome. One without an outcome only settles it."""
+        for run in self.windows.provisional.take_within(first_tag, last_tag):
+            if outcome is None:
+                self.settle(run.first_tag & MASK, run.last_tag & MASK, run.outcome, run.txn)
+            elif run.txn is not txn:
+                run.txn.doom("one of its deliveries has got another outcome outside it")
+
+    def _finalize(self, run: Provisional) -> None:
+        """The commit settles them before it is decided. So if it fails, they get their default outcome."""
+        assert isinstance(run.link, Link)
+        if run.link.state is not ACTIVE:
+            run.txn.doom(REQUEUED)
+            return
+        first, last, state = (
+            run.first_tag & MASK,
+            run.last_tag & MASK,
+            p.TransactionalState(run.txn.id, run.outcome),
+        )
+        self.settle(first, last, run.outcome, run.txn)
+        self.windows.write(p.Disposition(p.SENDER, first, last, settled=True, state=state))
 
     # The end
 
@@ -260,8 +351,8 @@ class Session:
 
 
 def _refusal_of(attach: p.Attach) -> Amqp10Error | None:
-    if type(attach.target) is p.Coordinator:
-        return Amqp10Error(Condition.NOT_IMPLEMENTED, "transactions are not supported")
+    if type(attach.target) is p.Coordinator and attach.role is p.RECEIVER:
+        return Amqp10Error(Condition.INVALID_FIELD, "only a sender can have a coordinator as its target")
     if attach.unsettled or attach.incomplete_unsettled:
         return Amqp10Error(Condition.NOT_IMPLEMENTED, "link recovery is not supported")
     if attach.snd_settle_mode > p.SEND_MIXED or attach.rcv_settle_mode > p.SETTLE_SECOND:
@@ -271,7 +362,11 @@ def _refusal_of(attach: p.Attach) -> Amqp10Error | None:
     return None
 
 
-def _effect_of(outcome: p.Outcome) -> Disposition:
+def _reversed(first: int, last: int) -> Amqp10Error:
+    return Amqp10Error(Condition.INVALID_FIELD, f"a disposition ends at {last}, before its first id {first}")
+
+
+def effect_of(outcome: p.Outcome) -> Disposition:
     match outcome:
         case p.Accepted():
             return ACKED

@@ -1,12 +1,13 @@
-"""What the sessions and links of one connection share: output, events, the time, and counts of memory."""
+"""What the sessions and links of one connection share: output, events, the time, transactions, and counts of memory."""
 
 import struct
 from operator import itemgetter
 
 from node.message.channel_events import ChannelHandle
 from node.protocols.amqp10.connection.events import Grown
+from node.protocols.amqp10.connection.transactions import Transactions
 from node.protocols.amqp10.wire.frames import FRAME_BYTES_MIN, encode_frame
-from node.protocols.amqp10.wire.performatives import ACCEPTED, RECEIVER, Disposition, Outcome
+from node.protocols.amqp10.wire.performatives import ACCEPTED, RECEIVER, DeliveryState, Disposition
 
 _ACCEPTANCE = struct.Struct(">IBBH8sIBI5s")
 _BEFORE_FIRST, _UINT, _AFTER_LAST = b"\x00\x53\x15\xc0\x11\x05\x41\x70", 0x70, b"\x41\x00\x53\x24\x45"
@@ -27,7 +28,7 @@ class Shared:
 
     __slots__ = (
         "_kept_bytes", "_peak_bytes", "arrived_bytes", "chunks", "events", "frame_max", "held_bytes", "leaving",
-        "message_bytes_max", "now_ms", "outcomes", "partial_bytes",
+        "message_bytes_max", "now_ms", "outcomes", "partial_bytes", "transactions",
     )  # fmt: skip
 
     def __init__(self, chunks: list[bytes], message_bytes_max: int) -> None:
@@ -36,7 +37,8 @@ class Shared:
         self.frame_max = FRAME_BYTES_MIN
         self.chunks = chunks
         self.events: list[object] = []
-        self.outcomes: list[tuple[int, int, int, Outcome]] = []
+        self.outcomes: list[tuple[int, int, int, DeliveryState]] = []
+        self.transactions = Transactions()
         self.leaving: dict[ChannelHandle, int] = {}
         self.partial_bytes = self.arrived_bytes = self.held_bytes = self._kept_bytes = self._peak_bytes = 0
 
@@ -62,7 +64,7 @@ class Shared:
         self.chunks.append(_disposition(channel, first, last, outcome))
 
 
-def _disposition(channel: int, first: int, last: int, outcome: Outcome) -> bytes:
+def _disposition(channel: int, first: int, last: int, outcome: DeliveryState) -> bytes:
     if outcome is ACCEPTED:
         return _ACCEPTANCE.pack(
             _ACCEPTANCE.size, 2, 0, channel, _BEFORE_FIRST, first, _UINT, last, _AFTER_LAST

@@ -12,6 +12,7 @@ from node.limits import AMQP10_WINDOW_FRAMES
 from node.message.channel_events import Deliveries
 from node.protocols.amqp10.connection.serial import HALF, MASK, remaining, unwrap
 from node.protocols.amqp10.connection.shared import Shared
+from node.protocols.amqp10.connection.transactions import ProvisionalOutcomes
 from node.protocols.amqp10.wire.composites import Composite
 from node.protocols.amqp10.wire.frames import decode_frame, encode_frame
 from node.protocols.amqp10.wire.performatives import Begin, Flow
@@ -29,6 +30,8 @@ class Windows:
         held_handle: the link whose frames are held, if any.
         unsettled: the deliveries to the client. Their tags are their delivery ids, unwrapped.
         handles: the link of each holder in `unsettled`, unless it has ended. No two links ever have the same holder.
+        provisional: what open transactions have said of deliveries in `unsettled`.
+        lost_tag: deliveries before this one may have been unsettled when their link ended.
     """
 
     __slots__ = (
@@ -38,8 +41,10 @@ class Windows:
         "channel",
         "handles",
         "held_handle",
+        "lost_tag",
         "next_incoming_id",
         "next_outgoing_id",
+        "provisional",
         "remote_outgoing_window",
         "room",
         "shared",
@@ -55,6 +60,8 @@ class Windows:
         self.held_handle: int | None = None
         self.unsettled = UnackedWindow(first_tag=0)
         self.handles: dict[int, int] = {}
+        self.provisional = ProvisionalOutcomes()
+        self.lost_tag = 0
         self.next_incoming_id = self._announced_id = begin.next_outgoing_id
         self._held: deque[bytes] = deque()
         self._orphans = 0  # at most so many deliveries in `unsettled` are of links that have ended
@@ -127,12 +134,20 @@ class Windows:
             else []
         )
 
+    def sent_tags(self, first: int, width: int) -> tuple[int, int]:
+        """The first and the last tag that `take_unsettled` would look at. The range may be empty."""
+        end_tag = self.unsettled.next_tag if self.held_handle is None else self._unsent_tag
+        first_tag = unwrap(first, near=end_tag)
+        return first_tag, min(first_tag + width, end_tag - 1)
+
     def forget(self, handle: int, holders: list[int], unsettled_count: int) -> None:
         """A link has ended. Its deliveries are removed with those of others: a pass for each would be quadratic."""
         for holder in holders:
             del self.handles[holder]
         if self.held_handle == handle:
             self._drop_held()
+        if unsettled_count:
+            self.lost_tag = self.unsettled.next_tag
         self._orphans += unsettled_count
         if 2 * self._orphans > self.unsettled.count:
             self.unsettled.retain(self.handles)

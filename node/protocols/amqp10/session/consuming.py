@@ -1,6 +1,7 @@
 """A link on which the client consumes: one consumer, whose limit is the link's credit."""
 
 from collections.abc import Callable
+from typing import NamedTuple
 
 from node.broker.effects import PartlyLost, Slice
 from node.broker.metadata.accounts.permissions import resource_name
@@ -11,6 +12,7 @@ from node.protocols.amqp10.connection.events import CreditChange
 from node.protocols.amqp10.connection.outgoing import OutgoingLink
 from node.protocols.amqp10.session.link import LinkChannel, OnEnd
 from node.protocols.amqp10.session.termini import Terminus
+from node.protocols.amqp10.session.work import Work
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
 from node.protocols.amqp10.wire.performatives import Modified
 from node.session.channels.consume import consume
@@ -25,10 +27,15 @@ from node.session.topology.lookup import query_state
 _FLOW = CreditChange.FLOW  # enum attribute access is slow
 
 
+class _Retire(NamedTuple):
+    work: Work
+    event: Settle | None
+
+
 class ConsumingLink(LinkChannel):
     """`on_held` is called when its frames have to wait for the session window."""
 
-    __slots__ = ("_credit", "_on_held")
+    __slots__ = ("_credit", "_on_held", "_returned_count")
 
     wire: OutgoingLink
 
@@ -38,12 +45,16 @@ class ConsumingLink(LinkChannel):
         super().__init__(session, wire, on_end)
         self.limit = self._credit = ClientCredit(session, wire)
         self._on_held = on_held
+        self._returned_count = 0  # the delivery-count of a redelivery, if the queue tells none
 
     def _attach(self, terminus: Terminus, /) -> Script:
         attach, is_settled = self.wire.attach, self.wire.is_presettled
         outbound = yield from terminus.open_source(
             attach.source, is_settled=is_settled, properties=attach.properties
         )
+        record = self.session.node.metadata.topology.queue(self.session.vhost, outbound.queue)
+        if self._fails_by_default and record is not None and not record.settings.counts_attempts:
+            self._returned_count = 1  # JMS has no other sign for JMSRedelivered
         tag = attach.name[:NAME_BYTES_MAX]
         options = ConsumerOptions(outbound.arguments, no_ack=is_settled, filter=outbound.filter)
         yield from consume(self, outbound.queue, tag, options)
@@ -53,13 +64,26 @@ class ConsumingLink(LinkChannel):
         self.session.touch()
         self._credit.start(self.consumers[tag])
 
-    def execute(self, method: CreditChange | ClientConsumer, /) -> None:
+    @property
+    def _fails_by_default(self) -> bool:
+        default = self.wire.default_outcome
+        return isinstance(default, Modified) and default.delivery_failed
+
+    def execute(self, method: CreditChange | ClientConsumer | _Retire | Work, /) -> None:
         if method is _FLOW:
             self._credit.update()
-        elif isinstance(method, ClientConsumer):
-            self.run(self._detach_cancelled(method))
-        else:
+        elif isinstance(method, CreditChange):
             self._credit.resume()
+        elif isinstance(method, _Retire):
+            method.work.retire(self, method.event)
+        elif isinstance(method, Work):
+            self.run(method.attend(self))
+        else:
+            self.run(self._detach_cancelled(method))
+
+    def retire(self, work: Work, event: Settle | None) -> None:
+        work.expect(self)
+        self.handle(Request(self.wire, _Retire(work, event)))
 
     def settle(self, event: Settle) -> None:
         super().settle(event)
@@ -89,7 +113,7 @@ class ConsumingLink(LinkChannel):
                 holder=holder,
                 first_id=first_id,
                 redelivered=redelivered,
-                attempts=attempts,
+                attempts=attempts or redelivered * self._returned_count,
             )
         )
         if wire.is_presettled:
@@ -101,6 +125,8 @@ class ConsumingLink(LinkChannel):
 
     def cancelled(self, consumer: ClientConsumer) -> None:
         super().cancelled(consumer)
+        for work in self.transactions:
+            work.lose_deliveries(self)
         self.handle(Request(self.wire, consumer))
 
     def _detach_cancelled(self, consumer: ClientConsumer) -> Script:
@@ -118,8 +144,7 @@ class ConsumingLink(LinkChannel):
 
         Clients take hundreds in advance. Those must not reach their delivery limit because links come and go.
         """
-        default = self.wire.default_outcome
-        if not self.session.ended and not (isinstance(default, Modified) and default.delivery_failed):
+        if not self.session.ended and not self._fails_by_default:
             for consumer in self.consumers.values():
                 consumer.release_all()
         super().free(is_awaited=is_awaited)

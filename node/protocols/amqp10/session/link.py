@@ -2,7 +2,7 @@
 
 from abc import abstractmethod
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Protocol
 
 from node.broker.effects import Slice
 from node.protocols.amqp10.connection.link import Link
@@ -14,10 +14,18 @@ from node.session.pending_requests import Script
 OnEnd = Callable[[ClientChannel], None]
 
 
-class LinkChannel(ClientChannel):
-    """`address` and `queue` are those in effect, for the API."""
+class OpenWork(Protocol):
+    """What a link tells a transaction in which it has a part; see `Work`."""
 
-    __slots__ = ("_terminus", "address", "queue")
+    def lose_deliveries(self, link: "LinkChannel") -> None: ...
+
+    def remove(self, link: "LinkChannel") -> None: ...
+
+
+class LinkChannel(ClientChannel):
+    """`address` and `queue` are those in effect, for the API. It has a part in `transactions`."""
+
+    __slots__ = ("_terminus", "address", "queue", "transactions")
 
     wire: Link
 
@@ -26,6 +34,7 @@ class LinkChannel(ClientChannel):
         self._terminus: Terminus | None = None
         self.address: str | None = None
         self.queue = ""
+        self.transactions: dict[OpenWork, None] = {}
 
     def open(self) -> None:
         self._terminus = Terminus(self)
@@ -44,6 +53,11 @@ class LinkChannel(ClientChannel):
         terminus, self._terminus = self._terminus, None
         if terminus is not None:
             terminus.close()
+        transactions, self.transactions = self.transactions, {}
+        for work in transactions:  # first for all, since `remove` may let any of them commit
+            work.lose_deliveries(self)
+        for work in transactions:
+            work.remove(self)
 
     def _subject(self) -> str:
         return f"link '{self.wire.attach.name}' in vhost '{self.session.vhost}'"

@@ -5,6 +5,7 @@ are still read. Credit counts no bytes and is never taken back, so the bounds of
 """
 
 from collections.abc import Iterator
+from dataclasses import dataclass
 from itertools import groupby
 from typing import Final, NamedTuple
 
@@ -15,9 +16,18 @@ from node.message.published_run import PublishedRun
 from node.protocols.amqp10.connection.incoming import IncomingLink
 from node.protocols.amqp10.session.link import LinkChannel, OnEnd
 from node.protocols.amqp10.session.termini import Inbound, Terminus
+from node.protocols.amqp10.session.work import Work
 from node.protocols.amqp10.wire.codec import to_runs
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
-from node.protocols.amqp10.wire.performatives import RELEASED, Outcome, Rejected, error_of
+from node.protocols.amqp10.wire.performatives import (
+    ACCEPTED,
+    RELEASED,
+    DeliveryState,
+    Outcome,
+    Rejected,
+    TransactionalState,
+    error_of,
+)
 from node.session.clients.client import ClientSession
 from node.session.pending_requests import Script
 from node.session.topology.destinations import Path
@@ -33,10 +43,32 @@ class _Declare(NamedTuple):
     last_seq: int
 
 
+@dataclass(slots=True)
+class _Posting:
+    """Messages of a transaction. As a `Request`, it comes before and after their events.
+
+    Those from `next_seq` up to `end_seq` have no outcome yet. Both are 0 if the client has settled them.
+    """
+
+    work: Work
+    next_seq: int
+    end_seq: int
+
+
+class _Malformed(NamedTuple):
+    """A message of a `_Posting`, whose outcomes must be found in their order."""
+
+    seq: int
+    outcome: Rejected
+
+
+_UNROUTABLE: Final = "a message has reached no queue"
+
+
 class PublishingLink(LinkChannel):
     """It is its own `Outcomes`. `unconfirmed` counts the messages that wait for one."""
 
-    __slots__ = ("_inbound", "_is_doomed", "_unroutable", "unconfirmed")
+    __slots__ = ("_inbound", "_is_doomed", "_posting", "_unroutable", "unconfirmed")
 
     wire: IncomingLink
 
@@ -45,6 +77,7 @@ class PublishingLink(LinkChannel):
         self.outcomes = self
         self.unconfirmed = 0
         self._inbound: Inbound | None = None
+        self._posting: _Posting | None = None
         self._is_doomed = False  # its target is gone, and its detach waits for earlier events
         self._unroutable: tuple[int, Outcome] = 0, RELEASED  # up to this number, the outcome without a queue
 
@@ -55,7 +88,9 @@ class PublishingLink(LinkChannel):
         self.renew_credit()
         self.session.touch()
 
-    def events_of(self, messages: list[bytes], first_seq: int) -> Iterator[ChannelEvent]:
+    def events_of(
+        self, messages: list[bytes], first_seq: int, *, is_posted: bool = False
+    ) -> Iterator[ChannelEvent]:
         """The bursts of transfers. A wrong message is rejected; if the client has settled it, it ends the link."""
         inbound = self._inbound
         assert inbound is not None, "credit is granted after the attach"
@@ -72,11 +107,20 @@ class PublishingLink(LinkChannel):
             if error is not None and not first_seq:
                 yield Request(self.wire, error)
                 return
-            if error is not None:
+            if error is not None and is_posted:
+                yield Request(self.wire, _Malformed(first_seq + end, Rejected(error_of(error))))
+            elif error is not None:
                 self._settle(first_seq + end, first_seq + end, Rejected(error_of(error)))
             start = end + 1
         if not first_seq:
             self.renew_credit()
+
+    def events_in(self, work: Work, messages: list[bytes], first_seq: int) -> Iterator[ChannelEvent]:
+        work.expect(self)
+        posting = _Posting(work, first_seq, first_seq and first_seq + len(messages))
+        yield Request(self.wire, posting)
+        yield from self.events_of(messages, first_seq, is_posted=True)
+        yield Request(self.wire, posting)
 
     def _with_declarations(
         self, runs: list[PublishedRun], first_seq: int, missing: dict[bytes, Path]
@@ -89,10 +133,22 @@ class PublishingLink(LinkChannel):
             yield Publish(self.wire, burst, first_seq)
             first_seq = next_seq
 
-    def execute(self, method: AmqpError | _Declare, /) -> None:
-        self.run(
-            self._declare(*method) if isinstance(method, _Declare) else self._fail_when_confirmed(method)
-        )
+    def execute(self, method: AmqpError | _Declare | _Posting | _Malformed | Work, /) -> None:
+        match method:
+            case _Posting() if method is not self._posting:
+                self._posting, self.transaction = method, method.work
+            case _Posting(work, _, end_seq):
+                self._answer_posted(method, end_seq)
+                self._posting = self.transaction = None
+                work.executed(self)
+            case _Malformed(seq, outcome):
+                self._refuse(seq, seq, outcome)
+            case Work():
+                self.run(method.attend(self))
+            case _Declare(path, last_seq):
+                self.run(self._declare(path, last_seq))
+            case _:
+                self.run(self._fail_when_confirmed(method))
 
     def _declare(self, path: Path, last_seq: int) -> Script:
         """A refusal concerns only the next burst: the link's other messages have other addresses."""
@@ -112,6 +168,8 @@ class PublishingLink(LinkChannel):
     # Outcomes
 
     def confirm(self, ranges: list[tuple[int, int]], *, ok: bool = True) -> None:
+        if self._posting is not None and self._posting.next_seq <= ranges[0][0] < self._posting.end_seq:
+            return  # to a topic without subscribers: they are answered with their neighbours
         super().confirm(ranges, ok=ok)
         for first_seq, last_seq in ranges:
             self.unconfirmed -= last_seq - first_seq + 1
@@ -119,19 +177,42 @@ class PublishingLink(LinkChannel):
 
     def unroutable(self, first_seq: int, last_seq: int) -> None:
         until_seq, outcome = self._unroutable
-        self._settle(first_seq, last_seq, outcome if last_seq <= until_seq else RELEASED)
+        self._refuse(first_seq, last_seq, outcome if last_seq <= until_seq else RELEASED)
         self._detach_from_queue()
 
-    def send_returned(self, count: int, packed: bytes) -> None:  # noqa: ARG002 - an override
-        """The client has settled these unroutable messages."""
+    def return_unroutable(self, count: int, packed: bytes) -> None:  # noqa: ARG002 - an override
+        """The client has settled these messages."""
+        if self._posting is not None:
+            self._posting.work.doom(_UNROUTABLE)
         self._detach_from_queue()
 
     def refused(self, first_seq: int, last_seq: int, error: AmqpError) -> None:
-        self._settle(first_seq, last_seq, Rejected(error_of(error)))
+        self._refuse(first_seq, last_seq, Rejected(error_of(error)))
         if isinstance(error, NotFound) and self.address is not None:
             self._detach(NotFound(error.text))
 
-    def _settle(self, first_seq: int, last_seq: int, outcome: Outcome) -> None:
+    def _refuse(self, first_seq: int, last_seq: int, outcome: Outcome) -> None:
+        """For messages of the running event."""
+        posting = self._posting
+        if posting is None:
+            self._settle(first_seq, last_seq, outcome)
+            return
+        self._answer_posted(posting, first_seq)
+        self._settle(first_seq, last_seq, TransactionalState(posting.work.txn.id, outcome))
+        posting.next_seq = last_seq + 1
+        error = outcome.error if isinstance(outcome, Rejected) else None
+        posting.work.doom(_UNROUTABLE if error is None else f"a message was rejected: {error.description}")
+
+    def _answer_posted(self, posting: _Posting, end_seq: int) -> None:
+        """The messages before `end_seq` are accepted, unless their transaction is doomed."""
+        if (count := end_seq - posting.next_seq) > 0:
+            error = posting.work.error
+            outcome = ACCEPTED if error is None else Rejected(error_of(error))
+            self._settle(posting.next_seq, end_seq - 1, TransactionalState(posting.work.txn.id, outcome))
+            self.traffic.confirm += count
+            self.session.traffic.confirm += count
+
+    def _settle(self, first_seq: int, last_seq: int, outcome: DeliveryState) -> None:
         self.unconfirmed -= last_seq - first_seq + 1
         self.wire.settle(first_seq, last_seq, outcome)
         self.renew_credit()
@@ -148,6 +229,15 @@ class PublishingLink(LinkChannel):
         if not self._is_doomed:
             self._is_doomed = True
             self.handle(Request(self.wire, error))
+
+    def fail(self, error: AmqpError) -> None:
+        if self._posting is not None:
+            self._posting.work.doom(error.text)
+        super().fail(error)
+
+    def end(self) -> None:
+        self._posting = self.transaction = None  # the transaction is not its own, and outlives it
+        super().end()
 
     # Credit
 

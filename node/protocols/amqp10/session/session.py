@@ -8,21 +8,28 @@ from typing import Any
 
 from node.connection.lifecycle import Login
 from node.errors import AmqpError, ResourceError
+from node.message.channel_events import ChannelEvent
 from node.message.content_header import ORIGINAL_PRIORITY
 from node.message.field_types import Table
 from node.protocols.amqp10.connection.connection import Connection
-from node.protocols.amqp10.connection.events import Attached, Grown, Opened, Transfers
+from node.protocols.amqp10.connection.coordinator import CoordinatorLink
+from node.protocols.amqp10.connection.events import Attached, Control, Grown, Opened, Retired, Transfers, Verb
 from node.protocols.amqp10.connection.handshake import Amqp10Options
 from node.protocols.amqp10.connection.incoming import IncomingLink
 from node.protocols.amqp10.connection.link import Link
 from node.protocols.amqp10.connection.outgoing import OutgoingLink
+from node.protocols.amqp10.connection.session import REQUEUED
+from node.protocols.amqp10.connection.transactions import Txn
 from node.protocols.amqp10.session.addresses import MANAGEMENT
 from node.protocols.amqp10.session.arguments import to_table
 from node.protocols.amqp10.session.consuming import ConsumingLink
+from node.protocols.amqp10.session.coordinator import CoordinatingLink
 from node.protocols.amqp10.session.link import LinkChannel
 from node.protocols.amqp10.session.link_pair import ReplyLink, RequestLink
 from node.protocols.amqp10.session.publishing import PublishingLink
 from node.protocols.amqp10.session.stats import session_row
+from node.protocols.amqp10.session.work import Wakeups, Work
+from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
 from node.protocols.amqp10.wire.performatives import Target
 from node.session.access import login
 from node.session.channels.channel import ClientChannel
@@ -47,7 +54,7 @@ class _LinkGroup:
 class Amqp10Session(SessionWithChannels[LinkChannel]):
     """The `ClientSession` of AMQP 1.0. `default_vhost` is for a client that names none."""
 
-    __slots__ = ("_default_vhost", "_link_groups", "_properties", "_timeout_s")
+    __slots__ = ("_default_vhost", "_link_groups", "_properties", "_timeout_s", "_wakeups")
 
     core: Connection
     keeps_original = publishes_by_credit = renews_tokens = True
@@ -72,6 +79,7 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
         self._timeout_s = options.idle_ms // 1000
         self._properties: Table = {}
         self._link_groups: dict[int, _LinkGroup] = {}  # by channel number
+        self._wakeups = Wakeups()
 
     # Events
 
@@ -84,6 +92,8 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
         for event in received:
             if type(event) is not Transfers:
                 yield event
+            elif event.txn is not None:
+                yield from self._posted(event, event.txn)
             elif event.link.session is not None:
                 yield from event.link.session.events_of(event.messages, event.first_seq)
 
@@ -91,6 +101,14 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
         match event:
             case Attached(link):
                 self._attach(link)
+            case Retired(link, txn, settle) if link.session is not None:
+                link.session.retire(self._work_of(txn), settle)
+            case Retired(_, txn):
+                txn.doom(REQUEUED)
+            case Control(link, _, verb, txn) if link.session is not None:
+                if verb is Verb.DECLARE and txn is not None:
+                    txn.work = Work(self, txn, self._wakeups)
+                link.session.receive(event)
             case Grown(size_bytes):
                 self._take(_LINK._replace(size_bytes=size_bytes))
             case Login():
@@ -113,6 +131,27 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
         login.take(self, charges.LOGIN.with_table(self._properties))
         yield from self.enter(runner, vhost)
 
+    # Transactions
+
+    def _posted(self, event: Transfers[IncomingLink], txn: Txn) -> Iterator[ChannelEvent]:
+        link = event.link.session
+        if isinstance(link, PublishingLink):
+            yield from link.events_in(self._work_of(txn), event.messages, event.first_seq)
+        elif link is None:
+            txn.doom("a message was sent on a link that had ended")
+        else:
+            error = Amqp10Error(Condition.NOT_IMPLEMENTED, f"{MANAGEMENT} takes no part in transactions")
+            txn.doom(error.text)
+            link.fail(error)
+
+    def _work_of(self, txn: Txn) -> Work:
+        """The core has read ahead, so the coordinator may have ended since."""
+        work: Work | None = txn.work
+        if work is None:
+            work = Work(self, txn, self._wakeups)
+            work.abort()
+        return work
+
     # Links
 
     def _attach(self, wire: IncomingLink | OutgoingLink) -> None:
@@ -134,6 +173,8 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
         if isinstance(wire, OutgoingLink):
             kind = ReplyLink if source is not None and source.address == MANAGEMENT else ConsumingLink
             return kind(self, wire, self.channel_closed, self._count_held)
+        if isinstance(wire, CoordinatorLink):
+            return CoordinatingLink(self, wire, self.channel_closed)
         if isinstance(target, Target) and target.address == MANAGEMENT:
             return RequestLink(self, wire, self.channel_closed, self._partner_of)
         return PublishingLink(self, wire, self.channel_closed)

@@ -12,6 +12,7 @@ from node.protocols.amqp10.connection.outgoing import OutgoingLink
 from node.protocols.amqp10.connection.serial import MASK
 from node.protocols.amqp10.connection.session import Session
 from node.protocols.amqp10.session.arguments import to_table
+from node.protocols.amqp10.session.coordinator import CoordinatingLink
 from node.protocols.amqp10.session.publishing import PublishingLink
 from node.protocols.amqp10.wire.types import Described
 from node.session.clients.client import Row
@@ -22,6 +23,8 @@ _SETTLE_MODES = ("unsettled", "settled", "mixed")
 def session_row(session: Session) -> Row:
     windows = session.windows
     links = [link for _, link in sorted(session.links.items()) if link.session is not None]
+    coordinators = [link.session for link in links if isinstance(link.session, CoordinatingLink)]
+    declared = [work for link in coordinators for work in link.declared]
     return {
         "channel_number": windows.channel,
         "handle_max": session.handle_max,
@@ -33,6 +36,9 @@ def session_row(session: Session) -> Row:
         "outgoing_unsettled_deliveries": sum(
             link.unsettled_count for link in session.links.values() if isinstance(link, OutgoingLink)
         ),
+        "transactional": bool(coordinators),
+        "messages_uncommitted": sum(work.message_count for work in declared),
+        "acks_uncommitted": sum(work.ack_count + work.txn.provisional_count for work in declared),
         "incoming_links": [_incoming_row(link) for link in links if isinstance(link, IncomingLink)],
         "outgoing_links": [_outgoing_row(link) for link in links if isinstance(link, OutgoingLink)],
     }
@@ -42,6 +48,7 @@ def _incoming_row(link: IncomingLink) -> Row:
     return _link_row(link) | {
         "snd_settle_mode": _SETTLE_MODES[link.attach.snd_settle_mode],
         "target_address": link.session.address,
+        "coordinator": isinstance(link.session, CoordinatingLink),
         "max_message_size": link.windows.shared.message_bytes_max,
         "unconfirmed_messages": link.session.unconfirmed if isinstance(link.session, PublishingLink) else 0,
     }

@@ -103,9 +103,7 @@ class Terminus:
     # Targets
 
     def open_target(self, target: Target | Coordinator | None) -> Generator[None, Any, Inbound]:
-        if isinstance(target, Coordinator):
-            raise _unsupported("transactions are not supported")
-        if target is None:
+        if not isinstance(target, Target):
             raise invalid_field("a sender needs a target")
         target = yield from self._with_node(target)
         if target.address is None:

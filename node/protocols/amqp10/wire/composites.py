@@ -136,5 +136,6 @@ Sym = Annotated[str, _Form(lambda item: str(item) if isinstance(item, str) else 
 Symbols = Annotated[
     tuple[str, ...], _Form(_read_symbols, lambda items: Array(Symbol, items) if items else None)
 ]
+Anything = Annotated[Any, _Form(lambda item: item, lambda item: item)]
 Fields = Annotated[dict[Any, Any], _Form(_read_map, _with_symbols)]
 """A map with typed values. Keys that are text are written as symbols."""

@@ -1,4 +1,4 @@
-"""The error conditions of AMQP 1.0 (sections 2.8.15 to 2.8.18), and which of them each error of the node is."""
+"""The error conditions of AMQP 1.0 (2.8.15 to 2.8.18, 4.5.8), and which of them each error of the node is."""
 
 from enum import StrEnum
 
@@ -26,6 +26,8 @@ class Condition(StrEnum):
     DETACH_FORCED = "amqp:link:detach-forced"
     TRANSFER_LIMIT_EXCEEDED = "amqp:link:transfer-limit-exceeded"
     MESSAGE_SIZE_EXCEEDED = "amqp:link:message-size-exceeded"
+    UNKNOWN_TRANSACTION = "amqp:transaction:unknown-id"
+    ROLLBACK = "amqp:transaction:rollback"
 
 
 class Amqp10Error(errors.SoftError):

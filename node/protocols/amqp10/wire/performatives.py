@@ -8,6 +8,7 @@ from node.protocols.amqp10.wire.composites import (
     U16,
     U32,
     U64,
+    Anything,
     Composite,
     Fields,
     Sym,
@@ -61,13 +62,21 @@ class Modified(Composite):
     message_annotations: Fields | None = None
 
 
-@composite(0x34, "transactional-state")
-class TransactionalState(Composite):
+Outcome = Accepted | Rejected | Released | Modified
+
+
+@composite(0x33, "declared")
+class Declared(Composite):
     txn_id: bytes
 
 
-Outcome = Accepted | Rejected | Released | Modified
-DeliveryState = Outcome | Received | TransactionalState
+@composite(0x34, "transactional-state")
+class TransactionalState(Composite):
+    txn_id: bytes
+    outcome: Outcome | None = None
+
+
+DeliveryState = Outcome | Received | Declared | TransactionalState
 ACCEPTED, RELEASED = Accepted(), Released()
 
 
@@ -100,6 +109,20 @@ class Target(Composite):
 @composite(0x30, "coordinator")
 class Coordinator(Composite):
     capabilities: Symbols = ()
+
+
+# The bodies of messages to a coordinator (section 4.5)
+
+
+@composite(0x31, "declare")
+class Declare(Composite):
+    global_id: Anything = None
+
+
+@composite(0x32, "discharge")
+class Discharge(Composite):
+    txn_id: bytes
+    fail: bool = False
 
 
 # Performatives (section 2.7)

@@ -8,7 +8,7 @@ import pytest
 
 from node.errors import NotFound, SoftError
 from node.message.channel_events import Settle
-from node.protocols.amqp10.connection.events import Attached, Transfers
+from node.protocols.amqp10.connection.events import Attached, Control, Retired, Transfers, Verb
 from node.protocols.amqp10.connection.outgoing import OutgoingLink
 from node.protocols.amqp10.wire import performatives as p
 from tests.protocols.amqp10.connection.peers import Peers, deliver
@@ -55,6 +55,11 @@ class RandomBroker(Peers):
                 if first_seq:
                     link.confirm([(first_seq, first_seq + len(messages) - 1)], ok=self._rng.random() < 0.9)
                 link.grant(20)
+            case Control(link, seq, verb, txn):
+                link.settle(seq, seq, p.Declared(txn.id) if verb is Verb.DECLARE else p.ACCEPTED)
+                link.grant(20)
+            case Retired(_, _, Settle() as settle):
+                self._answer(settle)
             case Settle(channel, _, deliveries):
                 for _, first, last in deliveries:
                     for each in range(first, last + 1):
@@ -83,6 +88,7 @@ def run(seed: int, wrong_share: float) -> int:
     rng = Random(seed)
     broker, user = RandomBroker(rng), RandomClient(rng, ["q"], wrong_share)
     core, client = broker.core, user.client
+    user.txn_share = seed % 2 * 0.2
     client.connect(max_frame_size=rng.choice([512, 4096]))
     for _ in range(100):
         user.step()
@@ -101,12 +107,19 @@ def run(seed: int, wrong_share: float) -> int:
         user.receive_data(b"".join(core.data_to_send()))
         assert all(session.ended == p.End() for session in user.sessions)
         assert not core.sessions
-        answered = {user.sent[link, each] for link in user.links for each in link.outcomes}
+        outcomes = [(link.outcomes.get(each), message) for (link, each), message in user.sent.items()]
+        answered = {message for state, message in outcomes if state and not _is_unknown_id(state)}
         assert answered <= set(broker.received) <= set(user.sent.values())
     else:
         core.lose()
     assert (core.partial_bytes, core.held_bytes) == (0, 0)
+    assert not core._shared.transactions.open
     return broker.settled_count
+
+
+def _is_unknown_id(state: object) -> bool:
+    """The core gives this answer itself, to a message that has crossed the detach of its coordinator."""
+    return isinstance(state, p.Rejected) and state.error.condition == "amqp:transaction:unknown-id"
 
 
 @pytest.mark.parametrize("wrong_share", [0, 0.05])

@@ -113,7 +113,7 @@ def test_unfinished_messages_of_a_connection_are_bounded() -> None:
     ("fields", "condition"),
     [
         ({"resume": True}, "not-implemented"),
-        ({"state": p.TransactionalState(b"t")}, "not-implemented"),
+        ({"state": p.TransactionalState(b"t"), "settled": True}, "unknown-id"),
         ({"message_format": 0x80013700}, "not-implemented"),
         ({"rcv_settle_mode": p.SETTLE_SECOND}, "invalid-field"),
         ({"delivery_id": None}, "invalid-field"),

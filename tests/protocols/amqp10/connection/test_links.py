@@ -31,7 +31,7 @@ def test_refused_link_has_no_terminus_and_its_frames_are_ignored() -> None:
 @pytest.mark.parametrize(
     ("fields", "condition"),
     [
-        ({"target": p.Coordinator()}, "not-implemented"),
+        ({"target": p.Coordinator(), "role": p.RECEIVER}, "invalid-field"),
         ({"unsettled": {b"tag": None}}, "not-implemented"),
         ({"incomplete_unsettled": True}, "not-implemented"),
         ({"rcv_settle_mode": p.SETTLE_SECOND}, "not-implemented"),
@@ -130,7 +130,7 @@ def test_memory_is_charged_by_its_peak() -> None:
     for _ in range(3):
         session = peers.client.begin()
         session.receiver("q", properties={"junk": [[] for _ in range(1000)]})
-        session.sender(p.Coordinator())
+        session.sender("q", incomplete_unsettled=True)
         session.end()
         peers.talk()
         charged.append(sum(event.size_bytes for event in peers.take(Grown)))

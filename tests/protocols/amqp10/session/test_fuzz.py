@@ -81,11 +81,40 @@ def honest_clients(site: Site, rng: Random) -> None:
     assert {decode_message(each).value for each in accepted} <= {each.message.value for each in accounted}
 
 
+def transacting_clients(site: Site, rng: Random) -> None:
+    """What is committed is there, or was consumed. Nothing is seen of a transaction without a commit."""
+    peers = [RandomPeer(site, RandomClient(rng, [Q], 0), size) for size in (512, 4096)]
+    for peer in peers:
+        peer.user.settle_modes.remove(p.SEND_SETTLED)
+        peer.user.txn_share = 0.15
+    for _ in range(3):
+        _run(site, rng, peers)
+    _leave(site, rng, peers)
+    rest = site.receiver()
+    site.drain(rest, 10_000)
+    seen, accounted = list(rest.deliveries), list(rest.deliveries)
+    stored, hidden = set(), set()
+    for user in [peer.user for peer in peers]:
+        answers = {txn: link.outcomes.get(each) for txn, (link, each) in user.commits.items()}
+        possible = {txn for txn, answer in answers.items() if not isinstance(answer, p.Rejected)}
+        seen += [each for link in user.links for each in link.deliveries]
+        accounted += user.consumed + [each for txn, each in user.retired if txn in possible]
+        for key, txn in user.posted.items():
+            if answers.get(txn) == p.ACCEPTED:
+                stored.add(decode_message(user.sent[key]).value)
+            elif txn not in possible:
+                hidden.add(decode_message(user.sent[key]).value)
+    assert stored <= {each.message.value for each in accounted}
+    assert not hidden & {each.message.value for each in seen}
+
+
 def odd_clients(site: Site, rng: Random) -> None:
     site.declare({"x-queue-type": "stream"}, name="s")
     peers = [
         RandomPeer(site, RandomClient(rng, ADDRESSES, share, odd_message), 1024) for share in (0, 0.03, 0.15)
     ]
+    for peer in peers:
+        peer.user.txn_share = rng.choice([0, 0.15])
     user = peers[0].user
     user.step()
     user.links += [
@@ -123,6 +152,7 @@ def _leave(site: Site, rng: Random, peers: list[RandomPeer]) -> None:
         frontend.unread_bytes,
         frontend.consumer_count,
     ) == (0, 0, 0, 0)
+    assert (frontend.context.pressure.transaction_bytes, frontend.context.moves.transactions) == (0, {})
     assert frontend.channel_count == frontend.connection_count <= 1  # that of `site.manage`
 
 
@@ -137,11 +167,12 @@ def _await_answers(site: Site, user: RandomClient) -> None:
         link.session.window = WIDE_WINDOW
         link.flow(3, drain=True)
     site.until(lambda: not any(link.credit for link in filter(is_live, receivers)), 20)
-    unsettled = [(link, each) for link, each in user.sent if each in link.session.unsettled]
+    sent = [*user.sent, *user.commits.values()]
+    unsettled = [(link, each) for link, each in sent if each in link.session.unsettled]
     site.until(lambda: all(each in link.outcomes for link, each in unsettled if is_live(link)), 20)
 
 
-@pytest.mark.parametrize("clients", [honest_clients, odd_clients])
+@pytest.mark.parametrize("clients", [honest_clients, transacting_clients, odd_clients])
 @pytest.mark.parametrize(
     "seed",
     [

@@ -19,6 +19,7 @@ _ALIASES: dict[Any, type] = {
     c.U64: t.Ulong,
     c.Sym: str,
     c.Fields: dict,
+    c.Anything: bytes,
 }
 
 
