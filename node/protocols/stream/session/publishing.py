@@ -60,6 +60,14 @@ class PublisherChannel(StreamChannel):
             self.numbering.begin(event.first_seq, event.details)
         super()._dispatch(event)
 
+    def confirm(self, ranges: list[tuple[int, int]], *, ok: bool = True) -> None:
+        """A stream refuses messages only when its group no longer has it."""
+        if ok:
+            super().confirm(ranges)
+            return
+        for first, last in ranges:
+            self.refused(first, last, self._gone())
+
     def unroutable(self, first_seq: int, last_seq: int) -> None:
         self.refused(first_seq, last_seq, self._gone())
 

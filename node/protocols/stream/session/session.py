@@ -127,12 +127,17 @@ class StreamSession(SessionWithChannels[StreamChannel]):
 
     def _begin(self, channel: PublisherChannel | SubscriptionChannel) -> Script:
         """An earlier request may create the stream, or store the offset that the client goes on from."""
-        assert self._requests is not None
-        if refusal := self.context.memory.take(self, channel.charge):
-            raise ResourceError(refusal)
-        channel.is_charged = True
-        yield from self._requests.await_earlier(channel)
-        yield from channel.begin()
+        requests, charge = self._requests, channel.charge
+        assert requests is not None
+        self.charge(charge.size_bytes)  # a client can open and close any number of them while they wait
+        try:
+            yield from requests.await_earlier(channel)
+            if refusal := (yield from self.context.memory.admit(channel, charge)):
+                raise ResourceError(refusal)
+            channel.is_charged = True
+            yield from channel.begin()
+        finally:
+            self.release(charge.size_bytes)
 
     def _try_to_store(self, request: StoreOffset) -> bool:
         """A subscriber's offset waits for no other request: it must precede the answer that hands its turn on."""

@@ -1,3 +1,5 @@
+"""The nodes of the contract suite, with a client that has logged in."""
+
 import pytest
 
 from tests.contract.broker import Broker

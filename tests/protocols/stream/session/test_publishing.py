@@ -2,9 +2,11 @@
 
 import pytest
 
+from node.broker.queues import commands
 from node.protocols.stream.wire.codes import Code
+from node.session.flow_control import charges
 from node.session.flow_control.memory_guard import Room
-from tests.contract.broker import NONE, Broker
+from tests.contract.broker import NONE, VHOST, Broker
 from tests.contract.drivers import amqp091
 from tests.protocols.stream import frames as f
 from tests.protocols.stream.session.peer import OK, Peer, message
@@ -84,6 +86,25 @@ def test_its_cached_route_lends_no_right_to_another_protocol(peer: Peer) -> None
     other.driver._amqp.publish(amqp091.CONFIRMED, "", "s", b"x", mandatory=True)
     other.ack()
     assert other.seen == "channel.close 403"
+
+
+def test_named_publisher_gets_no_confirm_from_a_stream_that_only_the_metadata_still_has(peer: Peer) -> None:
+    assert peer.code(f.declare_publisher, 0, "s", "name") is OK
+    core = peer.broker.cores[1]
+    record = core.metadata.topology.queue(VHOST, "s")
+    core.submit(record.group, commands.delete_queue(0, record.uid, if_unused=False, if_empty=False))
+    assert (peer.publish(1), peer.errors(), peer.lost_streams()) == ([], [(1, Code.NO_STREAM)], ["s"])
+
+
+def test_publishers_that_wait_for_their_turn_count_for_back_pressure(peer: Peer, monkeypatch) -> None:
+    frontend = peer.broker.cores[1].frontend
+    with monkeypatch.context() as patch:
+        patch.setattr(type(frontend.context.requests), "answer", lambda *_: None)
+        peer.send(f.create(6, "t"), (f.declare_publisher(7, 0, "t") + f.delete_publisher(8, 0)) * 100)
+    assert frontend.pending_bytes >= 100 * charges.PUBLISHER.size_bytes
+    frontend.close_all("shutdown")
+    peer.broker.change()
+    assert frontend.pending_bytes == 0
 
 
 def test_lack_of_memory_refuses_one_request_and_the_others_go_on(peer: Peer) -> None:
