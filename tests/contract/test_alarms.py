@@ -132,7 +132,9 @@ def test_vhost_at_its_quota_blocks_its_own_publishers_until_it_has_room(broker: 
 
 def test_subscriber_that_settles_nothing_gets_only_its_share_when_no_room_is_left(broker: Broker) -> None:
     """And the rest when there is room again. A clean session has no queue, and chunks need no acks."""
-    subscriber, publisher, frontend = broker.subscriber(), broker.client(), broker.cores[1].frontend
+    publisher, frontend = broker.client(), broker.cores[1].frontend
+    publisher.publish()  # without room, a stream client could declare no publisher
+    subscriber = broker.subscriber()
     frontend.set_rooms(Room(0, 64 * charges.ASSIGNED_RUN.size_bytes), [])
     broker.wait()
     publisher.publish(count=90)

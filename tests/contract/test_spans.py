@@ -8,8 +8,14 @@ from tests.contract.driver import Dialect
 
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 SPANS = [("delivery", "acked"), ("publish", "confirmed"), ("wait", "delivered")]
-FEWER = {"toy": [], "MQTT-3.1.1-clean": [], "MQTT-3.1.1-kept": [], "MQTT-5-clean": [("publish", "confirmed")]}
-"""Dialects without headers, or without a queue."""
+FEWER = {
+    "toy": [],
+    "MQTT-3.1.1-clean": [],
+    "MQTT-3.1.1-kept": [],
+    "MQTT-5-clean": [SPANS[1]],
+    "stream": [SPANS[1]],
+}
+"""Dialects without headers, or without a queue. A timeline ends where a message enters a stream."""
 
 
 def test_publish_wait_and_delivery_are_exported_once(start: Callable[..., Broker], dialect: Dialect) -> None:

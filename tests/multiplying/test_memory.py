@@ -38,16 +38,8 @@ WITHOUT_A_ROW = {
     "it is a budget itself": {"input_budget", "memory", "output_budget", "pressure", "throttles", "windows"},
     "it has an entry for a thing that has a row, and is measured with that": {
         *("channel_counts", "consumers", "counters", "lag_control", "router"),
-        *(
-            "metadata_sync",
-            "queue_creator",
-            "queue_watchers",
-            "readers",
-            "stalled",
-            "successions",
-            "tickets",
-            "timers",
-        ),
+        *("metadata_sync", "queue_creator", "queue_watchers", "readers"),
+        *("stalled", "successions", "tickets", "timers"),
     },
     "it is what stays of a connection or a queue, which was charged more": {"closes", RowKind.TOMBSTONE},
     "it lasts for a request, which back-pressure counts": {"dirty", "outputs", "requests"},
