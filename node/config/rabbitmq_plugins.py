@@ -12,15 +12,23 @@ PLUGINS_BUILT_IN: Final = frozenset({
     "rabbitmq_exchange_federation", "rabbitmq_queue_federation", "rabbitmq_federation_common", "rabbitmq_amqp1_0",
 })  # fmt: skip
 """Always on. Tools search the HTTP API and `rabbitmq-plugins list` for those that they need."""
-PLUGIN_PORTS: Final = {"mqtt": (1883, 15675, 15676), "stomp": (61613, 15674, 15673)}
-"""RabbitMQ's usual ports for TCP, WebSocket, and WebSocket with TLS. Plugins, keys and settings have these names."""
-PLUGINS_WITH_PORTS: Final = frozenset(
-    f"rabbitmq_{web}{name}" for name in PLUGIN_PORTS for web in ("", "web_")
-)
+PLUGIN_PORTS: Final = {"mqtt": 1883, "stomp": 61613, "stream": 5552}
+"""RabbitMQ's usual ports. Plugins, keys and settings have these names."""
+WEB_PLUGIN_PORTS: Final = {"web_mqtt": (15675, 15676), "web_stomp": (15674, 15673)}
+"""The same for WebSocket, without TLS and with it."""
+PLUGINS_OF: Final = {
+    "mqtt": ("rabbitmq_mqtt", "rabbitmq_web_mqtt"),
+    "stomp": ("rabbitmq_stomp", "rabbitmq_web_stomp"),
+    "stream": ("rabbitmq_stream", "rabbitmq_stream_management"),
+}
+"""By protocol. The second plugin enables the first one, too."""
+PLUGINS_WITH_PORTS: Final = frozenset(name for names in PLUGINS_OF.values() for name in names)
 """Built in too, but each opens a port."""
 
 
 def running_plugins(open_ports: Iterable[str]) -> frozenset[str]:
     """Those of a node whose ports have these settings. A plugin is named as the setting of its port without TLS."""
     named = {f"rabbitmq_{setting.removesuffix('s')}" for setting in open_ports}
+    if "rabbitmq_stream" in named:
+        named.update(PLUGINS_OF["stream"])
     return PLUGINS_BUILT_IN | (PLUGINS_WITH_PORTS & named)

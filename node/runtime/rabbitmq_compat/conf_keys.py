@@ -82,6 +82,8 @@ _ERLANG_KEYS = {
     "rabbitmq_stomp.default_user.login": "stomp.default_user",
     "rabbitmq_stomp.default_user.passcode": "stomp.default_pass",
     "rabbitmq_web_stomp.tcp_config": "web_stomp.tcp.listener",
+    "rabbitmq_stream.tcp_listeners": "stream.listeners.tcp",
+    "rabbitmq_stream.ssl_listeners": "stream.listeners.ssl",
     "rabbitmq_auth_backend_ldap.vhost_access_query": "auth_ldap.queries.vhost_access",
     "rabbitmq_auth_backend_ldap.resource_access_query": "auth_ldap.queries.resource_access",
     "rabbitmq_auth_backend_ldap.topic_access_query": "auth_ldap.queries.topic_access",
@@ -102,6 +104,7 @@ _ERLANG_PREFIXES = {
     "rabbitmq_web_stomp.tcp_config.": "web_stomp.tcp.",
     "rabbitmq_web_stomp.ssl_config.": "web_stomp.ssl.",
     "rabbitmq_web_stomp.": "web_stomp.",
+    "rabbitmq_stream.": "stream.",
     "rabbitmq_amqp1_0.": "amqp1_0.",
     "rabbitmq_auth_backend_cache.": "auth_cache.",
     "rabbitmq_auth_backend_http.": "auth_http.",
@@ -247,7 +250,7 @@ def _listed(key: str, items: Sequence[Term]) -> list[tuple[str, Term]] | None:
     if key in ("auth_ldap.dn_lookup_bind", "auth_ldap.other_bind"):
         texts = [each if isinstance(each, str) else "encrypted:" for each in items]
         return list(zip((".user_dn", ".password"), texts, strict=False))
-    if key.startswith(("listeners.", "mqtt.listeners.", "stomp.listeners.")):
+    if key.startswith(("listeners.", "mqtt.listeners.", "stomp.listeners.", "stream.listeners.")):
         return [(at, each if isinstance(each, str) else ":".join(map(_host, each))) for at, each in numbered]
     is_list = key in ("auth_mechanisms", "auth_ldap.servers", "web_stomp.allow_origins")
     return numbered if is_list or key.endswith((".versions", ".ciphers")) else None

@@ -48,6 +48,7 @@ RESTRICTIONS: Final = (
     ),
     Restriction(rf"((web_)?mqtt\.)?(tcp_listen_options|ssl_options){_ADDRESS}", _IN_LISTENER),
     Restriction(rf"stomp\.tcp_listen_options{_ADDRESS}", _IN_LISTENER, ("stomp", "stomps")),
+    Restriction(rf"stream\.tcp_listen_options{_ADDRESS}", _IN_LISTENER, ("stream", "streams")),
     Restriction(r"(rabbitmq_)?management\.disable_basic_auth=true", "Warren's HTTP API takes passwords"),
     Restriction(r"(rabbitmq_)?prometheus\.authentication\.enabled=true", "Warren's metrics need no login"),
     Restriction(r"http_dispatch\.auth_backends\.[^=]*=(?!(rabbit_auth_backend_)?internal$)", _ONE_CHAIN),

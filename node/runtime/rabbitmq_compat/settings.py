@@ -4,12 +4,13 @@ Warren's own settings always win. Each key, variable or plugin of RabbitMQ that 
 """
 
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
+from functools import partial
 from itertools import permutations
 from pathlib import Path
 
-from node.config.rabbitmq_plugins import PLUGINS_BUILT_IN, PLUGINS_WITH_PORTS
+from node.config.rabbitmq_plugins import PLUGINS_BUILT_IN, PLUGINS_OF, PLUGINS_WITH_PORTS
 from node.config.settings import ENV_PREFIX, Config, ConfigError, load
 from node.runtime.rabbitmq_compat import image, sources, volume
 from node.runtime.rabbitmq_compat.auth_backends import UnusableBackend
@@ -25,8 +26,8 @@ _IMAGE_ADDRESSES = {
     "metrics": "0.0.0.0:15692",
     "cluster": "0.0.0.0:7672",
 }
-_STOMP_PLUGINS = ("rabbitmq_stomp", "rabbitmq_web_stomp")
-"""Releases up to 0.4.0 ignored them and their keys, so a fault in those must not stop a node."""
+_ONCE_IGNORED = {"stomp": "STOMP", "stream": "the stream protocol"}
+"""Earlier releases ignored the plugins of these protocols and their keys, so a fault in those must not stop a node."""
 _BACKEND_PREFIXES = {"http": "auth_http_", "ldap": "ldap_"}
 
 
@@ -41,25 +42,33 @@ def load_settings(file: Path | None, flags: Mapping[str, str], root: Path = Path
     rabbitmq = sources.read_all(os.environ, root / "etc/rabbitmq") if is_image else _read_variables(own)
     if not is_image and not rabbitmq.entries:
         return own.with_notes(rabbitmq.notes)
-    others = {name: source for name, source in rabbitmq.plugins.items() if name not in _STOMP_PLUGINS}
-    if others == rabbitmq.plugins:
-        return _translated(own, rabbitmq, file=file, flags=flags, root=root)
-    try:
-        config = _translated(own, rabbitmq, file=file, flags=flags, root=root)
-        _check_stomp_ports(config)
-    except ConfigError as error:
-        notes = [*rabbitmq.notes, f"the plugins for STOMP stay off: {error}"]
-        return _translated(
-            own, replace(rabbitmq, plugins=others, notes=notes), file=file, flags=flags, root=root
-        )
-    return config
+    config_of = partial(_translated, own, file=file, flags=flags, root=root)
+    return config_of(_without_faulty_plugins(rabbitmq, config_of))
 
 
-def _check_stomp_ports(config: Config) -> None:
-    """Their usual numbers are next to that of HTTP, so a node may have had one for something else."""
+def _without_faulty_plugins(rabbitmq: Sources, config_of: Callable[[Sources], Config]) -> Sources:
+    """Admits the protocols of `_ONCE_IGNORED` one by one, so that a fault in one does not close another."""
+
+    def without(protocols: list[str]) -> Sources:
+        off = {name for protocol in protocols for name in PLUGINS_OF[protocol]}
+        plugins = {name: source for name, source in rabbitmq.plugins.items() if name not in off}
+        return replace(rabbitmq, plugins=plugins)
+
+    wanted = [protocol for protocol in _ONCE_IGNORED if rabbitmq.plugins.keys() & PLUGINS_OF[protocol]]
+    faults: dict[str, str] = {}
+    for index, protocol in enumerate(wanted):
+        try:
+            _check_ports(config_of(without([*faults, *wanted[index + 1 :]])), protocol)
+        except ConfigError as error:
+            faults[protocol] = f"the plugins for {_ONCE_IGNORED[protocol]} stay off: {error}"
+    return replace(without([*faults]), notes=[*rabbitmq.notes, *faults.values()])
+
+
+def _check_ports(config: Config, protocol: str) -> None:
+    """A node may have had one of the protocol's usual ports for something else."""
     addresses = image.listeners(config) | {"cluster": config.cluster}
     for (name, one), (other_name, other) in permutations(addresses.items(), 2):
-        if "stomp" in name and one.port == other.port:
+        if protocol in name and one.port == other.port:
             raise ConfigError(f"port {one.port} would be both {name} and {other_name}")
 
 
@@ -197,5 +206,3 @@ def _notes_on_unused(unused: list[ConfEntry], rabbitmq: Sources) -> Iterator[str
     missing = [plugin for plugin in rabbitmq.plugins if plugin not in PLUGINS_BUILT_IN | PLUGINS_WITH_PORTS]
     if missing:
         yield f"{rabbitmq.plugins[missing[0]]}: Warren does not have these plugins: {', '.join(missing)}"
-    if any(plugin.startswith("rabbitmq_stream") for plugin in missing):
-        yield "streams need no plugin over AMQP or STOMP, but nothing listens on the stream protocol's port 5552"

@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable, Mapping
 from urllib.parse import urlencode
 
-from node.config.rabbitmq_plugins import PLUGIN_PORTS
+from node.config.rabbitmq_plugins import PLUGIN_PORTS, PLUGINS_OF, WEB_PLUGIN_PORTS
 from node.config.settings import ConfigError
 from node.runtime.rabbitmq_compat.auth_backends import Backends
 from node.runtime.rabbitmq_compat.conf_keys import NODE_IP, ConfEntry, size_of
@@ -72,7 +72,8 @@ _TRUE_ALREADY = re.compile(
     r"|mqtt\.exchange=amq\.topic|mqtt\.(ssl_cert_login|sparkplug)=false|mqtt\.listeners\.ssl=none"
     r"|web_mqtt\.ws_path=/.*|(web_)?mqtt\.proxy_protocol=false|mqtt\.disconnect_on_unauthorized=true"
     r"|stomp\.default_topic_exchange=amq\.topic|stomp\.(ssl_cert_login|implicit_connect|hide_server_info)=false"
-    r"|stomp\.listeners\.ssl=none|stomp\.default_nack_requeue=true|(web_)?stomp\.proxy_protocol=false"
+    r"|(stomp|stream)\.listeners\.ssl=none|stomp\.default_nack_requeue=true"
+    r"|(web_)?stomp\.proxy_protocol=false"
     r"|web_stomp\.(ws_path=/.*|ws_frame=text|use_http_auth=false)|amqp1_0\.(default_user=none|default_vhost=/)"
     r"|default_consumer_prefetch\.global=false|prometheus\.return_per_object_metrics=false"
 )
@@ -100,12 +101,16 @@ def translate(
     _listeners(keys)
     for protocol in PLUGIN_PORTS:
         _plugin_listeners(keys, protocol)
+    for web in WEB_PLUGIN_PORTS:
+        _web_listeners(keys, web)
     _tls(keys)
     if _plugin_of(keys, "mqtt"):
         _mqtt_logins(keys)
         _mqtt_limits(keys)
     if _plugin_of(keys, "stomp"):
         _stomp(keys)
+    if _plugin_of(keys, "stream"):
+        _stream(keys)
     _logins(keys)
     _oauth(keys)
     _backends(keys, unusable)
@@ -192,20 +197,21 @@ def _listener(keys: Keys, setting: str, entries: list[ConfEntry]) -> None:
 
 
 def _plugin_of(keys: Keys, protocol: str) -> ConfEntry | None:
-    """The plugin for WebSocket enables the other one, too."""
-    return keys.plugins.get(f"rabbitmq_{protocol}") or keys.plugins.get(f"rabbitmq_web_{protocol}")
+    return next((keys.plugins[name] for name in PLUGINS_OF[protocol] if name in keys.plugins), None)
 
 
 def _plugin_listeners(keys: Keys, protocol: str) -> None:
     """The keys count only with their plugin."""
-    port, web_port, web_tls_port = PLUGIN_PORTS[protocol]
     if plugin := _plugin_of(keys, protocol):
         if not keys.take_none(f"{protocol}.listeners.tcp"):
-            keys.put(protocol, f"{_ALL}:{port}", plugin)
+            keys.put(protocol, f"{_ALL}:{PLUGIN_PORTS[protocol]}", plugin)
         _listener(keys, protocol, keys.take(rf"{protocol}\.listeners\.tcp\..+"))
         _listener(keys, f"{protocol}s", keys.take(rf"{protocol}\.listeners\.ssl\..+"))
         _plugin_proxy(keys, protocol, plugin)
-    web = f"web_{protocol}"
+
+
+def _web_listeners(keys: Keys, web: str) -> None:
+    web_port, web_tls_port = WEB_PLUGIN_PORTS[web]
     if plugin := keys.plugins.get(f"rabbitmq_{web}"):
         if not keys.take_value(f"{web}.tcp.listener", "none"):
             keys.put(web, f"{_ALL}:{web_port}", plugin)
@@ -249,6 +255,16 @@ def _stomp(keys: Keys) -> None:
         keys.put("web_stomp_origins", ",".join(each.value for each in origins), origins[0])
 
 
+def _stream(keys: Keys) -> None:
+    for name in ("host", "port", "tls_port"):
+        keys.copy(f"stream.advertised_{name}", f"stream_advertised_{name}")
+    # A node names one host on both ports.
+    if "stream" not in keys.settings:
+        keys.copy("stream.advertised_tls_host", "stream_advertised_host")
+    elif host := keys.settings.get("stream_advertised_host"):
+        keys.take_value("stream.advertised_tls_host", host.value)
+
+
 def _mqtt_logins(keys: Keys) -> None:
     _plugin_logins(keys, "mqtt", _MQTT)
     if entry := keys.take_flag("mqtt.allow_anonymous", "false"):
@@ -284,9 +300,9 @@ def _tls(keys: Keys) -> None:
     for name, setting in (("certfile", "tls_certificate_file"), ("keyfile", "tls_key_file")):
         # A node has one certificate for all protocols.
         entries = keys.take(rf"(ssl_options|management\.ssl|management\.listener\.ssl_opts)\.{name}")[::-1]
-        for protocol in PLUGIN_PORTS:
-            if f"web_{protocol}s" in settings:
-                entries += keys.take(rf"web_{protocol}\.ssl\.{name}")
+        for web in WEB_PLUGIN_PORTS:
+            if f"{web}s" in settings:
+                entries += keys.take(rf"{web}\.ssl\.{name}")
         for entry in entries:
             if settings.setdefault(setting, Setting(entry.value, entry)).value != entry.value:
                 keys.unused.append(entry)

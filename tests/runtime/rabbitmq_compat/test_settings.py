@@ -297,10 +297,3 @@ def test_plugins_for_links_are_present_and_static_shovels_are_named(container: C
     (note,) = [each for each in container.load().notes if "shovel" in each.partition(": ")[2]]
     assert "does not run static shovels, so these move nothing: first, second;" in note
     assert "hush" not in note
-
-
-def test_stream_plugin_is_named_with_its_port(container: Container) -> None:
-    container.write("etc/rabbitmq/enabled_plugins", "[rabbitmq_stream].")
-    container.write("etc/rabbitmq/rabbitmq.conf", "stream.listeners.tcp.1 = 5552")
-    notes = " ".join(container.load().notes)
-    assert "streams need no plugin over AMQP" in notes and "stream.listeners.tcp.1" in notes
