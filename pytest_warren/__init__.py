@@ -32,6 +32,7 @@ class Broker:
     mqtt_port: int = 0
     stomp_port: int = 0
     web_stomp_port: int = 0
+    stream_port: int = 0
     vhost: str = "/"
     user: str = "guest"
     password: str = "guest"  # noqa: S105 - the node listens on the loopback address only

@@ -20,7 +20,7 @@ HOST = "127.0.0.1"
 READY_S_MAX = 60.0
 POLL_S = 0.02
 QUIET = ("--log-level=warning", "--guest-warning=false")
-NAMED_PORTS = ("http", "mqtt", "stomp", "web_stomp")
+NAMED_PORTS = ("http", "mqtt", "stomp", "web_stomp", "stream")
 """Settings whose ports are fields of `Broker`."""
 SETTINGS = ("WARREN_", "RABBITMQ_")
 """Prefixes of the variables that a node reads."""

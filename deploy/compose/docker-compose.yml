@@ -21,7 +21,7 @@ x-environment: &environment
   WARREN_LOOPBACK_USERS: ""
   # To let each node use two cores (docs/operations/processes.md):
   # WARREN_PROCESSES: "2"
-  # For MQTT or STOMP, add `-f deploy/compose/mqtt.yml` or `-f deploy/compose/stomp.yml` to the command above.
+  # For MQTT, add `-f deploy/compose/mqtt.yml` to the command above; likewise stomp.yml and stream.yml.
   # For TLS, make one certificate for all nodes beside this file:
   #   warren certs nodes --hosts localhost; sudo chown 5672 certs/nodes.key
   # Then uncomment these lines. Give each node the volume "./certs:/tls:ro", and n1 the port "127.0.0.1:5671:5671":

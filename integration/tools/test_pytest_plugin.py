@@ -34,6 +34,11 @@ def test_stomp_reaches_the_virtual_host(warren):
         web.send(login)
         assert web.recv().startswith("CONNECTED")
 
+def test_stream_port_is_open(warren):
+    import socket
+
+    socket.create_connection((warren.host, warren.stream_port)).close()
+
 def test_mqtt_reaches_the_virtual_host(warren):
     from paho.mqtt.publish import single
 
@@ -85,7 +90,7 @@ def test_parallel_workers_get_a_broker_each_and_leave_nothing(tmp_path: Path) ->
     page = (ROOT / "docs/testing-with-pytest.md").read_text()
     (example,) = re.findall(r"^```python\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
     done = run_pytest(tmp_path, f"import pytest\n{example}{ISOLATED}", "-p", "xdist.plugin", "-n", "2")
-    assert "7 passed" in done.stdout, done.stdout + done.stderr
+    assert "8 passed" in done.stdout, done.stdout + done.stderr
     assert len(list(tmp_path.glob("*.port"))) == 2
     assert leftovers(tmp_path) == []
 

@@ -184,6 +184,8 @@ class DevDirectory:
         values["memory_bytes_max"] = str(usable_bytes() // len(members))
         if processes > 1:  # an earlier release does not know the setting
             values["processes"] = str(processes)
+        if "stream" in ports.optional:
+            values["stream_advertised_host"] = "localhost"  # not ::1, which some clients cannot dial
         if standby_of:
             values["standby_of"] = standby_of
             values["standby_name"] = f"dev-{ports.http}"

@@ -11,6 +11,7 @@ class OptionalPort(NamedTuple):
     help: str
     url: str
     tls_url: str
+    needs_login: bool = False
 
     @property
     def tls_setting(self) -> str:
@@ -45,6 +46,14 @@ OPTIONAL_PORTS: Final = (
         "port of the first node for STOMP over WebSocket, such as 61623",
         "ws://127.0.0.1:{}/ws",
         "wss://localhost:{}/ws",
+    ),
+    OptionalPort(
+        "stream",
+        "stream",
+        "port of the first node for RabbitMQ's stream protocol, such as 5552",
+        "rabbitmq-stream://127.0.0.1:{}",
+        "rabbitmq-stream+tls://localhost:{}",
+        needs_login=True,
     ),
 )
 OPTIONAL_SETTINGS: Final = tuple(name for port in OPTIONAL_PORTS for name in (port.setting, port.tls_setting))

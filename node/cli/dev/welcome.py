@@ -118,12 +118,13 @@ def _page(config: Config) -> str:
 
 
 def _optional_lines(children: list[Child]) -> Iterator[str]:
-    for protocol in dict.fromkeys(port.protocol for port in OPTIONAL_PORTS):
+    for protocol, needs_login in {port.protocol: port.needs_login for port in OPTIONAL_PORTS}.items():
         rows = [
             "  ".join([*urls, child.name]) for child in children if (urls := _urls(protocol, child.config))
         ]
         if rows:
-            yield f"{protocol:<9}" + "\n         ".join([*rows, "user guest, password guest, or no login"])
+            login = "user guest, password guest" + ("" if needs_login else ", or no login")
+            yield f"{protocol:<9}" + "\n         ".join([*rows, login])
 
 
 def _urls(protocol: str, config: Config) -> list[str]:
