@@ -17,6 +17,7 @@ from node.management.audit_search import AuditPages, answer_pages
 from node.management.links import LinksBehind, ListLinks, answer_behind
 from node.management.metrics.endpoints import Scrape, Scrapes
 from node.management.protocol_stats import PROTOCOL_STATS
+from node.management.stats.stream_clients import StreamClients, answer_stream_clients
 from node.management.tap_queries import ReadTap, answer_tap
 
 
@@ -29,6 +30,7 @@ def serve_queries(managed: ManagedNode, wake: Callable[[], None]) -> None:
     queries.serve(FindMessage, partial(answer_find, core))
     queries.serve(RecentLosses, partial(answer_losses, core))
     queries.serve(ReadTap, partial(answer_tap, core))
+    queries.serve(StreamClients, partial(answer_stream_clients, managed.stats.local))
     queries.serve(Scrape, Scrapes(managed.status, managed).answer)
     if (links := managed.links) is not None:
         queries.serve(ListLinks, lambda _query: links.rows())

@@ -141,7 +141,7 @@ class LocalStats:
     sampled_groups: list[int] = field(default_factory=list)
 
     @property
-    def _origin(self) -> Row:
+    def origin(self) -> Row:
         """Where a client is."""
         node = node_name_of(self.name)
         return {"node": node} if node == self.name else {"node": node, "process": self.name}
@@ -266,19 +266,19 @@ class LocalStats:
         """By the columns `CONNECTION_NAMES`."""
         given = session.handshake.client_properties.get("connection_name")
         names = (given if isinstance(given, str) else None, session.client_id, session.protocol, session.user)
-        return is_found(text, session.vhost, name, *names, self._origin["node"])
+        return is_found(text, session.vhost, name, *names, self.origin["node"])
 
     def _complete(self, kind: Kind, row: Row, socket: Row) -> Row:
         """Add what the session does not know: the node, and names that are made of the addresses of the socket."""
         name = socket["name"]
         peer = {"peer_host": socket["peer_host"], "peer_port": socket["peer_port"]}
         if kind == "connections":
-            return {**row, **socket, **self._origin, "type": "network"}
+            return {**row, **socket, **self.origin, "type": "network"}
         if kind == "channels":
             return {
                 **row,
                 "name": f"{name} ({row['number']})",
-                **self._origin,
+                **self.origin,
                 "connection_details": {"name": name, **peer},
             }
         number = row.pop("channel_number")
@@ -288,7 +288,7 @@ class LocalStats:
         return {
             **row,
             "user": user,
-            "channel_details": {**details, **self._origin, "user": user},
+            "channel_details": {**details, **self.origin, "user": user},
             "client_address": address,
             **progress,
         }

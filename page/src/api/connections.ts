@@ -54,11 +54,24 @@ export interface Session {
   outgoing_links: (SessionLink & { source_address: string | null; queue_name: string })[];
 }
 
+/** Of the stream protocol. A compressed batch counts once. */
+export interface Publisher {
+  publisher_id: number;
+  /** The name by which it is deduplicated; empty: none. */
+  reference: string;
+  queue: { name: string; vhost: string };
+  published: number;
+  confirmed: number;
+  errored: number;
+}
+
 export interface OpenConnection {
   connection: ConnectionDetails;
   channels: Channel[];
   /** null: the protocol has none. */
   sessions: Session[] | null;
+  /** null: the protocol declares none. */
+  publishers: Publisher[] | null;
   consumers: Consumer[];
 }
 
@@ -73,7 +86,10 @@ export async function loadConnection(name: string, signal: AbortSignal): Promise
     request<Consumer[]>(["connections", name, "consumers"], { signal }),
   ]);
   const sessions = connection.protocol === "AMQP 1-0" ? await request<Session[]>(["connections", name, "sessions"], { signal }) : null;
-  return { connection, channels: channels.sort((a, b) => a.number - b.number), sessions, consumers };
+  const publishers = connection.protocol === "stream"
+    ? await request<Publisher[]>(["stream", "connections", connection.vhost, name, "publishers"], { signal })
+    : null;
+  return { connection, channels: channels.sort((a, b) => a.number - b.number), sessions, publishers, consumers };
 }
 
 /** The monitoring tag shows all connections, but allows closing only one's own. */

@@ -102,6 +102,7 @@ WITHOUT_A_STEP = {
     ),
     "it reaches the trail through the same function as a step": (
         *("POST queues/v/q/messages/redrive", "DELETE federation-links/vhost/v/i/n/restart"),
+        "DELETE stream/connections/v/c",
     ),
     "it changes the roster, as the drain in tests/sim/scenarios/test_audit.py": (
         *("PUT cluster/members", "POST cluster/drain", "PUT cluster/members/n/drain"),

@@ -44,7 +44,7 @@ class AllConnections(Resource, path="connections"):
         """List the caller's own; with the `monitoring` tag, all of them."""
         count, names = rows_needed(request.query), columns_as_names(*CONNECTION_NAMES)
         if count is None:
-            return Listing(await _rows(request, "connections"), names=names)
+            return Listing(await client_rows(request, "connections"), names=names)
         user = None if request.has_tag(Tag.MONITORING) else request.caller.name
         search = search_text(request.query)
         text = search or request.query.get("name", "")
@@ -58,7 +58,7 @@ class ConnectionsOfUser(Resource, path="connections/username/{user}"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them; empty for an unknown user."""
-        return Listing(await _rows(request, "connections", lambda row: row["user"] == request["user"]))
+        return Listing(await client_rows(request, "connections", lambda row: row["user"] == request["user"]))
 
     async def delete(self, request: ApiRequest) -> None:
         """Close them all."""
@@ -68,9 +68,9 @@ class ConnectionsOfUser(Resource, path="connections/username/{user}"):
         closed = set(await request.node.stats.close_all(user, request.headers.get("X-Reason", "")))
         if closed:
             await _record(request, user, f"closes the connections of {user!r}")
-        for row in await _rows(request, "connections"):  # those of older releases remain
+        for row in await client_rows(request, "connections"):  # those of older releases remain
             if row["user"] == user and row["name"] not in closed:
-                await _close(request, row["name"])
+                await close_connection(request, row["name"])
 
 
 class OneConnection(Resource, path="connections/{connection}"):
@@ -78,12 +78,12 @@ class OneConnection(Resource, path="connections/{connection}"):
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get its client properties, limits and traffic."""
-        return await _connection(request)
+        return await find_connection(request)
 
     async def delete(self, request: ApiRequest) -> None:
         """Close it with reply code 320 and the text of the header X-Reason."""
-        await _connection(request, Tag.ADMINISTRATOR)
-        if not await _close(request, request["connection"]):
+        await find_connection(request, Tag.ADMINISTRATOR)
+        if not await close_connection(request, request["connection"]):
             raise errors.not_found()
 
 
@@ -92,8 +92,8 @@ class ChannelsOfConnection(Resource, path="connections/{connection}/channels"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them."""
-        name = (await _connection(request))["name"]
-        rows = await _rows(
+        name = (await find_connection(request))["name"]
+        rows = await client_rows(
             request, "channels", lambda row: row["connection_details"]["name"] == name, connection=name
         )
         return Listing(rows, _shown)
@@ -104,7 +104,7 @@ class SessionsOfConnection(Resource, path="connections/{connection}/sessions"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them, with their incoming and outgoing links. 400 for another protocol."""
-        if (await _connection(request))["protocol"] != "AMQP 1-0":
+        if (await find_connection(request))["protocol"] != "AMQP 1-0":
             raise errors.bad_request("connection does not use AMQP 1.0")
         rows = (await request.node.queries.ask_all(SessionsOf(request["connection"]))).rows
         return Listing(sorted(rows, key=lambda row: row["channel_number"]))
@@ -115,7 +115,7 @@ class ConsumersOfConnection(Resource, path="connections/{connection}/consumers")
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them. `held_since_ms` is the delivery time of a consumer's oldest unacked message."""
-        name = (await _connection(request))["name"]
+        name = (await find_connection(request))["name"]
         return await _consumers(
             request, lambda row: row["channel_details"]["connection_name"] == name, connection=name
         )
@@ -134,7 +134,7 @@ class AllChannels(Resource, path="channels"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List the caller's own; with the `monitoring` tag, all of them."""
-        return Listing(await _rows(request, "channels"), _shown)
+        return Listing(await client_rows(request, "channels"), _shown)
 
 
 class OneChannel(Resource, path="channels/{channel}"):
@@ -222,13 +222,13 @@ async def visible_consumers(request: ApiRequest) -> dict[tuple[str, int], Row]:
             "channel": row["channel_details"]["name"],
             "connection": row["channel_details"]["connection_name"],
         }
-        for row in await _rows(request, "consumers")
+        for row in await client_rows(request, "consumers")
         if "consumer_id" in row  # older releases do not report it
     }
 
 
 async def _consumers(request: ApiRequest, matches: Callable[[Row], bool], **narrowing: Any) -> Listing[Row]:
-    return _consumer_listing(request, await _rows(request, "consumers", matches, **narrowing))
+    return _consumer_listing(request, await client_rows(request, "consumers", matches, **narrowing))
 
 
 def _consumer_listing(request: ApiRequest, rows: list[Row], **options: Any) -> Listing[Row]:
@@ -251,7 +251,7 @@ def _consumer_listing(request: ApiRequest, rows: list[Row], **options: Any) -> L
         await map_cooperatively(note, rows)
         reader = await read_queues(request.node.stats, single_active.values())
         clients.update(await find_sole_clients(request.node.queries, reader, single_active.values()))
-        cursors.update(await _cursors(request, streams))
+        cursors.update(await cursors_of(request, streams))
 
     async def prepare_sort(rows: Sequence[Row], column: str) -> None:
         if column.startswith(("active", "activity_status", "stream")):
@@ -271,7 +271,7 @@ def _consumer_listing(request: ApiRequest, rows: list[Row], **options: Any) -> L
     )
 
 
-async def _cursors(
+async def cursors_of(
     request: ApiRequest, streams: dict[int, QueueRecord]
 ) -> dict[tuple[str | None, int], Cursor]:
     """Of the readers of these streams, by `_key_of`. Those of a shard that is out of reach are missing."""
@@ -326,10 +326,10 @@ def _vhost_of(consumer: Row) -> str:
 
 async def _rows_in_vhost(request: ApiRequest, kind: Kind) -> list[Row]:
     vhost = request.vhost
-    return await _rows(request, kind, lambda row: row["vhost"] == vhost)
+    return await client_rows(request, kind, lambda row: row["vhost"] == vhost)
 
 
-async def _rows(
+async def client_rows(
     request: ApiRequest, kind: Kind, matches: Callable[[Row], bool] = lambda _: True, **narrowing: Any
 ) -> list[Row]:
     """Those that match, and that the caller may see. Unreachable nodes are left out.
@@ -340,7 +340,7 @@ async def _rows(
     return await filter_cooperatively(lambda row: _may_access(request, row) and matches(row), reported.rows)
 
 
-async def _connection(request: ApiRequest, tag: Tag = Tag.MONITORING) -> Row:
+async def find_connection(request: ApiRequest, tag: Tag = Tag.MONITORING) -> Row:
     """The connection of the path. Raises as `_find`."""
     name = request["connection"]
     return await _find(request, "connections", name, connection=name, tag=tag)
@@ -370,7 +370,7 @@ def _shown(row: Row) -> Row:
     return {**fields, "message_stats": message_stats(row["traffic"])}
 
 
-async def _close(request: ApiRequest, name: str) -> bool:
+async def close_connection(request: ApiRequest, name: str) -> bool:
     is_closed = await request.node.stats.close(name, request.headers.get("X-Reason", ""))
     if is_closed:
         await _record(request, name, f"closes connection {name!r}")

@@ -9,6 +9,7 @@ import { t } from "../../i18n";
 import { Summary } from "./summary";
 import { Channels } from "./channels";
 import { Consumers } from "./consumers";
+import { Publishers } from "./publishers";
 import { SessionLinks } from "./session-links";
 
 export function ConnectionPage({ name }: { name: string }) {
@@ -24,6 +25,7 @@ export function ConnectionPage({ name }: { name: string }) {
           <Summary connection={details.connection} />
           {details.connection.protocol.startsWith("AMQP 0") && <Channels channels={details.channels} />}
           {details.sessions?.map((session) => <SessionLinks key={session.channel_number} session={session} vhost={details.connection.vhost} />)}
+          {details.publishers && <Publishers publishers={details.publishers} />}
           <Consumers consumers={details.consumers} />
           {mayClose(details.connection) && (
             <div class="row">

@@ -96,37 +96,15 @@ class Rebalance(Resource, path="rebalance/queues", write_tag=Tag.ADMINISTRATOR):
         """Does nothing: leadership is balanced automatically."""
 
 
-class StreamConnections(Resource, path="stream/connections"):
-    """Stream protocol connections (not supported)."""
+class DeprecatedFeatures(Resource, path="deprecated-features", read_tag=Tag.ADMINISTRATOR):
+    """RabbitMQ's deprecated features."""
 
     async def get(self, request: ApiRequest) -> list[Any]:  # noqa: ARG002  # the same for every caller
         """Always an empty list, so that polling tools do not log a 404."""
         return []
 
 
-class StreamConnectionsOfVhost(StreamConnections, path="stream/connections/{vhost}"):
-    """Stream protocol connections of a virtual host (not supported)."""
-
-
-class StreamPublishers(StreamConnections, path="stream/publishers"):
-    """Stream publishers (not supported)."""
-
-
-class StreamPublishersOfVhost(StreamConnections, path="stream/publishers/{vhost}"):
-    """Stream publishers of a virtual host (not supported)."""
-
-
-class StreamConsumers(StreamConnections, path="stream/consumers"):
-    """Stream consumers (not supported)."""
-
-
-class StreamConsumersOfVhost(StreamConnections, path="stream/consumers/{vhost}"):
-    """Stream consumers of a virtual host (not supported)."""
-
-
-class DeprecatedFeatures(StreamConnections, path="deprecated-features", read_tag=Tag.ADMINISTRATOR):
-    """RabbitMQ's deprecated features."""
-
-
-class DeprecatedFeaturesInUse(StreamConnections, path="deprecated-features/used", read_tag=Tag.ADMINISTRATOR):
+class DeprecatedFeaturesInUse(
+    DeprecatedFeatures, path="deprecated-features/used", read_tag=Tag.ADMINISTRATOR
+):
     """RabbitMQ's deprecated features in use."""

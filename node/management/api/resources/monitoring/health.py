@@ -189,6 +189,7 @@ class PortListener(Resource, path="health/checks/port-listener/{port}"):
 _LISTENER_ALIASES = dict.fromkeys(("amqp091", "amqp0.9.1", "amqp10", "amqp1.0"), "amqp") | {
     "amqps": "amqp/ssl",
     "stomps": "stomp/ssl",
+    "streams": "stream/ssl",
     "web-stomp": "http/web-stomp",
     "web-stomp/ssl": "https/web-stomp",
 }

@@ -73,8 +73,7 @@ def test_aliveness_test_round_trips_a_message(api: ApiDriver) -> None:
     "path",
     [
         "extensions", "shovels", "shovels/%2F", "federation-links", "federation-links/%2F",
-        "deprecated-features", "deprecated-features/used", "stream/connections", "stream/connections/%2F",
-        "stream/publishers", "stream/publishers/%2F", "stream/consumers", "stream/consumers/%2F",
+        "deprecated-features", "deprecated-features/used",
     ],
 )  # fmt: skip
 def test_unsupported_features_are_empty_lists(api: ApiDriver, path: str) -> None:
