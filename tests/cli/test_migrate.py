@@ -456,7 +456,7 @@ def test_wrong_address_is_one_line_without_its_password(
     assert expected in error and "hunter2" not in error and error.count("\n") == 1
 
 
-@pytest.mark.parametrize("protocol", ["AMQP 1-0", "STOMP 1.2", "Web STOMP 1.1"])
+@pytest.mark.parametrize("protocol", ["AMQP 1-0", "STOMP 1.2", "Web STOMP 1.1", "stream"])
 def test_clients_of_other_protocols_can_move_and_amqp_1_0_gets_a_warning(protocol: str) -> None:
     survey = Survey({}, {}, clients=[CLIENT._replace(protocol=protocol)])
     lines = inspect_brokers(survey, {("users", CLIENT.user): {}}, old_nodes=[], new_nodes=[])

@@ -19,6 +19,7 @@ SETTING_SECTIONS = {
     "default_user": "Users and definitions",
     "oauth_resource_server_id": "OAuth 2",
     "anonymous_user": "AMQP clients",
+    "stream_advertised_host": "Stream clients",
     "raft_heartbeat_ms": "Failure detection",
     "store_size_bytes_max": "Disk and memory",
     "log_level": "Logs",

@@ -12,14 +12,14 @@ _PLUGINS: Final = {
     "rabbitmq_mqtt": "MQTT's sessions and retained messages do not move",
     "rabbitmq_stomp": _SETTINGS.format("the port for STOMP"),
     "rabbitmq_web_stomp": _SETTINGS.format("web_stomp, and web_stomp_origins for pages of other hosts,"),
-    "rabbitmq_stream": "Warren has no stream protocol (port 5552): its clients must use AMQP",
+    "rabbitmq_stream": _SETTINGS.format("the port for the stream protocol"),
     "rabbitmq_auth_backend_ldap": _SETTINGS.format("LDAP"),
     "rabbitmq_auth_backend_http": _SETTINGS.format("the HTTP backend"),
     "rabbitmq_auth_backend_oauth2": _SETTINGS.format("OAuth 2"),
     "rabbitmq_auth_mechanism_ssl": _SETTINGS.format("logins by certificate"),
     "rabbitmq_delayed_message_exchange": "its messages move when they are due",
 }
-_SPOKEN: Final = ("AMQP ", "MQTT", "Web MQTT", "STOMP", "Web STOMP", "Direct")
+_SPOKEN: Final = ("AMQP ", "MQTT", "Web MQTT", "STOMP", "Web STOMP", "stream", "Direct")
 """Direct connections are those of RabbitMQ's own shovels and federation links."""
 
 Nodes = Sequence[Mapping[str, Any]]
