@@ -113,7 +113,7 @@ WITHOUT_A_STEP = {
     ),
 }
 
-QUEUE_COMMANDS_MAX = 67
+QUEUE_COMMANDS_MAX = 72
 """The highest kind so far. If a client can send a new one to change or drop what others rely on, it needs a record."""
 
 
