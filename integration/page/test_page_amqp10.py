@@ -8,8 +8,9 @@ import pytest
 
 from integration.harness import ANSWER_S_MAX, HOST, Cluster, wait_for
 from integration.page.browser import needs_browser, run_scenario
+from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.sections import Message, Properties, value_body
-from tests.protocols.amqp10.client import Client
+from tests.protocols.amqp10.client import Client, control_message
 
 SCRIPT = "<img src=x onerror=alert(4)>"
 
@@ -38,6 +39,12 @@ def test_sessions_links_and_values(tmp_path: Path) -> None:
         for value in ("green tea", {"cups": 2, "kinds": ["green", "black"]}):
             sender.send(Message(properties=Properties(subject=SCRIPT), body=value_body(value)))
         exchange_until(lambda: receiver.deliveries and len(sender.outcomes) == 2)
+        coordinator = session.sender(p.Coordinator(), name="control")
+        exchange_until(lambda: coordinator.credit)
+        declared = coordinator.send(control_message(p.Declare()))
+        exchange_until(lambda: coordinator.outcomes)
+        sender.send(Message(body=value_body("uncommitted")), txn=coordinator.outcomes[declared].txn_id)
+        exchange_until(lambda: len(sender.outcomes) == 3)
         assert "AMQP 1-0" in cluster.nodes[0].command("connections").stdout
         assert "green tea" in cluster.nodes[0].command("browse", "quotes").stdout
         run_scenario("amqp10", cluster.nodes[0])

@@ -13,6 +13,8 @@ test("a connection shows its sessions, and the credit of each link", async () =>
   await session.getByText("has not settled: 1.").waitFor();
   const cells = await session.getByRole("row", { name: "worker" }).getByRole("cell").allTextContents();
   assert.deepEqual(cells, ["consumes", "quotes", "0", "1", "–"]);
+  await session.getByText("Uncommitted messages: 1. Uncommitted acks: 0.").waitFor();
+  await session.getByRole("cell", { name: "controls transactions" }).waitFor();
   await page.getByRole("region", { name: "Session 1" }).getByText("No links.").waitFor();
   await checkPage("amqp10-connection");
   await session.getByRole("link", { name: "quotes" }).click();

@@ -50,7 +50,11 @@ export interface Session {
   channel_number: number;
   remote_incoming_window: number;
   outgoing_unsettled_deliveries: number;
-  incoming_links: (SessionLink & { target_address: string | null; unconfirmed_messages: number })[];
+  /** It has a link to the transaction coordinator. */
+  transactional?: boolean;
+  messages_uncommitted: number;
+  acks_uncommitted: number;
+  incoming_links: (SessionLink & { target_address: string | null; coordinator?: boolean; unconfirmed_messages: number })[];
   outgoing_links: (SessionLink & { source_address: string | null; queue_name: string })[];
 }
 

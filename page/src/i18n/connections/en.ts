@@ -31,6 +31,8 @@ export const connection = {
     link: "Link",
     publishes: "publishes",
     consumes: "consumes",
+    coordinates: "controls transactions",
+    uncommitted: (messages: string, acks: string) => `Uncommitted messages: ${messages}. Uncommitted acks: ${acks}.`,
     anonymous: "(in each message)",
     credit: "Credit",
     deliveryCount: "Delivery count",

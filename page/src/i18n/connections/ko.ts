@@ -33,6 +33,8 @@ export const connection: Texts["connection"] = {
     link: "링크",
     publishes: "발행",
     consumes: "소비",
+    coordinates: "트랜잭션 제어",
+    uncommitted: (messages, acks) => `커밋되지 않은 메시지: ${messages}개. 커밋되지 않은 확인: ${acks}개.`,
     anonymous: "(메시지마다 지정)",
     credit: "크레딧",
     deliveryCount: "전달 횟수",

@@ -9,7 +9,10 @@ export function SessionLinks({ session, vhost }: { session: Session; vhost: stri
   const id = `session-${session.channel_number}`;
   const links = [
     ...session.incoming_links.map((link) => ({
-      ...link, role: texts.publishes, address: link.target_address ?? texts.anonymous, unconfirmed: count(link.unconfirmed_messages),
+      ...link,
+      ...(link.coordinator
+        ? { role: texts.coordinates, address: "–", unconfirmed: "–" }
+        : { role: texts.publishes, address: link.target_address ?? texts.anonymous, unconfirmed: count(link.unconfirmed_messages) }),
     })),
     ...session.outgoing_links.map(({ queue_name: queue, source_address: address, ...link }) => ({
       ...link, role: texts.consumes, address: queue ? <a href={linkTo(["queues", vhost, queue])}>{address ?? queue}</a> : address, unconfirmed: "–",
@@ -20,6 +23,7 @@ export function SessionLinks({ session, vhost }: { session: Session; vhost: stri
       <h2 id={id}>{texts.title(count(session.channel_number))}</h2>
       <p class="hint">
         {links.length === 0 ? texts.noLinks : texts.unsettled(count(session.outgoing_unsettled_deliveries))}
+        {session.transactional && ` ${texts.uncommitted(count(session.messages_uncommitted), count(session.acks_uncommitted))}`}
         {session.remote_incoming_window === 0 && ` ${texts.windowClosed}`}
       </p>
       {links.length > 0 && (
