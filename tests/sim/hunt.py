@@ -23,6 +23,7 @@ from tests.sim.mutants import (
     disks,
     divergence,
     general,
+    groups,
     hollowing,
     key_order,
     links,
@@ -70,6 +71,7 @@ MUTANTS = {
     "relay": relay.MUTANTS,
     "moves": moves.MUTANTS,
     "streams": [*streams.MUTANTS, *key_order.MUTANTS, *replay.MUTANTS],
+    "groups": groups.MUTANTS,
     "swarm": [*hollowing.MUTANTS, *protocols.MUTANTS, *released.MUTANTS, *tracing.MUTANTS],
     "links": links.MUTANTS,
     "mqtt": mqtt.MUTANTS,
@@ -146,7 +148,10 @@ RUNS = {
     "liveness": _failure_of("fixed", "liveness"),
     "members": _failure_of("queues"),
     **{name: lambda seed, script=script: script(seed).execute().failure for name, script in SCRIPTS.items()},
-    **{name: _failure_of(name) for name in ("moves", "streams", "links", "mqtt", "recovery", "standby")},
+    **{
+        name: _failure_of(name)
+        for name in ("moves", "streams", "groups", "links", "mqtt", "recovery", "standby")
+    },
     "mqtt-lag": _slow_link_failure,
     "relay": _relay_failure,
     "backup": _failure_of("backups"),

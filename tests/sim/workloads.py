@@ -20,6 +20,7 @@ from tests.sim.mqtt.part import Mqtt
 from tests.sim.operators import Hollowing
 from tests.sim.part import Part
 from tests.sim.play import Play
+from tests.sim.protocols.stream import StreamProtocol
 from tests.sim.queues import Amqp091, Declarations, ExclusiveQueues, OneQueue, Purges, Queues, SteadyConsumers
 from tests.sim.run import Report, Run
 from tests.sim.standby import disasters
@@ -102,6 +103,14 @@ def streams(seed: int, mode: str = "safety") -> Run:
     return run
 
 
+def groups(seed: int, mode: str = "safety") -> Run:
+    run, rng = Run(seed, mode, has_fixed_members=seed % 5 > 0), random.Random(f"groups of {seed}")
+    run.is_upgraded = run.drains_everywhere = False
+    run.shards, run.limits.actor_ms, run.limits.fault_ms = 1, 30, rng.choice((100, 200, 400))
+    run.parts = [StreamProtocol(run, rng), Play(run, ms=1_500, quiet_ms=300)]
+    return run
+
+
 def links(seed: int, mode: str = "safety") -> Run:
     """The clusters fail seldom enough for the links to get somewhere between their own faults."""
     rng = random.Random(f"links of {seed}")
@@ -138,6 +147,7 @@ WORKLOADS: dict[str, Workload] = {
     "streams": _mix(
         "streams, order by key and replay, with backups; every fifth seed changes its members", streams
     ),
+    "groups": _mix("the stream protocol: named publishers, and single active consumers", groups),
     "links": _mix("a chain of shovels in two clusters", links),
     "backups": _mix("backups during the faults, and their restores", backups),
     "standby": Workload(

@@ -21,7 +21,7 @@ from tests.sim.world import World
 _HEADER = struct.Struct(">HQQ")
 _GONE = struct.Struct(">HQ")
 _COMMAND = struct.Struct(">BI")
-_ENQUEUE, _ENQUEUE_WITH, _ENQUEUE_COLUMNS = 13, 14, 55
+_ENQUEUE, _ENQUEUE_WITH, _ENQUEUE_COLUMNS, _ENQUEUE_NAMED = 13, 14, 55, 68
 _QUEUES = struct.Struct(">8xIH")  # after the request id: the counts of messages and of queues
 _OPTIONS = struct.Struct(
     ">BqqqQQQH"
@@ -165,7 +165,7 @@ def _enqueued(data: bytes) -> Iterator[tuple[int, tuple[int, ...], Options, byte
     while offset < len(data):
         kind, size = _COMMAND.unpack_from(data, offset)
         offset += _COMMAND.size
-        if kind in (_ENQUEUE, _ENQUEUE_WITH, _ENQUEUE_COLUMNS):
+        if kind in (_ENQUEUE, _ENQUEUE_WITH, _ENQUEUE_COLUMNS, _ENQUEUE_NAMED):
             body = data[offset : offset + size]
             messages, count = _QUEUES.unpack_from(body)
             at = end = _QUEUES.size + 8 * count

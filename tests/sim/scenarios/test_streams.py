@@ -43,6 +43,27 @@ def test_nothing_is_violated_until_streams_have_gone_through_everything():
     assert not COVERED - seen.keys()
 
 
+@pytest.mark.long
+def test_nothing_is_violated_until_publishers_and_groups_have_gone_through_everything():
+    wanted = {
+        f"stream {each}" for each in ("duplicates", "handovers", "cancelled members", "chunks at a gateway")
+    }
+    seen: Counter[str] = Counter()
+    for seed in range(1, 21):
+        report = workloads.groups(seed).execute()
+        assert not report.failure, f"seed {seed}: {report.failure}\n{report.where}"
+        seen += report.changes
+        if seen.keys() >= wanted:
+            break
+    assert not wanted - seen.keys()
+
+
+def test_named_publishers_and_a_group_lose_and_repeat_nothing():
+    report = workloads.groups(6).execute()
+    assert not report.failure, f"{report.failure}\n{report.where}"
+    assert report.changes["stream chunks"]
+
+
 def test_move_policy_does_not_take_a_stream_with_fast_readers_for_a_short_queue():
     cluster = started(1, 1)
     client, core = client_of(cluster, 1), cluster.cores[1]

@@ -1,0 +1,75 @@
+"""Planted bugs in named publishers and in groups of single active consumers."""
+
+from typing import Any
+
+import pytest
+
+from node.broker.queues.checkpoint import histories
+from node.broker.queues.state.consumer import Consumer, Turn
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.streams import groups, publishers
+from node.broker.queues.streams.commands import NEXT
+from node.broker.queues.streams.kind import stream_of
+from node.session.delivery.chunk_reader import ChunkReader
+
+Patch = pytest.MonkeyPatch
+
+
+def duplicates_are_stored(patch: Patch) -> None:
+    patch.setattr(publishers, "bisect_right", lambda *_, **__: 0)
+
+
+def marks_are_not_saved(patch: Patch) -> None:
+    original = histories.add_changes
+
+    def add_changes(queue: Queue, rows: Any) -> None:
+        if stream := stream_of(queue):
+            stream.dirty_marks.clear()
+        original(queue, rows)
+
+    patch.setattr(histories, "add_changes", add_changes)
+
+
+def a_successor_does_not_wait_for_the_answer(patch: Patch) -> None:
+    original = groups._balance
+
+    def balance(queue: Queue, stream: Any, engine: Any, name: bytes) -> None:
+        original(queue, stream, engine, name)
+        readers: list[Consumer] = queue.consumers.by_name.get(name, [])
+        for reader in [each for each in readers if each.member and each.member.turn is Turn.STOPPING]:
+            groups.answer(queue, stream, reader, NEXT, engine.now)
+            del queue.consumers.changed_names[name]
+            original(queue, stream, engine, name)
+
+    patch.setattr(groups, "_balance", balance)
+
+
+def a_silent_member_keeps_its_turn(patch: Patch) -> None:
+    original = groups._ask
+
+    def ask(queue: Queue, engine: Any, reader: Consumer, turn: Turn) -> None:
+        original(queue, engine, reader, turn)
+        reader.member = reader.member._replace(due_ts=1 << 60)
+
+    patch.setattr(groups, "_ask", ask)
+
+
+def a_member_keeps_what_it_had_not_sent(patch: Patch) -> None:
+    original = ChunkReader.turn_changed
+
+    def turn_changed(reader: ChunkReader, effect: Any) -> None:
+        buffer = reader.read_ahead
+        original(reader, effect)
+        reader.read_ahead = buffer
+
+    patch.setattr(ChunkReader, "turn_changed", turn_changed)
+
+
+MUTANTS = [
+    (duplicates_are_stored, 2),
+    (marks_are_not_saved, 2),
+    (a_successor_does_not_wait_for_the_answer, 1),
+    (a_silent_member_keeps_its_turn, 2),
+    (a_member_keeps_what_it_had_not_sent, 6),
+]
+"""Each with a seed that notices it."""
