@@ -78,6 +78,7 @@ class SessionWithChannels(ClientSession, Generic[Channel]):
                 self.receive(b"")
         self._is_catching_up = False
         end_pause()
+        self.touch()  # it may have hung up
 
     def handle(self, received: Iterable[Any]) -> None:
         for event in received:
