@@ -203,10 +203,8 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
         return True
 
     def _count_held(self) -> None:
-        """Frames that wait for a session window take memory like those that wait for the socket."""
-        if self.core.held_bytes != self.held_bytes and not self.ended:
-            socket_bytes, self.held_bytes = self.unread_bytes - self.held_bytes, self.core.held_bytes
-            self.set_unread(socket_bytes, self.pinned_bytes)
+        """Frames may wait for a session window."""
+        self.set_held(self.core.held_bytes)
 
     # Stats
 
