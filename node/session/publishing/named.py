@@ -4,6 +4,8 @@ The stream would take the retry of a refused message for a duplicate if a higher
 refusal a publisher gets nothing else, until its client declares it again.
 """
 
+from typing import final
+
 from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.commands.publishing import ID_BYTES, PublishingIds
@@ -17,6 +19,7 @@ from node.session.publishing.publisher import Publisher
 from node.session.publishing.route_cache import NO_OPTIONS, RoutePlan
 
 
+@final
 class NamedPublisher:
     """A publisher that its stream knows. Its messages go to that stream alone, also if another takes its name.
 
@@ -59,8 +62,9 @@ class NamedBundler(ReportingBundler):
     __slots__ = ("_named",)
 
     def __init__(
-        self, publisher: Publisher, first_seq: int, outcomes: Outcomes, named: NamedPublisher
+        self, publisher: Publisher, first_seq: int, outcomes: Outcomes | None, named: NamedPublisher
     ) -> None:
+        assert outcomes is not None, "a refusal must not close the channel"
         super().__init__(publisher, first_seq, outcomes)
         self._named = named
 

@@ -57,12 +57,14 @@ def publish(
     cached = plans.known(session.node.metadata.routes_version)
     if session.vhost in context.firehose.vhosts:
         cached = {}  # the compiled loop would not tell which run takes which plan
-    if numbering is not None and first_seq:
-        bundler, runs = _numbered(publisher, runs, first_seq, numbering, outcomes)
+    if type(numbering) is NamedPublisher:
+        bundler: Bundler = NamedBundler(publisher, first_seq, outcomes, numbering)
     elif outcomes is not None and first_seq:
         bundler = ReportingBundler(publisher, first_seq, outcomes)
-    else:
+    elif numbering is None or not first_seq:
         bundler = Bundler(publisher, first_seq)
+    else:
+        bundler, runs = NumberedBundler(publisher, first_seq, numbering), numbering.addressed(runs)
     sizes = context.counters.sizes
     unroutable: Unroutable = {}
     done = published = 0
@@ -97,19 +99,6 @@ def publish(
         if context.taps.open:
             context.taps.observe_records(session.vhost, [run[1:] for run in runs[:done] if run[2]])
     return done
-
-
-def _numbered(
-    publisher: Publisher,
-    runs: list[PublishedRun],
-    first_seq: int,
-    numbering: Numbering | NamedPublisher,
-    outcomes: Outcomes | None,
-) -> tuple[Bundler, list[PublishedRun]]:
-    if isinstance(numbering, Numbering):
-        return NumberedBundler(publisher, first_seq, numbering), numbering.addressed(runs)
-    assert outcomes is not None, "a refusal must not close the channel"
-    return NamedBundler(publisher, first_seq, outcomes, numbering), runs
 
 
 def _add_routed(
