@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from node.broker.queues.checkpoint import histories
-from node.broker.queues.state.consumer import Consumer, Turn
+from node.broker.queues.state.consumer import Member, Turn
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.streams import groups, publishers
 from node.broker.queues.streams.commands import NEXT
@@ -31,27 +31,23 @@ def marks_are_not_saved(patch: Patch) -> None:
 
 
 def a_successor_does_not_wait_for_the_answer(patch: Patch) -> None:
-    original = groups._balance
+    original = groups.advance
 
-    def balance(queue: Queue, stream: Any, engine: Any, name: bytes) -> None:
-        original(queue, stream, engine, name)
-        readers: list[Consumer] = queue.consumers.by_name.get(name, [])
-        for reader in [each for each in readers if each.member and each.member.turn is Turn.STOPPING]:
-            groups.answer(queue, stream, reader, NEXT, engine.now)
-            del queue.consumers.changed_names[name]
-            original(queue, stream, engine, name)
+    def advance(queue: Queue, stream: Any, engine: Any) -> None:
+        original(queue, stream, engine)
+        for reader in queue.consumers.by_key.values():
+            if reader.member and reader.member.turn is Turn.STOPPING:
+                groups.answer(queue, stream, reader, NEXT, engine.now)
+        original(queue, stream, engine)
 
-    patch.setattr(groups, "_balance", balance)
+    patch.setattr(groups, "advance", advance)
 
 
 def a_silent_member_keeps_its_turn(patch: Patch) -> None:
-    original = groups._ask
+    def member(partition: int, turn: Turn = Turn.WAITING, due_ts: int = 0) -> Member:
+        return Member(partition, turn, due_ts and 1 << 60)
 
-    def ask(queue: Queue, engine: Any, reader: Consumer, turn: Turn) -> None:
-        original(queue, engine, reader, turn)
-        reader.member = reader.member._replace(due_ts=1 << 60)
-
-    patch.setattr(groups, "_ask", ask)
+    patch.setattr(groups, "Member", member)
 
 
 def a_member_keeps_what_it_had_not_sent(patch: Patch) -> None:
