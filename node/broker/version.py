@@ -35,7 +35,9 @@ class Behaviour(IntEnum):
     its parked messages. A read-ahead of 0 takes a consumer out of the rotation for read-ahead. A queue keeps
     books, each run has the size of its bodies, and the leader reports the dead letters that it gave up. Messages can
     be marked for a timeline, a vhost can have the firehose on, and changes of the metadata leave audit records.
-    The metadata has the standbys, a retirement and a predecessor, and notes who has gained the tag standby."""
+    The metadata has the standbys, a retirement and a predecessor, and notes who has gained the tag standby.
+    A stream has the marks of named publishers, offsets that clients store, readers that get the times of their
+    messages, and groups of single active consumers."""
 
 
 NEWEST = max(Behaviour)
