@@ -11,7 +11,6 @@ from node.protocols.amqp10.session.termini import Terminus
 from node.protocols.amqp10.session.work import Work
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition, condition_of
-from node.session.channels.commit import commit
 from node.session.clients.client import ClientSession
 from node.session.pending_requests import Script
 
@@ -20,7 +19,7 @@ CONTROL_CREDIT: Final = 32
 _COORDINATOR: Final = p.Coordinator(
     ("amqp:local-transactions", "amqp:multi-txns-per-ssn", "amqp:multi-ssns-per-txn")
 )
-_PARTIAL: Final = "partial tx completion: a full queue has refused messages, and all else is committed"
+_PARTIAL: Final = "partial tx completion: a full queue has refused messages, and the rest may be committed"
 
 
 class _Answer(NamedTuple):
@@ -74,7 +73,7 @@ class CoordinatingLink(LinkChannel):
         error = work.error if is_commit else None
         if is_commit and error is None:
             try:
-                yield from commit(self, work)
+                yield from work.commit(self)
             except PreconditionFailed:  # it ends the link: clients take `rejected` for a rollback
                 raise Amqp10Error(Condition.RESOURCE_LIMIT_EXCEEDED, _PARTIAL) from None
         self._answer(seq, error or p.ACCEPTED)

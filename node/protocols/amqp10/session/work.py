@@ -14,6 +14,8 @@ from node.protocols.amqp10.connection.session import REQUEUED, effect_of
 from node.protocols.amqp10.connection.transactions import Txn
 from node.protocols.amqp10.session.link import LinkChannel
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
+from node.session.channels.commit import commit
+from node.session.channels.settle import Settler
 from node.session.channels.transaction import Transaction
 from node.session.clients.client import ClientSession
 from node.session.pending_requests import Script, Signal
@@ -45,7 +47,9 @@ class Work(Transaction):
     As the method of a `Request`, it asks a link to run `attend`.
     """
 
-    __slots__ = ("_absent", "_ended", "_gathered", "_is_over", "_links", "_receivers", "_wakeups", "txn")
+    __slots__ = (
+        "_absent", "_ended", "_gathered", "_is_over", "_links", "_receivers", "_wakeups", "_withheld", "txn",
+    )  # fmt: skip
 
     def __init__(self, session: ClientSession, txn: Txn, wakeups: Wakeups) -> None:
         super().__init__(session)
@@ -54,6 +58,7 @@ class Work(Transaction):
         self._links: dict[LinkChannel, int] = {}  # with the number of their parts that are not executed yet
         self._receivers: dict[LinkChannel, None] = {}
         self._absent: dict[LinkChannel, None] = {}  # the links for which the discharge waits
+        self._withheld: dict[Settler, list[Settle]] = {}  # `settled`, while only the messages are committed
         self._gathered, self._ended = Signal(), Signal()
         self._is_over = False
 
@@ -110,6 +115,7 @@ class Work(Transaction):
         """The queue has taken back what a link held."""
         if link in self._receivers:
             self.settled.pop(link, None)
+            self._withheld.pop(link, None)
             self.doom(REQUEUED)
 
     def remove(self, link: LinkChannel) -> None:
@@ -141,13 +147,22 @@ class Work(Transaction):
         if not self._absent:
             self._wakeups.fire(self._gathered)
 
+    def commit(self, coordinator: LinkChannel) -> Script:
+        """Shards commit apart. If none has both, messages go before outcomes: then a crash loses no message."""
+        sources = {holder.group for link in self.settled for holder in link.holders.values()}
+        if sources and self.bundles and all(sources.isdisjoint(each.plan.groups) for each in self.bundles):
+            self._withheld, self.settled = self.settled, {}
+            yield from commit(coordinator, self)
+            self.settled, self._withheld = self._withheld, {}
+        yield from commit(coordinator, self)
+
     def abort(self) -> None:
         self.txn.doom("its coordinator link has ended")
         self.end()
 
     def end(self) -> None:
         """Roll back whatever is not committed, and let the links go on."""
-        settled, links = self.settled, self._links
+        settled, links, self._withheld = self.settled or self._withheld, self._links, {}
         self.clear()
         self._is_over, self._links, self._receivers, self._absent = True, {}, {}, {}
         self.txn.work = None  # otherwise both objects keep each other in memory for a while

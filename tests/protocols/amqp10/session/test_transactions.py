@@ -204,7 +204,23 @@ def test_commit_that_a_full_queue_cuts_short_is_not_called_a_rollback() -> None:
     client.post(client.sender(), txn, numbered(1))
     assert client.answer(client.link.discharge(txn)) is None
     assert client.link.error.condition == "amqp:resource-limit-exceeded"
-    assert "all else is committed" in client.link.error.description
+    assert "may be committed" in client.link.error.description
+
+
+@pytest.mark.parametrize("is_full", [False, True])
+def test_delivery_is_removed_only_when_another_shard_has_the_message(is_full: bool) -> None:
+    """An exclusive queue is in a group of its node."""
+    client = Controller(1)
+    site, arguments = client.site, {"x-max-length": 1 - is_full, "x-overflow": "reject-publish"}
+    site.manage("PUT", "/queues/other", {"exclusive": True, "arguments": arguments})
+    link, txn = client.receiver(1), client.declare()
+    accept(client.session, txn, 0)
+    client.post(client.sender("/queues/other"), txn, numbered(1))
+    commit = client.link.discharge(txn)
+    link.detach()
+    assert client.answer(commit) == (None if is_full else p.ACCEPTED)
+    assert (client.left(), site.ready("other")) == (([0], 0) if is_full else ([], 1))
+    assert site.core.frontend.context.pressure.transaction_bytes == site.core.frontend.pending_bytes == 0
 
 
 # Retiring
