@@ -132,6 +132,10 @@ LIBRARIES = {
 }
 
 
+SPRING_JMS = Library("spring-jms", "amqp", partial(_java, "SpringJms"), ("mvn", "javac"))
+"""It has no scenes, and a load of its own: test_spring_jms.py."""
+
+
 def declare_queues(node: Node, name: str) -> None:
     """What a program expects. The queue types are for RabbitMQ."""
     dead_letters = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": f"{name}.dead"}

@@ -7,7 +7,7 @@ import sys
 import uuid
 
 from proton import ConnectionException, Delivery, Message, SSLDomain, Timeout, symbol, ulong
-from proton.handlers import MessagingHandler
+from proton.handlers import MessagingHandler, TransactionHandler
 from proton.reactor import AtMostOnce, Container
 from proton.utils import BlockingConnection, LinkDetached, SyncRequestResponse
 
@@ -116,6 +116,56 @@ def request(client, _):
         return SyncRequestResponse(client, WORK).call(Message("ping")).body
 
 
+class Transacting(TransactionHandler):
+    """Runs transactions on a blocking connection."""
+
+    def __init__(self, connection):
+        self.connection, self.answers = connection, []
+
+    def answer(self):
+        self.connection.wait(lambda: self.answers)
+        return self.answers.pop()
+
+    def declare(self):
+        transaction = self.connection.container.declare_transaction(self.connection.conn, handler=self)
+        self.answer()
+        return transaction
+
+    def discharge(self, transaction, failed):
+        transaction.discharge(failed)
+        return self.answer()
+
+    def on_transaction_declared(self, _):
+        self.answers.append("declared")
+
+    def on_transaction_committed(self, _):
+        self.answers.append("committed")
+
+    def on_transaction_aborted(self, _):
+        self.answers.append("aborted")
+
+    def on_transaction_commit_failed(self, event):
+        self.answers.append(event.delivery.remote.condition.name)
+
+
+def transactions(out, into):
+    client, sender, seen = Transacting(out), out.create_sender(None).link, []
+    nobody = f"/exchanges/amq.direct/{NAME}.nobody"
+    for body, addresses, failed in (("a", [WORK], True), ("b", [WORK, nobody], False), ("c", [WORK], False)):
+        transaction = client.declare()
+        for address in addresses:
+            transaction.send(sender, Message(body, address=address))
+        seen.append(client.discharge(transaction, failed))
+    receiver = out.create_receiver(WORK)
+    for failed in (True, False):
+        transaction = client.declare()
+        seen.append(receiver.receive().body)
+        transaction.accept(receiver.fetcher.unsettled.popleft())
+        seen.append(client.discharge(transaction, failed))
+    receiver.close()
+    return [*seen, echo(into, into, Message("last")).body]
+
+
 def wrong_password(*_):
     try:
         return connect(URLS[0], password="wrong")
@@ -160,7 +210,14 @@ class Load(MessagingHandler):
 
 def play():
     scenes = [bodies, no_body, properties, large, small_frames, outcomes, refusals, missing_queue, bare_queue]
-    scenes += [presettled, request, wrong_password, heartbeats, *([tls] if "TLS_PORT" in os.environ else [])]
+    scenes += [
+        presettled,
+        request,
+        transactions,
+        wrong_password,
+        heartbeats,
+        *([tls] if "TLS_PORT" in os.environ else []),
+    ]
     for scene in scenes:
         try:
             with connect(URLS[0]) as out, connect(URLS[-1]) as into:

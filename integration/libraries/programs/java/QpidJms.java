@@ -47,6 +47,9 @@ public class QpidJms extends Program {
     play("shared subscription", (out, in) -> in.createSharedConsumer(NEWS, "shared") != null);
     show("durable subscription", QpidJms::durable);
     show("transacted", QpidJms::transacted);
+    show("transacted, closed consumer", QpidJms::closedConsumer);
+    show("transacted, no route", () -> failedCommit("/exchanges/amq.direct/" + NAME + ".nobody"));
+    show("transacted, full queue", () -> failedCommit("/queues/" + NAME + ".full"));
     show("receiveNoWait", () -> poll(""));
     show("receiveNoWait without prefetch", () -> poll("jms.prefetchPolicy.all=0"));
     show("wrong password", () -> new JmsConnectionFactory(url(0, "")).createContext("guest", "wrong").createTemporaryQueue());
@@ -252,12 +255,55 @@ public class QpidJms extends Program {
 
   static Object transacted() throws JMSException {
     try (var connection = connect(url(0, ""))) {
-      try {
-        return connection.createSession(Session.SESSION_TRANSACTED).getTransacted();
-      } catch (JMSException refusal) {
-        refusal.printStackTrace();
-        return "refused, " + echo(connection.createSession(), connection.createSession(), WORK);
+      var session = connection.createSession(Session.SESSION_TRANSACTED);
+      send(session, WORK, "rolled back");
+      session.rollback();
+      for (var text : List.of("a", "b", "c")) send(session, WORK, text);
+      session.commit();
+      var consumer = session.createConsumer(WORK);
+      var seen = new ArrayList<>(List.of(text(consumer.receive(WAIT_MS))));
+      session.rollback();
+      for (int i = 0; i < 3; i++) {
+        var message = consumer.receive(WAIT_MS);
+        seen.add(text(message) + " " + message.getIntProperty("JMSXDeliveryCount"));
       }
+      session.commit();
+      session.close();
+      seen.add(text(connection.createSession().createConsumer(WORK).receiveNoWait()));
+      return seen;
+    }
+  }
+
+  static Object closedConsumer() throws JMSException {
+    try (var connection = connect(url(0, ""))) {
+      var out = connection.createSession();
+      for (var text : List.of("a", "b")) send(out, WORK, text);
+      var session = connection.createSession(Session.SESSION_TRANSACTED);
+      var seen = new ArrayList<String>();
+      try (var consumer = session.createConsumer(WORK)) {
+        seen.add(text(consumer.receive(WAIT_MS)));
+      }
+      session.commit();
+      var rest = out.createConsumer(WORK);
+      seen.addAll(List.of(text(rest.receive(WAIT_MS)), text(rest.receiveNoWait())));
+      return seen;
+    }
+  }
+
+  /** The session must be of use afterwards. */
+  static Object failedCommit(String address) throws JMSException {
+    try (var connection = connect(url(0, ""))) {
+      var session = connection.createSession(Session.SESSION_TRANSACTED);
+      var seen = "committed";
+      try {
+        send(session, new JmsQueue(address), "refused");
+        session.commit();
+      } catch (JMSException refusal) {
+        seen = refusal.getClass().getSimpleName();
+      }
+      send(session, WORK, "next");
+      session.commit();
+      return seen + ", " + text(connection.createSession().createConsumer(WORK).receive(WAIT_MS));
     }
   }
 
