@@ -31,7 +31,7 @@ STOMP_PY = "stomp.py==9.0.0"
 PROTON = "python-qpid-proton==0.40.0"
 
 
-def _build(target: Path, command: list[str], *sources: Path) -> None:
+def build(target: Path, command: list[str], *sources: Path) -> None:
     """Run a command, unless it has succeeded since the sources changed."""
     BUILT.mkdir(parents=True, exist_ok=True)
     stamp = Path(f"{target}.done")
@@ -45,7 +45,7 @@ def _build(target: Path, command: list[str], *sources: Path) -> None:
 def install_package(requirement: str) -> Path:
     """Returns the folder for PYTHONPATH."""
     target = BUILT / requirement.replace("==", "-")
-    _build(target, [sys.executable, "-m", "pip", "install", "--quiet", f"--target={target}", requirement])
+    build(target, [sys.executable, "-m", "pip", "install", "--quiet", f"--target={target}", requirement])
     return target
 
 
@@ -60,18 +60,18 @@ def _node(script: str) -> list[str]:
 
 def _go() -> list[str]:
     source, target = PROGRAMS / "go", BUILT / "go-amqp"
-    _build(target, ["go", "build", "-C", str(source), "-o", str(target)], *source.iterdir())
+    build(target, ["go", "build", "-C", str(source), "-o", str(target)], *source.iterdir())
     return [str(target)]
 
 
 def _java(main: str) -> list[str]:
     pom, sources = PROGRAMS / "java" / "pom.xml", list(PROGRAMS.glob("java/*.java"))
     jars, classes = BUILT / "jars", BUILT / "classes"
-    _build(
+    build(
         jars, ["mvn", "-q", "-f", str(pom), "dependency:copy-dependencies", f"-DoutputDirectory={jars}"], pom
     )
     javac = ["javac", *(f"-J{each}" for each in SHORT_LIVED_JVM), "-encoding", "UTF-8", "-proc:none"]
-    _build(classes, [*javac, "-cp", f"{jars}/*", "-d", str(classes), *map(str, sources)], *sources)
+    build(classes, [*javac, "-cp", f"{jars}/*", "-d", str(classes), *map(str, sources)], *sources)
     encodings = "-Dfile.encoding=UTF-8", "-Dstdout.encoding=UTF-8"
     return ["java", *SHORT_LIVED_JVM, *encodings, "-cp", f"{classes}:{pom.parent}:{jars}/*", main]
 
