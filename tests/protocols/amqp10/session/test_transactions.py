@@ -223,6 +223,18 @@ def test_delivery_is_removed_only_when_another_shard_has_the_message(is_full: bo
     assert site.core.frontend.context.pressure.transaction_bytes == site.core.frontend.pending_bytes == 0
 
 
+def test_trace_has_a_confirm_only_for_what_is_committed() -> None:
+    client, notes = Controller(), []
+    client.site.core.frontend.context.tracer.subscribe(notes.append, 0)
+    link = client.sender()
+    for fail, events in ((True, []), (False, ["confirmed"])):
+        txn = client.declare()
+        client.post(link, txn, numbered(0, application_properties={"x-trace": True}))
+        assert notes == []
+        client.discharge(txn, fail=fail)
+        assert [note.event for note in notes if note.event != "arrived"] == events
+
+
 # Retiring
 
 
