@@ -189,7 +189,7 @@ class IncomingLink(Link):
 
     def _lose_partial(self) -> None:
         if self._partial is not None and self._partial.txn is not None:
-            self._partial.txn.doom("a link has ended in the middle of a message")
+            self._partial.txn.set_rollback_only("a link has ended in the middle of a message")
         self._drop_partial()
 
     def _drop_partial(self) -> None:

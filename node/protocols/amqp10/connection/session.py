@@ -189,7 +189,7 @@ class Session:
         if isinstance(state, p.TransactionalState) and (
             txn := self.windows.shared.transactions.open.get(state.txn_id)
         ):
-            txn.doom(fault)
+            txn.set_rollback_only(fault)
 
     def _receiver(self, handle: int, frame_count: int) -> IncomingLink | None:
         """Count transfers, and find their link. None: it is ending."""
@@ -276,10 +276,10 @@ class Session:
             if holder in windows.handles and (link := self.links[windows.handles[holder]]).state is ACTIVE:
                 runs.append(Provisional(max(first, first_tag), min(last, last_tag), link, txn, outcome))
             else:
-                txn.doom(REQUEUED)
+                txn.set_rollback_only(REQUEUED)
         count = sum([run.last_tag - run.first_tag + 1 for run in runs])
         if count <= last_tag - first_tag and first_tag < windows.lost_tag:
-            txn.doom(REQUEUED)
+            txn.set_rollback_only(REQUEUED)
         return runs
 
     def _supersede(self, first_tag: int, last_tag: int, outcome: p.Outcome | None, txn: Txn | None) -> None:
@@ -288,13 +288,13 @@ class Session:
             if outcome is None:
                 self.settle(run.first_tag & MASK, run.last_tag & MASK, run.outcome, run.txn)
             elif run.txn is not txn:
-                run.txn.doom("one of its deliveries has got another outcome outside it")
+                run.txn.set_rollback_only("one of its deliveries has got another outcome outside it")
 
     def _finalize(self, run: Provisional) -> None:
         """The commit settles them before it is decided. So if it fails, they get their default outcome."""
         assert isinstance(run.link, Link)
         if run.link.state is not ACTIVE:
-            run.txn.doom(REQUEUED)
+            run.txn.set_rollback_only(REQUEUED)
             return
         first, last, state = (
             run.first_tag & MASK,

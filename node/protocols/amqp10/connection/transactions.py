@@ -40,7 +40,7 @@ class Txn:
         runs = [run for outcomes in self.provisional for run in outcomes.runs if run.txn is self]
         return sum([run.last_tag - run.first_tag + 1 for run in runs])
 
-    def doom(self, fault: str) -> None:
+    def set_rollback_only(self, fault: str) -> None:
         """Call this wherever a part of its work is lost: a client may commit without awaiting any outcome."""
         self.fault = self.fault or fault
 
@@ -48,7 +48,7 @@ class Txn:
         """Without a commit, the client keeps the deliveries that it has not settled."""
         provisional, self.provisional = self.provisional, {}
         for outcomes, finalize in provisional.items():
-            for run in outcomes.take_of(self):
+            for run in outcomes.take_outcomes(self):
                 if is_commit and not self.fault:
                     finalize(run)
 
@@ -115,7 +115,7 @@ class ProvisionalOutcomes:
         taken[-1] = taken[-1]._replace(last_tag=min(taken[-1].last_tag, last_tag))
         return taken
 
-    def take_of(self, txn: Txn) -> list[Provisional]:
+    def take_outcomes(self, txn: Txn) -> list[Provisional]:
         taken = [run for run in self.runs if run.txn is txn]
         self.runs = [run for run in self.runs if run.txn is not txn]
         return taken

@@ -183,7 +183,7 @@ class PublishingLink(LinkChannel):
     def return_unroutable(self, count: int, packed: bytes) -> None:  # noqa: ARG002 - an override
         """The client has settled these messages."""
         if self._posting is not None:
-            self._posting.work.doom(_UNROUTABLE)
+            self._posting.work.set_rollback_only(_UNROUTABLE)
         self._detach_from_queue()
 
     def refused(self, first_seq: int, last_seq: int, error: AmqpError) -> None:
@@ -201,10 +201,12 @@ class PublishingLink(LinkChannel):
         self._settle(first_seq, last_seq, TransactionalState(posting.work.txn.id, outcome))
         posting.next_seq = last_seq + 1
         error = outcome.error if isinstance(outcome, Rejected) else None
-        posting.work.doom(_UNROUTABLE if error is None else f"a message was rejected: {error.description}")
+        posting.work.set_rollback_only(
+            _UNROUTABLE if error is None else f"a message was rejected: {error.description}"
+        )
 
     def _answer_posted(self, posting: _Posting, end_seq: int) -> None:
-        """The messages before `end_seq` are accepted, unless their transaction is doomed."""
+        """The messages before `end_seq` are accepted, unless their transaction can only roll back."""
         if (count := end_seq - posting.next_seq) > 0:
             error = posting.work.error
             outcome = ACCEPTED if error is None else Rejected(error_of(error))
@@ -232,7 +234,7 @@ class PublishingLink(LinkChannel):
 
     def fail(self, error: AmqpError) -> None:
         if self._posting is not None:
-            self._posting.work.doom(error.text)
+            self._posting.work.set_rollback_only(error.text)
         super().fail(error)
 
     def end(self) -> None:

@@ -104,7 +104,7 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
             case Retired(link, txn, settle) if link.session is not None:
                 link.session.retire(self._work_of(txn), settle)
             case Retired(_, txn):
-                txn.doom(REQUEUED)
+                txn.set_rollback_only(REQUEUED)
             case Control(link, _, verb, txn) if link.session is not None:
                 if verb is Verb.DECLARE and txn is not None:
                     txn.work = Work(self, txn, self._wakeups)
@@ -138,10 +138,10 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
         if isinstance(link, PublishingLink):
             yield from link.events_in(self._work_of(txn), event.messages, event.first_seq)
         elif link is None:
-            txn.doom("a message was sent on a link that had ended")
+            txn.set_rollback_only("a message was sent on a link that had ended")
         else:
             error = Amqp10Error(Condition.NOT_IMPLEMENTED, f"{MANAGEMENT} takes no part in transactions")
-            txn.doom(error.text)
+            txn.set_rollback_only(error.text)
             link.fail(error)
 
     def _work_of(self, txn: Txn) -> Work:

@@ -42,7 +42,7 @@ class Wakeups:
 
 
 class Work(Transaction):
-    """Whatever fails in it dooms it, and ends no link: the commit is then refused, and rolls it back.
+    """Whatever fails in it makes it rollback-only, and ends no link: the commit is then refused.
 
     As the method of a `Request`, it asks a link to run `attend`.
     """
@@ -68,9 +68,9 @@ class Work(Transaction):
         fault = self.txn.fault
         return Amqp10Error(Condition.ROLLBACK, f"the transaction is rolled back: {fault}") if fault else None
 
-    def doom(self, fault: str) -> None:
+    def set_rollback_only(self, fault: str) -> None:
         """Its messages are freed at once. Its deliveries stay, or the client would get them again within it."""
-        self.txn.doom(fault)
+        self.txn.set_rollback_only(fault)
         settled = self.settled
         self.clear()
         self.settled = settled
@@ -83,7 +83,7 @@ class Work(Transaction):
         try:
             super().check()
         except ContentTooLarge as error:
-            self.doom(error.text)
+            self.set_rollback_only(error.text)
 
     # Its links
 
@@ -116,13 +116,13 @@ class Work(Transaction):
         if link in self._receivers:
             self.settled.pop(link, None)
             self._withheld.pop(link, None)
-            self.doom(REQUEUED)
+            self.set_rollback_only(REQUEUED)
 
     def remove(self, link: LinkChannel) -> None:
         """A link ends, and has lost its deliveries. The messages that it has posted stay."""
         self._receivers.pop(link, None)
         if self._links.pop(link, 0):
-            self.doom("a link has ended before it had done its part")
+            self.set_rollback_only("a link has ended before it had done its part")
         self._arrive(link)
 
     # The discharge
@@ -157,7 +157,7 @@ class Work(Transaction):
         yield from commit(coordinator, self)
 
     def abort(self) -> None:
-        self.txn.doom("its coordinator link has ended")
+        self.txn.set_rollback_only("its coordinator link has ended")
         self.end()
 
     def end(self) -> None:
