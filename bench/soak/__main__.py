@@ -52,12 +52,12 @@ class Soak:
         self._errors: Counter[str] = Counter()
         self.samples: list[samples.Sample] = []
 
-    def run(self, seconds: float, fault_s: float, pace: float) -> list[str]:
+    def run(self, seconds: float, fault_s: float, rate: float, pace: float) -> list[str]:
         """Returns what is wrong."""
         try:
             consumers = self._start_consumers()
             assert wait_for(lambda: all(flow.is_subscribed for flow in self._flows), READY_S_MAX)
-            publishers = [self._threads.submit(flow.publish) for flow in self._flows]
+            publishers = [self._threads.submit(flow.publish, rate) for flow in self._flows]
             churners = self._start_churn(pace)
             self._disturb(seconds, fault_s, [*consumers, *publishers, *churners])
             self._stop.set()
@@ -170,6 +170,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m bench.soak", description=__doc__)
     parser.add_argument("--minutes", type=float, default=90, help="how long (90)")
     parser.add_argument("--fault-minutes", type=float, default=10 / 3, help="between two faults (3.3)")
+    parser.add_argument("--rate", type=float, default=20, help="messages a second of each of six flows (20)")
     parser.add_argument(
         "--pace", type=float, default=2.0, help="passing clients a second of AMQP, and of MQTT (2)"
     )
@@ -188,7 +189,7 @@ def main() -> int:
     ):
         print(samples.Sample.header(), file=file)
         soak = Soak(*sites, threads, file)
-        wrong = soak.run(60 * options.minutes, 60 * options.fault_minutes, options.pace)
+        wrong = soak.run(60 * options.minutes, 60 * options.fault_minutes, options.rate, options.pace)
     (options.to / "curves.svg").write_text(draw(soak.samples))
     for line in wrong:
         print(f"soak: {line}", file=sys.stderr)

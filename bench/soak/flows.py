@@ -18,7 +18,6 @@ from tests.contract.driver import Done, Driver, Event, Login, Message
 from tests.contract.drivers import amqp091, amqp10, mqtt, stomp, stream
 from tests.protocols.stream import frames
 
-PERIOD_S = 0.05
 SILENCE_S = 5.0
 BACKOFF_S = 0.2
 MESSAGES_MAX = 1200
@@ -95,8 +94,9 @@ class Flow:
     def lost(self) -> int:
         return len(set(range(self.confirmed)) - self.received)
 
-    def publish(self) -> None:
-        self._keep_connected(self._publish, lambda: self.is_publishing, first=0)
+    def publish(self, rate: float) -> None:
+        """At most `rate` messages a second."""
+        self._keep_connected(partial(self._publish, 1 / rate), lambda: self.is_publishing, first=0)
 
     def consume(self) -> None:
         self._keep_connected(self._consume, lambda: self.is_consuming, first=1)
@@ -110,7 +110,7 @@ class Flow:
             except (OSError, Interrupted):
                 time.sleep(BACKOFF_S)
 
-    def _publish(self, node: Node) -> None:
+    def _publish(self, period_s: float, node: Node) -> None:
         driver = PUBLISHERS[self.source]()
         with _connected(driver, port(node, self.source), f"to-{self.topic}") as events:
             for _ in range(MESSAGES_MAX):
@@ -122,7 +122,7 @@ class Flow:
                 if not isinstance(next(events), Done):
                     raise Interrupted
                 self.confirmed += 1
-                time.sleep(max(0.0, sent_s + PERIOD_S - time.monotonic()))
+                time.sleep(max(0.0, sent_s + period_s - time.monotonic()))
 
     def _consume(self, node: Node) -> None:
         driver = self.new_consumer()
