@@ -66,7 +66,9 @@ def dead_letters_of_another_leader_are_dropped(patch: Patch) -> None:
         patch,
         DeadLetterForwarder,
         "__init__",
-        lambda forwarder, context, group, uid: queues.update({forwarder: (context.node, group, uid)}),
+        lambda forwarder, context, group, uid, *_, **__: queues.update(
+            {forwarder: (context.node, group, uid)}
+        ),
     )
 
     def forward(forwarder: Any, outbox: Any) -> None:
