@@ -2,13 +2,19 @@
 
 from functools import partial
 
-from node.broker.queues import commands
+from node.broker.queues import commands, engine
+from node.session.delivery import client_credit
+from tests.sim.checks.history import require
 from tests.sim.clients.actors import Actor, Consumer, Probe, Publisher
 from tests.sim.cluster import SimClient
 from tests.sim.limits import Limits
+from tests.sim.mqtt.actors import Device, Repeater, Subscriber
 from tests.sim.mqtt.actors import Publisher as MqttPublisher
+from tests.sim.mqtt.client import KEPT_S
+from tests.sim.mqtt.history import Message
 from tests.sim.mqtt.part import Mqtt
 from tests.sim.part import Part
+from tests.sim.protocols.parts import Amqp10
 from tests.sim.queues import Amqp091, Declarations, ExclusiveQueues, Purges, Queues
 from tests.sim.run import Run
 from tests.sim.world import LinkRules
@@ -221,17 +227,39 @@ class CalmDrain(Story):
         self.run.until(lambda: self.run.model.roster.has_removed(4), "the drain ends")
 
 
-class Successions(Story):
-    """Publishers of MQTT leave a node from which the way to their subscriber's queue has become slow."""
+class Pulls(Story):
+    """Receivers of AMQP 1.0 drain their links while other queues of the shard take every assignment."""
+
+    @classmethod
+    def staged(cls, seed: int) -> Run:
+        run = Run(seed, has_fixed_members=True, nodes=1, traits=set())
+        run.limits, run.shards = Limits(actor_ms=5), 1
+        run.limits.constants += [(engine, "ASSIGN_SLICES_MAX", 1), (client_credit, "DRAIN_POLLS_MAX", 0)]
+        run.parts = [Queues(run), Amqp10(run), cls(run)]
+        return run
+
+    def play(self) -> None:
+        self.run.faults.stop()
+        self.run.wait(GRACE_MS)
+
+
+class MqttStory(Story):
+    """Its first part is `Mqtt`, with these groups of clients beside the witnesses."""
+
+    casts: tuple[str, ...] = ()
 
     @classmethod
     def staged(cls, seed: int) -> Run:
         run = Run(seed, has_fixed_members=True, nodes=3, traits=set())
         run.limits, run.shards = Limits(), 3
         mqtt = Mqtt(run)
-        mqtt.casts, mqtt.crash_ratio, run.limits.actor_ms = [], 0, 40
+        mqtt.casts, mqtt.crash_ratio, run.limits.actor_ms = list(cls.casts), 0, 40
         run.parts = [mqtt, cls(run)]
         return run
+
+
+class Successions(MqttStory):
+    """Publishers of MQTT leave a node from which the way to their subscriber's queue has become slow."""
 
     def play(self) -> None:
         run, core = self.run, self.run.cluster.cores[1]
@@ -253,7 +281,70 @@ class Successions(Story):
         run.wait(600)
 
 
+class Repeats(MqttStory):
+    """A publisher repeats two messages at QoS 2, of which a new subscriber has got only the second.
+
+    It has got it live, or with an even seed as the retained value.
+    """
+
+    def play(self) -> None:
+        run, is_retained = self.run, self.run.seed % 2 == 0
+        run.faults.stop()
+        publisher = Repeater(run.parts[0])
+        steady = Subscriber(run.parts[0], "steady", ("r/a",), expiry_s=0)
+        steady.restlessness = 0
+        run.until(lambda: publisher.is_connected and steady.is_idle, "the clients are there")
+        publisher.is_listening = False
+        older = self._publish(publisher, is_retained=is_retained)
+        if is_retained:
+            self._publish(publisher, is_retained=True)
+        subscriber = Subscriber(run.parts[0], "late", ("r/a",), expiry_s=KEPT_S)
+        subscriber.restlessness = 0
+        run.until(lambda: subscriber.is_idle, "it has subscribed")
+        if not is_retained:
+            self._publish(publisher, is_retained=False)
+        run.until(lambda: bool(subscriber.receiver.last), "it has the newer message")
+        with run.step_of_its_own():
+            publisher.is_listening = True
+            publisher.give_up()
+        run.until(lambda: publisher.is_idle, "the repeats are answered")
+        run.wait(200)
+        require(older not in subscriber.receiver.arrivals, "out of order", f"{older} follows a newer message")
+
+    def _publish(self, publisher: Repeater, *, is_retained: bool) -> Message | None:
+        with self.run.step_of_its_own():
+            message = publisher.publish("r/a", 2, is_retained=is_retained)
+        self.run.wait(200)
+        return message
+
+
+class Wills(MqttStory):
+    """The leaders change while devices come and go. Then the only node that the devices know dies."""
+
+    casts = ("wills",)
+
+    def __init__(self, run: Run) -> None:
+        super().__init__(run)
+        run.limits.faults, run.limits.fault_ms, run.limits.silent_ms_max = {"transfer": 1}, 20, GRACE_MS
+
+    def play(self) -> None:
+        run = self.run
+        run.wait(2 * GRACE_MS)
+        run.faults.stop()
+        devices = [each for each in run.parts[0].clients if isinstance(each, Device)]
+        with run.step_of_its_own():
+            for device in devices:
+                device.nodes, device.is_calm = (1,), True
+                device.give_up()
+        run.until(lambda: all(each.is_idle for each in devices), "the devices are there")
+        run.world.crash(1)
+        run.wait(3 * GRACE_MS)
+
+
 SCRIPTS = {
+    "wills": Wills.staged,
+    "pulls": Pulls.staged,
+    "repeats": Repeats.staged,
     "succession": Successions.staged,
     "stale": StaleNode.staged,
     "old-disk": OlderDisk.staged,

@@ -53,9 +53,9 @@ def test_nothing_is_violated_while_the_members_change(mode: str) -> None:
     assert is_covered, changes
 
 
-@pytest.mark.parametrize("script", SCRIPTS)
-def test_nothing_is_violated_in_a_scripted_run(script: str) -> None:
-    report = SCRIPTS[script](1).execute()
+@pytest.mark.parametrize(("script", "seed"), [*((each, 1) for each in SCRIPTS), ("repeats", 2)])
+def test_nothing_is_violated_in_a_scripted_run(script: str, seed: int) -> None:
+    report = SCRIPTS[script](seed).execute()
     assert not report.failure, f"{report.failure}\n{report.where}"
 
 

@@ -30,6 +30,20 @@ class Publisher(MqttClient):
                 self.publish(topic, qos)
 
 
+class Repeater(MqttClient):
+    """It misses all answers while it is not listening, and so repeats those messages on its next connection."""
+
+    is_listening = True
+
+    def __init__(self, part: "Mqtt") -> None:
+        super().__init__(part, "repeater", expiry_s=KEPT_S)
+        self.restlessness = 0
+
+    def _on_packet(self, socket: SimMqttClient, packet: Packet) -> None:
+        if self.is_listening:
+            super()._on_packet(socket, packet)
+
+
 class Retainer(MqttClient):
     """The only writer of its topics."""
 

@@ -233,9 +233,6 @@ MUTANTS = [
     (pubcomp_comes_before_the_number_is_forgotten, 16),
     (pubrel_comes_before_the_commit, 2),
     (a_released_delivery_takes_no_credit, 7),
-    (the_inbox_takes_a_number_again, 2),
-    (a_will_is_sent_without_its_number, 1),
-    (the_death_of_a_node_sends_no_wills, 1),
     (a_takeover_ignores_the_delay_of_the_will, 3),
     (connack_does_not_wait_for_the_old_will, 1),
     (a_retained_message_is_routed_before_it_is_stored, 3),
@@ -249,6 +246,10 @@ MUTANTS = [
 """Each with a seed that notices it."""
 
 SUCCESSION_MUTANTS = [(a_connection_ends_before_its_messages_are_stored, 1)]
+
+WILL_MUTANTS = [(a_will_is_sent_without_its_number, 3), (the_death_of_a_node_sends_no_wills, 1)]
+
+REPEAT_MUTANTS = [(the_inbox_takes_a_number_again, 1)]
 
 SLOW_LINK_MUTANTS = [
     (a_copy_follows_a_newer_value, 19),

@@ -57,6 +57,7 @@ def _with_settings(patch: Patch, name: str, **changes: Any) -> None:
     patch.setattr(Queue, name, mutated)
 
 
+@needs(features.DropHead)
 def dead_letters_of_another_leader_are_dropped(patch: Patch) -> None:
     """A new leader takes the dead letters that it finds for forwarded."""
     original = DeadLetterForwarder.forward

@@ -1,4 +1,4 @@
-"""Faults that release 0.5.0 had, planted again. The workload `swarm` must find each."""
+"""Faults that release 0.5.0 had, planted again. The workload `swarm` must find each, or else a scripted run."""
 
 from types import SimpleNamespace
 
@@ -41,21 +41,18 @@ def a_link_names_a_message_by_its_offset_alone(patch: Patch) -> None:
 
 
 @found_as("drained too early")
-@needs({"AMQP 1.0"})
 def a_node_guesses_when_a_drain_is_over(patch: Patch) -> None:
     patch.setattr("node.session.delivery.client_credit.Behaviour", SimpleNamespace(RELEASE_1_0=NEWEST + 1))
 
 
 @found_as("out of order")
-@needs({"MQTT"})
 def a_repeat_at_qos_2_follows_a_newer_message(patch: Patch) -> None:
     route = LowWatermark.route
     patch.setattr(LowWatermark, "route", lambda *arguments, **flags: min(route(*arguments, **flags), 0))
     patch.setattr(LowWatermark, "must_wait", lambda *_: False)
 
 
-@found_as(("out of order", "stale retained value", "retained value"))
-@needs({"MQTT"})
+@found_as("out of order")
 def a_repeat_at_qos_2_follows_a_newer_retained_value(patch: Patch) -> None:
     patch.setattr(LowWatermark, "stages", lambda _watermark, runs: iter([runs]))
 
@@ -65,8 +62,12 @@ MUTANTS = [
     (a_queue_ends_with_its_dead_letters, 29),
     (a_passive_declaration_renews_nothing, 112),
     (a_link_names_a_message_by_its_offset_alone, 129),
-    (a_node_guesses_when_a_drain_is_over, 0),
-    (a_repeat_at_qos_2_follows_a_newer_message, 0),
-    (a_repeat_at_qos_2_follows_a_newer_retained_value, 0),
 ]
-"""Each with a seed that notices it; 0: none is known, and the hunt must search."""
+"""Each with a seed that notices it."""
+
+PULL_MUTANTS = [(a_node_guesses_when_a_drain_is_over, 1)]
+
+REPEAT_MUTANTS = [
+    (a_repeat_at_qos_2_follows_a_newer_message, 1),
+    (a_repeat_at_qos_2_follows_a_newer_retained_value, 2),
+]
