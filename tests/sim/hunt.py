@@ -78,6 +78,7 @@ MUTANTS = {
     "mqtt-lag": mqtt.SLOW_LINK_MUTANTS,
     "succession": mqtt.SUCCESSION_MUTANTS,
     "repeats": [*mqtt.REPEAT_MUTANTS, *released.REPEAT_MUTANTS],
+    "restart": general.RESTART_MUTANTS,
     "wills": mqtt.WILL_MUTANTS,
     "pulls": released.PULL_MUTANTS,
     "backup": backups.MUTANTS,

@@ -2,10 +2,14 @@
 
 from functools import partial
 
+from cluster.replication.envelope import Envelope
+from cluster.types import METADATA_GROUP
 from node.broker.queues import commands, engine
+from node.protocols.amqp091.wire.methods import QueueBindOk
 from node.session.delivery import client_credit
+from tests.amqp_client import ClientEvent, Replied
 from tests.sim.checks.history import require
-from tests.sim.clients.actors import Actor, Consumer, Probe, Publisher
+from tests.sim.clients.actors import CHANNEL, Actor, Consumer, Probe, Publisher
 from tests.sim.cluster import SimClient
 from tests.sim.limits import Limits
 from tests.sim.mqtt.actors import Device, Repeater, Subscriber
@@ -15,9 +19,9 @@ from tests.sim.mqtt.history import Message
 from tests.sim.mqtt.part import Mqtt
 from tests.sim.part import Part
 from tests.sim.protocols.parts import Amqp10
-from tests.sim.queues import Amqp091, Declarations, ExclusiveQueues, Purges, Queues
+from tests.sim.queues import FANNED, Amqp091, Declarations, ExclusiveQueues, Purges, Queues
 from tests.sim.run import Run
-from tests.sim.world import LinkRules
+from tests.sim.world import LinkRules, SimNode
 
 GRACE_MS = 1_000
 QUEUE = "q0"
@@ -70,6 +74,46 @@ class StaleNode(Story):
             world.resume(node)
             world.isolate(node)
         self.run.wait(200)
+
+
+class Restart(Story):
+    """A queue is bound while a node is down. That node gets a publisher before it gets the metadata."""
+
+    def play(self) -> None:
+        run, world = self.run, self.run.world
+        run.faults.stop()
+        run.wait(GRACE_MS)
+        leader = run.cluster.cores[1].host.groups[METADATA_GROUP].leader
+        node = leader % 3 + 1
+        world.crash(node)
+        binder = Binder(run, leader)
+        run.actors.append(binder)
+        run.until(lambda: binder.is_done, "the queue is bound")
+        ends_ms = world.now_ms + GRACE_MS
+
+        def withhold_metadata(sim: SimNode, envelope: Envelope) -> None:
+            if sim.id == node and world.now_ms < ends_ms:
+                envelope.messages = [each for each in envelope.messages if each[0] != METADATA_GROUP]
+
+        world.on_receive.append(withhold_metadata)
+        with run.step_of_its_own():
+            world.start(node)
+        probe = Probe(run, node, ("fan", "", (*FANNED, QUEUE)))
+        run.actors.append(probe)
+        run.until(lambda: probe.confirms > 0, "the node confirms")
+
+
+class Binder(Actor):
+    is_done = False
+
+    def __init__(self, run: Run, node: int) -> None:
+        super().__init__(run, "binder", (node,))
+
+    def begin(self) -> None:
+        self.amqp.bind(CHANNEL, QUEUE, "fan")
+
+    def handle(self, event: ClientEvent) -> None:
+        self.is_done |= isinstance(event, Replied) and isinstance(event.method, QueueBindOk)
 
 
 class OlderDisk(Story):
@@ -342,6 +386,7 @@ class Wills(MqttStory):
 
 
 SCRIPTS = {
+    "restart": Restart.staged,
     "wills": Wills.staged,
     "pulls": Pulls.staged,
     "repeats": Repeats.staged,

@@ -477,6 +477,7 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (confirm_comes_with_the_first_group, 3),
     (bursts_are_sorted_whatever_queues_they_share, 3),
     (cancel_forgets_who_waits, 3),
-    (connections_open_at_once, 23),
 ]
 """Each with a seed that once detected it: tried first, so that a test of it is quick. 0: search from seed 1 on."""
+
+RESTART_MUTANTS = [(connections_open_at_once, 1)]
