@@ -399,7 +399,7 @@ def an_outbox_ends_with_its_queue(patch: Patch) -> None:
 
 MUTANTS: list[tuple[Any, int]] = [
     (an_outbox_ends_with_its_queue, 85),
-    (dead_letters_of_another_leader_are_dropped, 16),
+    (dead_letters_of_another_leader_are_dropped, 124),
     (dead_letters_are_not_deduplicated, 76),
     (a_queue_keeps_one_too_many, 26),
     (a_full_queue_takes_one_more, 28),
