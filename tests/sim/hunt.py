@@ -46,6 +46,7 @@ from tests.sim.mutants import (
 )
 from tests.sim.run import Run
 from tests.sim.scripts import SCRIPTS
+from tests.sim.standby import disasters
 from tests.sim.workloads import Case
 
 MUTANTS = {
@@ -79,10 +80,14 @@ MUTANTS = {
     "succession": mqtt.SUCCESSION_MUTANTS,
     "repeats": [*mqtt.REPEAT_MUTANTS, *released.REPEAT_MUTANTS],
     "restart": general.RESTART_MUTANTS,
+    "moved-dead": moves.DEAD_LETTER_MUTANTS,
+    "unbound": links.UNBOUND_MUTANTS,
+    "reused-id": mqtt.REUSED_ID_MUTANTS,
     "wills": mqtt.WILL_MUTANTS,
     "pulls": released.PULL_MUTANTS,
     "backup": backups.MUTANTS,
     "standby": standby.MUTANTS,
+    "rollback": standby.ROLLBACK_MUTANTS,
     "core": raft_mutants.MUTANTS,
     "upgrade": upgrade_mutants.MUTANTS,
     "replica": divergence.MUTANTS,
@@ -159,6 +164,7 @@ RUNS = {
     "mqtt-lag": _slow_link_failure,
     "relay": _relay_failure,
     "backup": _failure_of("backups"),
+    "rollback": lambda seed: disasters.tell(disasters.Rollback, seed).failure,
     "core": _core_failure,
     "upgrade": upgrade_failure,
     "replica": _replica_failure,

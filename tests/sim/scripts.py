@@ -1,5 +1,6 @@
 """Runs that stage a story which chance rarely tells. They have the product's bounds, and all checks of a random run."""
 
+import random
 from functools import partial
 
 from cluster.replication.envelope import Envelope
@@ -11,13 +12,20 @@ from tests.amqp_client import ClientEvent, Replied
 from tests.sim.checks.history import require
 from tests.sim.clients.actors import CHANNEL, Actor, Consumer, Probe, Publisher
 from tests.sim.cluster import SimClient
+from tests.sim.features import DropHead
 from tests.sim.limits import Limits
+from tests.sim.links import chain
+from tests.sim.links import faults as link_faults
+from tests.sim.links.hops import Shovel
+from tests.sim.links.part import Links
+from tests.sim.moves import Moves
 from tests.sim.mqtt.actors import Device, Repeater, Subscriber
 from tests.sim.mqtt.actors import Publisher as MqttPublisher
-from tests.sim.mqtt.client import KEPT_S
+from tests.sim.mqtt.client import KEPT_S, PACKET_IDS
 from tests.sim.mqtt.history import Message
 from tests.sim.mqtt.part import Mqtt
 from tests.sim.part import Part
+from tests.sim.play import Play
 from tests.sim.protocols.parts import Amqp10
 from tests.sim.queues import FANNED, Amqp091, Declarations, ExclusiveQueues, Purges, Queues
 from tests.sim.run import Run
@@ -287,6 +295,32 @@ class Pulls(Story):
         self.run.wait(GRACE_MS)
 
 
+class MovingDeadLetters(Story):
+    """A queue that dead-letters every message moves between two shards."""
+
+    @classmethod
+    def staged(cls, seed: int) -> Run:
+        run = Run(seed, has_fixed_members=True, nodes=1, traits=set())
+        run.limits = Limits(actor_ms=50)
+        feature = DropHead(run, random.Random(seed))
+        feature.length_max = 0
+        run.parts = [feature, Moves(run), cls(run)]
+        return run
+
+    def play(self) -> None:
+        self.run.faults.stop()
+        self.run.wait(GRACE_MS)
+
+
+def unbound_destination(seed: int) -> Run:
+    """The destination of a shovel loses its binding again and again, and nothing else fails."""
+    run = Run(seed, has_fixed_members=True, nodes=1, traits=set())
+    constants = [(link_faults, "KINDS", ("unbind",)), (chain, "FIRST_WAYS", ("exchange",))]
+    run.limits = Limits(constants, actor_ms=10)
+    run.parts = [Links(run, random.Random(seed), [[Shovel]], 1), Play(run, ms=2 * GRACE_MS)]
+    return run
+
+
 class MqttStory(Story):
     """Its first part is `Mqtt`, with these groups of clients beside the witnesses."""
 
@@ -362,6 +396,31 @@ class Repeats(MqttStory):
         return message
 
 
+class ReusedPacketId(MqttStory):
+    """A node with slow links dies right after its PUBCOMP. Its client uses that packet id for a new message."""
+
+    def play(self) -> None:
+        run, world = self.run, self.run.world
+        run.faults.stop()
+        publisher = Repeater(run.parts[0])
+        run.until(lambda: publisher.is_connected, "the publisher is there")
+        node = publisher.socket.node
+        for other in world.nodes.keys() - {node}:
+            world.rules[node, other] = LinkRules((200, 200))
+        self._publish(publisher)
+        with run.step_of_its_own():
+            world.isolate(node)
+            world.crash(node)
+        for _ in range(max(PACKET_IDS)):
+            self._publish(publisher)
+
+    def _publish(self, publisher: Repeater) -> None:
+        self.run.until(lambda: publisher.is_idle, "the publisher is ready")
+        with self.run.step_of_its_own():
+            publisher.publish("t/a", 2)
+        self.run.until(lambda: publisher.is_idle, "the message is complete")
+
+
 class Wills(MqttStory):
     """The leaders change while devices come and go. Then the only node that the devices know dies."""
 
@@ -387,6 +446,9 @@ class Wills(MqttStory):
 
 SCRIPTS = {
     "restart": Restart.staged,
+    "moved-dead": MovingDeadLetters.staged,
+    "unbound": unbound_destination,
+    "reused-id": ReusedPacketId.staged,
     "wills": Wills.staged,
     "pulls": Pulls.staged,
     "repeats": Repeats.staged,

@@ -65,7 +65,7 @@ MUTANTS = [
     (duplicates_are_stored, 2),
     (marks_are_not_saved, 2),
     (a_successor_does_not_wait_for_the_answer, 1),
-    (a_silent_member_keeps_its_turn, 2),
+    (a_silent_member_keeps_its_turn, 9),
     (a_member_keeps_what_it_had_not_sent, 6),
 ]
 """Each with a seed that notices it."""

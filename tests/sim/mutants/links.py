@@ -32,7 +32,7 @@ def a_destination_does_not_deduplicate(patch: Patch) -> None:
     patch.setattr(SequenceWindow, "accept", accept)
 
 
-@found_as("twice")
+@found_as(("twice", "states differ"))
 def a_checkpoint_forgets_the_numbers_of_a_link(patch: Patch) -> None:
     original = duplicates.SequenceWindow
     patch.setattr(duplicates, "SequenceWindow", lambda *_: original())
@@ -116,7 +116,6 @@ def a_link_does_not_notice_a_silent_destination(patch: Patch) -> None:
 
 MUTANTS = [
     (a_destination_does_not_deduplicate, 1),
-    (a_checkpoint_forgets_the_numbers_of_a_link, 41),
     (a_link_acks_before_the_confirm, 1),
     (a_link_acks_what_a_confirm_has_overtaken, 8),
     (a_link_takes_a_refusal_for_a_confirm, 1),
@@ -127,7 +126,9 @@ MUTANTS = [
     (numbers_are_lost_at_the_take_over_of_a_link, 1),
     (a_paused_link_returns_what_may_have_arrived, 0),
     (a_link_overtakes_what_a_full_queue_has_refused, 1),
-    (a_link_overtakes_what_had_no_route, 20),
+    (a_checkpoint_forgets_the_numbers_of_a_link, 2),
     (a_link_does_not_notice_a_silent_destination, 20),
 ]
 """Each with a seed that notices it; 0: none is known, and the hunt must search."""
+
+UNBOUND_MUTANTS = [(a_link_overtakes_what_had_no_route, 2)]

@@ -63,6 +63,7 @@ MUTANTS = [
     (publishers_are_not_held, 1),
     (a_queue_is_sealed_with_its_messages, 2),
     (consumers_stay_with_the_source, 2),
-    (dead_letters_are_numbered_anew, 4),
 ]
 """Each with a seed that notices it."""
+
+DEAD_LETTER_MUTANTS = [(dead_letters_are_numbered_anew, 1)]

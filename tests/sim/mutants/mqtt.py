@@ -230,7 +230,6 @@ def the_queue_of_a_share_outlives_its_members(patch: Patch) -> None:
 
 MUTANTS = [
     (a_repeated_delivery_gets_a_new_packet_id, 9),
-    (pubcomp_comes_before_the_number_is_forgotten, 16),
     (pubrel_comes_before_the_commit, 2),
     (a_released_delivery_takes_no_credit, 7),
     (a_takeover_ignores_the_delay_of_the_will, 3),
@@ -246,6 +245,8 @@ MUTANTS = [
 """Each with a seed that notices it."""
 
 SUCCESSION_MUTANTS = [(a_connection_ends_before_its_messages_are_stored, 1)]
+
+REUSED_ID_MUTANTS = [(pubcomp_comes_before_the_number_is_forgotten, 1)]
 
 WILL_MUTANTS = [(a_will_is_sent_without_its_number, 3), (the_death_of_a_node_sends_no_wills, 1)]
 

@@ -68,8 +68,9 @@ MUTANTS = [
     (a_mark_misses_deleted_rows, 3),
     (dead_entries_go_before_the_commit, 3),
     (a_copy_is_reported_younger_than_it_is, 3),
-    (a_round_builds_on_a_past_that_was_rolled_back, 70),
     (a_retired_node_takes_new_clients, 7),
     (a_mark_misses_dead_entries, 3),
     (a_round_keeps_its_entries_pinned, 3),
 ]
+
+ROLLBACK_MUTANTS = [(a_round_builds_on_a_past_that_was_rolled_back, 1)]
