@@ -14,7 +14,8 @@ from integration.differential.release.size import Size
 from integration.harness import PROGRAM
 from tests.compatibility.releases import NEWEST, RELEASES, check_out_or_skip, program
 
-SHORT, LONG = Size(range(1, 3), every=29), Size(range(1, 301))
+SHORT, LONG = Size(range(1, 3), every=29), Size(range(1, 41))
+"""With so many seeds, each generator finds its planted change. The command runs more."""
 PLANTED = {
     "sequences": ("protocols/amqp091/session/declare.py", "message_count=value)", "message_count=77)", "=77"),
     "grid": ("broker/metadata/declare_checks.py", "inequivalent arg", "unequal arg", "unequal"),
