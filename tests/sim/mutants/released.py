@@ -61,7 +61,7 @@ MUTANTS = [
     (a_change_is_answered_before_it_holds_everywhere, 18),
     (a_queue_ends_with_its_dead_letters, 29),
     (a_passive_declaration_renews_nothing, 112),
-    (a_link_names_a_message_by_its_offset_alone, 129),
+    (a_link_names_a_message_by_its_offset_alone, 21),
 ]
 """Each with a seed that notices it."""
 

@@ -73,4 +73,4 @@ MUTANTS = [
     (a_round_keeps_its_entries_pinned, 3),
 ]
 
-ROLLBACK_MUTANTS = [(a_round_builds_on_a_past_that_was_rolled_back, 1)]
+ROLLBACK_MUTANTS = [(a_round_builds_on_a_past_that_was_rolled_back, 3)]

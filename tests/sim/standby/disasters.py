@@ -90,7 +90,9 @@ class Rollback(Recovery):
     def _strike(self) -> None:
         cluster, nodes = self.cluster, self.cluster.world.nodes
         copies, rosters = {node: sim.disk.copy() for node, sim in nodes.items()}, dict(cluster.rosters)
-        self._publish_some(tuple(self.random.sample(QUEUES, 2)))
+        # A restart takes some indexes itself. Only after more entries do messages get the indexes of lost ones.
+        rounds = self.random.choice((1, 6))
+        self._publish_some(tuple(self.random.sample(QUEUES, 2)) * rounds)
         self._catch_up()
         self.site.is_away = self.random.random() < 0.7
         for node, sim in nodes.items():
@@ -102,7 +104,7 @@ class Rollback(Recovery):
         for node in nodes:
             cluster.world.start(node)
         self._until(cluster.is_placed, "leaders are elected")
-        self._publish_some(QUEUES)
+        self._publish_some(QUEUES * rounds)
         self.changes["rollbacks"] += 1
 
 
