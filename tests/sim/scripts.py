@@ -19,7 +19,7 @@ from tests.sim.links import faults as link_faults
 from tests.sim.links.hops import Shovel
 from tests.sim.links.part import Links
 from tests.sim.moves import Moves
-from tests.sim.mqtt.actors import Device, Repeater, Subscriber
+from tests.sim.mqtt.actors import Device, Repeater, Retainer, Subscriber
 from tests.sim.mqtt.actors import Publisher as MqttPublisher
 from tests.sim.mqtt.client import KEPT_S, PACKET_IDS
 from tests.sim.mqtt.history import Message
@@ -421,6 +421,28 @@ class ReusedPacketId(MqttStory):
         self.run.until(lambda: publisher.is_idle, "the message is complete")
 
 
+class LateCopies(MqttStory):
+    """Sessions subscribe at a node whose links are slow, while the retained values change elsewhere."""
+
+    def play(self) -> None:
+        run, mqtt = self.run, self.run.parts[0]
+        run.faults.stop()
+        retainer = Retainer(mqtt)
+        readers = [
+            Subscriber(mqtt, f"late{each}", ("r/#",), expiry_s=KEPT_S, nodes=(1,)) for each in range(3)
+        ]
+        retainer.nodes = (1,)
+        for client in (retainer, *readers):
+            client.restlessness = 0
+        run.until(lambda: all(each.is_idle for each in readers), "the sessions exist")
+        run.world.rules[2, 1] = run.world.rules[2, 3] = LinkRules((150, 150))
+        with run.step_of_its_own():
+            for reader in readers:
+                reader.nodes, reader.is_fickle = (2,), True
+                reader.give_up()
+        run.wait(4 * GRACE_MS)
+
+
 class Wills(MqttStory):
     """The leaders change while devices come and go. Then the only node that the devices know dies."""
 
@@ -449,6 +471,7 @@ SCRIPTS = {
     "moved-dead": MovingDeadLetters.staged,
     "unbound": unbound_destination,
     "reused-id": ReusedPacketId.staged,
+    "late-copies": LateCopies.staged,
     "wills": Wills.staged,
     "pulls": Pulls.staged,
     "repeats": Repeats.staged,

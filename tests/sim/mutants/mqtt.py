@@ -248,11 +248,10 @@ SUCCESSION_MUTANTS = [(a_connection_ends_before_its_messages_are_stored, 1)]
 
 REUSED_ID_MUTANTS = [(pubcomp_comes_before_the_number_is_forgotten, 1)]
 
+LATE_COPY_MUTANTS = [(a_copy_follows_a_newer_value, 2)]
+
 WILL_MUTANTS = [(a_will_is_sent_without_its_number, 3), (the_death_of_a_node_sends_no_wills, 1)]
 
 REPEAT_MUTANTS = [(the_inbox_takes_a_number_again, 1)]
 
-SLOW_LINK_MUTANTS = [
-    (a_copy_follows_a_newer_value, 19),
-    (suback_comes_before_the_peers_know, 58),
-]
+SLOW_LINK_MUTANTS = [(suback_comes_before_the_peers_know, 58)]
