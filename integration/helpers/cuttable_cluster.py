@@ -2,8 +2,8 @@
 
 import asyncio
 import contextlib
-import os
 import socket
+import stat
 import struct
 import threading
 from collections.abc import Mapping
@@ -23,6 +23,9 @@ class CuttableCluster(Cluster):
         self._reachable = {name: asyncio.Event() for name in self._listeners}
         for event in self._reachable.values():
             event.set()
+        self._ends: dict[
+            int | None, list[Node]
+        ] = {}  # of each connection, by the inode of its caller's socket
         super().__init__(directory, nodes=nodes, is_relayed=False)
         self._loop = asyncio.new_event_loop()
         self._ended = asyncio.Event()
@@ -30,7 +33,7 @@ class CuttableCluster(Cluster):
         self._thread.start()
 
     def cut_off(self, node: Node) -> None:
-        self._loop.call_soon_threadsafe(self._reachable[node.name].clear)
+        self._loop.call_soon_threadsafe(self._cut_off, node)
 
     def reconnect(self, node: Node) -> None:
         self._loop.call_soon_threadsafe(self._reachable[node.name].set)
@@ -61,7 +64,9 @@ class CuttableCluster(Cluster):
         self, target: Node, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         with contextlib.closing(writer), contextlib.suppress(OSError, asyncio.CancelledError):
-            ends = [target, *self._owners(writer)]
+            inode = _inode(writer.get_extra_info("peername")[1], writer.get_extra_info("sockname")[1])
+            cut = [node for node in self.nodes if not self._reachable[node.name].is_set()]
+            ends = self._ends[inode] = [target, *[node for node in cut if inode in _sockets(node)]]
             await self._wait_reachable(ends)
             far_reader, far_writer = await asyncio.open_connection(HOST, target.cluster)
             await asyncio.gather(self._copy(reader, far_writer, ends), self._copy(far_reader, writer, ends))
@@ -81,10 +86,11 @@ class CuttableCluster(Cluster):
         for node in ends:
             await self._reachable[node.name].wait()
 
-    def _owners(self, writer: asyncio.StreamWriter) -> list[Node]:
-        """The node at the other end of a connection; none if that is closed already."""
-        inode = _inode(writer.get_extra_info("peername")[1], writer.get_extra_info("sockname")[1])
-        return [node for node in self.nodes if f"socket:[{inode}]" in _open_files(node)]
+    def _cut_off(self, node: Node) -> None:
+        """Callers are looked up only now. To do it for each new connection takes so long that nodes redial."""
+        self._reachable[node.name].clear()
+        for inode in _sockets(node) & self._ends.keys():
+            self._ends[inode].append(node)
 
 
 def _inode(port: int, far_port: int) -> int | None:
@@ -98,10 +104,12 @@ def _inode(port: int, far_port: int) -> int | None:
     return inode if kind == SOCK_DIAG_BY_FAMILY else None
 
 
-def _open_files(node: Node) -> set[str]:
-    found: set[str] = set()
+def _sockets(node: Node) -> set[int]:
+    """Their inodes."""
+    found: set[int] = set()
     if process := node.process:
         for descriptor in Path(f"/proc/{process.pid}/fd").glob("*"):
             with contextlib.suppress(OSError):
-                found.add(os.readlink(descriptor))
+                if stat.S_ISSOCK((status := descriptor.stat()).st_mode):
+                    found.add(status.st_ino)
     return found
