@@ -6,7 +6,7 @@ equals the cut, so each dead letter that was on its way between shards arrives o
 
 import random
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from cluster.backup.export import Pause
@@ -17,10 +17,10 @@ from cluster.backup.stream import BackupFailed, Entries, Header, Live, Lost, Pos
 from cluster.replication import checkpoint
 from cluster.types import METADATA_GROUP, Entry, HardState
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.restored_links import with_links_paused
 from node.broker.queues.commands.special_ids import AUDIT_STREAMS
 from node.broker.queues.machine import QueueMachine
 from node.message.field_types import Table
+from node.runtime.restore import Change, founding_rows
 from tests.amqp_client import Received
 from tests.sim.checks.history import Message, Violation, require
 from tests.sim.checks.hollow import serves
@@ -77,19 +77,11 @@ class Taken:
         return Base(self.header.lineage, self.header.time_ms, indexes, cuts)
 
 
-def _with_links_paused(rows: StoredRows) -> Iterator[tuple[bytes, bytes]]:
-    for key, value in rows:
-        row_key = key.removeprefix(checkpoint.MACHINE_ROWS)
-        yield key, value if row_key == key else with_links_paused(row_key, value)
-
-
 class RestoredCluster(SimCluster):
-    """One node that was restored a minute after the backup. `founding` changes the rows of its metadata."""
+    """One node that was restored a minute after the backup. `change` edits the rows of its metadata."""
 
-    def __init__(
-        self, taken: Taken, founding: Callable[[StoredRows], StoredRows] = _with_links_paused
-    ) -> None:
-        self._taken, self._founding = taken, founding
+    def __init__(self, taken: Taken, change: Change = lambda _: None) -> None:
+        self._taken, self._change = taken, change
         super().__init__(1, 1, len(taken.header.groups) - 1)
 
     def _form(self, sim: SimNode, *, recovering: bool) -> None:
@@ -102,7 +94,9 @@ class RestoredCluster(SimCluster):
             index, term = position[:2]
             image = GroupImage(first_snapshot(position), HardState(term, 0, index), index, term, index)
             rows = first_rows(taken.rows[group])
-            image.rows = dict(self._founding(rows) if group == METADATA_GROUP else rows)
+            if group == METADATA_GROUP:
+                rows = founding_rows(rows, [(taken.header.lineage, index)], change=self._change)
+            image.rows = dict(rows)
             image.live = {index: taken.entries[group, index] for index in taken.live.get(group, ())}
             sim.disk.durable[group], sim.disk.images[group] = image, image.copy()
 

@@ -6,7 +6,7 @@ all entries that are live in these.
 
 import random
 from collections import Counter
-from collections.abc import Callable, Iterable, Sized
+from collections.abc import Callable, Sized
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, NamedTuple
@@ -17,10 +17,9 @@ from cluster.backup.stream import Aborted, BackupFailed, End, Header, Lost, Mark
 from cluster.standby.copy import Instant
 from cluster.standby.follower import Follower, Refused
 from cluster.types import Entry
-from node.broker.metadata.sites import Predecessor, is_site_row, predecessor_row
+from node.broker.metadata.sites import Predecessor, predecessor_row
 from node.broker.version import NEWEST
 from node.core import NodeCore
-from node.runtime.restore import founding_rows
 from tests.cluster.standby.memory_copy import MemoryCopy
 from tests.sim.backups import RestoredCluster, Taken, machine_of
 from tests.sim.checks.history import Violation, require
@@ -308,12 +307,4 @@ def promoted(taken: Taken, retirement_id: int = 0) -> RestoredCluster:
     """One node that was founded with a copy."""
     predecessor = Predecessor("c", taken.header.time_ms, taken.header.time_ms, retirement_id)
 
-    def change(rows: dict[bytes, bytes]) -> None:
-        for key in list(filter(is_site_row, rows)):
-            del rows[key]
-        rows.update([predecessor_row(predecessor)])
-
-    def founding(rows: Iterable[tuple[bytes, bytes]]) -> Iterable[tuple[bytes, bytes]]:
-        return founding_rows(rows, [(taken.header.lineage, taken.header.groups[0].index)], change=change)
-
-    return RestoredCluster(taken, founding)
+    return RestoredCluster(taken, lambda rows: rows.update([predecessor_row(predecessor)]))
