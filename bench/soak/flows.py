@@ -26,6 +26,8 @@ HEAD = struct.Struct(">Qd")
 """The number, and when it was sent."""
 BODY_BYTES = 512
 STREAM_BYTES_MAX = 2 << 20
+HEADERS = {"persistent": "true"}
+"""Without it, a message from STOMP reaches MQTT at QoS 0, which may lose it."""
 
 
 class Interrupted(Exception):
@@ -118,7 +120,7 @@ class Flow:
                     return
                 sent_s = time.monotonic()
                 body = HEAD.pack(self.confirmed, sent_s).ljust(BODY_BYTES, b".")
-                driver.publish(Message(self.topic, body), is_confirmed=True)
+                driver.publish(Message(self.topic, body, HEADERS), is_confirmed=True)
                 if not isinstance(next(events), Done):
                     raise Interrupted
                 self.confirmed += 1
