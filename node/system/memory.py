@@ -18,7 +18,8 @@ from node.system.procfs import read_fields
 
 TRIM_BYTES_MIN = 32 << 20
 """The peak from which trimming the heap is worth its 10 to 100 ms."""
-
+TRIM_POLLS_MAX = 120
+"""Smaller peaks, such as those of snapshots, add up. So the heap is trimmed after so many seconds in any case."""
 
 GEN0_THRESHOLD = 1_000
 """Allocations between two young collections. One takes less than a millisecond."""
@@ -245,18 +246,22 @@ def set_stack_size() -> None:
 
 
 class HeapTrimmer:
-    """Trims the heap after a peak of large messages: by itself, malloc returns only the top of the heap."""
+    """Trims the heap after a peak of large messages, and now and then: by itself, malloc returns only its top."""
 
     def __init__(self, trim: Callable[[], object]) -> None:
         self._trim = trim
-        self._peak_bytes = 0
+        self._peak_bytes = self._polls = 0
 
     def poll(self, held_bytes: int) -> None:
         """Call this once a second with the bytes in flight. It trims when they fall to an eighth of the peak."""
         self._peak_bytes = max(self._peak_bytes, held_bytes)
+        self._polls += 1
         if self._peak_bytes >= TRIM_BYTES_MIN and held_bytes * 8 <= self._peak_bytes:
             self._peak_bytes = held_bytes
-            self._trim()
+        elif self._polls < TRIM_POLLS_MAX:
+            return
+        self._polls = 0
+        self._trim()
 
 
 def trim() -> None:

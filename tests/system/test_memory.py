@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from node.system.memory import HeapTrimmer, usable_bytes
+from node.system.memory import TRIM_POLLS_MAX, HeapTrimmer, usable_bytes
 
 MIB = 1 << 20
 MACHINE = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
@@ -52,6 +52,14 @@ def test_heap_is_trimmed_when_large_messages_are_gone() -> None:
         slack.poll(held_mib * MIB)
         counts.append(len(given))
     assert counts == [0, 0, 0, 0, 0, 0, 1, 1, 1, 1, 2, 2]
+
+
+def test_heap_is_trimmed_now_and_then_without_large_messages() -> None:
+    given: list[int] = []
+    trimmer = HeapTrimmer(lambda: given.append(1))
+    for _ in range(3 * TRIM_POLLS_MAX + 1):
+        trimmer.poll(0)
+    assert len(given) == 3
 
 
 KEPT = """
