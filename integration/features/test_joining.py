@@ -8,6 +8,8 @@ from pathlib import Path
 import pytest
 
 from integration.harness import END_S_MAX, HOST, READY_S_MAX, SECRET, Cluster, Node, wait_for
+from node.cli.http_client import RequestError
+from node.cli.status import fetch
 
 
 @pytest.fixture
@@ -156,6 +158,15 @@ def test_founder_without_its_disk_waits_for_a_silent_seed_and_then_resyncs(clust
     n3.start()
     cluster.wait_ready([n1, n2, n3])
     assert n1.api("GET", "queues/%2F/kept")["durable"]
+
+
+def test_waiting_node_does_not_log_a_password_as_wrong(cluster: Cluster) -> None:
+    n1, n2, *_ = cluster.nodes
+    start(n1, peers=peers(n1, n2), trust_loopback=False)
+    wait_logged(n1, "waits for all nodes")
+    with pytest.raises(RequestError, match="401"):
+        fetch(f"http://guest:guest@{HOST}:{n1.http}", "/status", timeout_s=READY_S_MAX)
+    wait_logged(n1, "knows no users yet")
 
 
 def test_single_nodes_with_a_secret_start_although_they_share_the_cluster_port(cluster: Cluster) -> None:

@@ -8,7 +8,6 @@ from node.config.settings import Config
 from node.management.interfaces import AlarmStatus, MemberStatus, Metric, NodeStatus, QueueStatus
 from node.runtime.processes.channel import Report
 from node.runtime.processes.siblings import Siblings
-from node.session.interfaces import BAD_CREDENTIALS
 
 logger = logging.getLogger(__name__)
 
@@ -69,5 +68,4 @@ class BootstrapStatus:
         return []
 
     async def identify(self, _user: str, _password: str, _address: str) -> str:
-        """No user is known before the node has the metadata."""
-        return BAD_CREDENTIALS
+        return "this node waits for its cluster, and knows no users yet"
