@@ -165,7 +165,7 @@ release: install ## build wheels, source package, images, chart, site, bills of 
 	$(BIN)/python deploy/release.py $(ARGS)
 
 wheel: install ## build dist/warren_broker-*.whl, which pip installs on a server
-	@rm -rf build/lib* build/bdist* dist # a wheel would take over files that are gone
+	@rm -rf build/lib* build/bdist* # a wheel would take over files that are gone
 	$(PIP) wheel --quiet --no-deps --no-build-isolation --wheel-dir dist .
 	@ls dist/*.whl
 
