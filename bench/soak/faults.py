@@ -12,8 +12,6 @@ from bench.soak.sites import Primary
 from integration.harness import Node
 
 LASTS_S = 15
-RESTARTED = (2, 3)
-"""The numbers of the nodes that may be."""
 
 Fault = Callable[[Primary, Node], None]
 
@@ -49,8 +47,7 @@ def lose_disk(_: Primary, node: Node) -> None:
 
 def schedule(cluster: Primary) -> Iterator[tuple[Fault, Node]]:
     """Without end, and with each kind of fault on each node that may have it."""
-    every = itertools.cycle(cluster.nodes)
-    restartable = itertools.cycle([cluster.nodes[number - 1] for number in RESTARTED])
+    every, restartable = itertools.cycle(cluster.nodes), itertools.cycle(cluster.nodes[1:])
     for fault in itertools.cycle((kill, freeze, restart, partition, lose_disk)):
         yield fault, next(every if fault in (freeze, partition) else restartable)
 

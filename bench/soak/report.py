@@ -4,7 +4,6 @@ import statistics
 from collections.abc import Sequence
 
 from bench.soak.curves import PANELS
-from bench.soak.faults import RESTARTED
 from bench.soak.samples import Sample
 from bench.tables import Table, number
 
@@ -12,8 +11,7 @@ WINDOW = 1 / 9
 """A figure is the median of this part of the run, so ten of ninety minutes."""
 GROWTH_MAX = 1.15
 """From the first third to the last. Caches fill in the first."""
-MEMORY = "private memory, MiB"
-FLAT = (MEMORY, "data directory, MiB", "file descriptors")
+FLAT = ("private memory, MiB", "data directory, MiB", "file descriptors")
 
 Points = Sequence[tuple[float, float]]
 
@@ -31,14 +29,11 @@ def table(samples: Sequence[Sample], latencies: Points) -> Table:
 
 
 def growth(samples: Sequence[Sample]) -> list[str]:
-    """What is not flat. Latency is left to the reader, because it depends on what else the machine does.
-
-    The memory of a node that is restarted tells only how long ago that was.
-    """
+    """What is not flat. Latency is left to the reader, because it depends on what else the machine does."""
     return [
         f"{title} of n{node}"
         for (title, node), (first, _, last) in _medians(samples).items()
-        if title in FLAT and last > GROWTH_MAX * first and not (title == MEMORY and node in RESTARTED)
+        if title in FLAT and last > GROWTH_MAX * first
     ]
 
 

@@ -33,12 +33,3 @@ def test_growth_is_named_but_not_the_first_filling_of_caches() -> None:
 
     samples = [sample(time_s, node) for time_s in range(0, 5401, 10) for node in (1, 2)]
     assert report.growth(samples) == ["file descriptors of n2"]
-
-
-def test_memory_is_judged_on_nodes_that_are_never_restarted() -> None:
-    samples = [
-        replace(_sample(time_s, node), private_bytes=time_s * MIB)
-        for time_s in range(0, 5401, 10)
-        for node in (1, 2, 3, 4)
-    ]
-    assert report.growth(samples) == ["private memory, MiB of n1", "private memory, MiB of n4"]
