@@ -23,9 +23,7 @@ class CuttableCluster(Cluster):
         self._reachable = {name: asyncio.Event() for name in self._listeners}
         for event in self._reachable.values():
             event.set()
-        self._ends: dict[
-            int | None, list[Node]
-        ] = {}  # of each connection, by the inode of its caller's socket
+        self._ends: dict[int | None, list[Node]] = {}  # by the inode of the caller's socket
         super().__init__(directory, nodes=nodes, is_relayed=False)
         self._loop = asyncio.new_event_loop()
         self._ended = asyncio.Event()
