@@ -23,7 +23,7 @@ from node.storage.site_record import finish_leaving
 from node.system import logs
 from node.system.file_descriptors import raise_limit
 from node.system.log_buffer import LogBuffer, install_log_buffer
-from node.system.memory import set_mmap_threshold, set_stack_size
+from node.system.memory import set_stack_size, tune_malloc
 
 logger = logging.getLogger(__name__)
 
@@ -59,7 +59,7 @@ def claim_resources(config: Config, siblings: Siblings) -> Resources:
     lines = install_log_buffer()
     for note in config.notes if is_first else ():
         logger.warning("%s", note)
-    set_mmap_threshold()
+    tune_malloc()
     set_stack_size()
     raise_limit()
     definitions = read_definitions(config.definitions) if config.definitions is not None else None

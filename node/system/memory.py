@@ -33,7 +33,7 @@ FREE_TOP_BYTES_MAX = 16 << 20
 """So much may stay free at the top of the heap, so that a busy node does not return and take it all the time."""
 STACK_BYTES = 2 << 20
 """Enough for Python's recursion limit. The threads of a node use some 16 KiB."""
-_TRIM_THRESHOLD, _MMAP_THRESHOLD = -1, -3  # malloc.h
+_TRIM_THRESHOLD, _MMAP_THRESHOLD, _ARENA_MAX = -1, -3, -8  # malloc.h
 
 ALARM_SHARE = 0.8
 """The alarm begins when this share of a limit is in use. The rest is for consumers, checkpoints and snapshots."""
@@ -220,15 +220,17 @@ def tune_gc() -> None:
     gc.enable()
 
 
-def set_mmap_threshold() -> None:
-    """Make malloc return every large block to the kernel as soon as it is freed.
+def tune_malloc() -> None:
+    """Make malloc give back what is free. Call this before any thread starts.
 
-    By default it does so once. It then raises its threshold, and each thread that had such a block keeps the memory.
+    A large block goes back to the kernel as soon as it is freed. By default only the first one does: malloc then raises
+    its threshold. And all threads share one arena, because `trim` leaves the free top of every other arena resident.
     """
     with contextlib.suppress(AttributeError):  # not every C library has such a setting
         library = ctypes.CDLL(None)
         library.mallopt(_MMAP_THRESHOLD, LARGE_BYTES)
         library.mallopt(_TRIM_THRESHOLD, FREE_TOP_BYTES_MAX)
+        library.mallopt(_ARENA_MAX, 1)
 
 
 def set_stack_size() -> None:

@@ -65,14 +65,14 @@ def test_heap_is_trimmed_now_and_then_without_large_messages() -> None:
 KEPT = """
 import ctypes, threading
 from node.broker.metadata.accounts.passwords import hash_password
-from node.system.memory import set_mmap_threshold
+from node.system.memory import tune_malloc
 
 class Mallinfo(ctypes.Structure):  # struct mallinfo2 of malloc.h
     _fields_ = [(name, ctypes.c_size_t) for name in "arena ordblks smblks hblks hblkhd usm fsm uord ford keep".split()]
 
 library = ctypes.CDLL(None)
 library.mallinfo2.restype = Mallinfo
-set_mmap_threshold()
+tune_malloc()
 before = library.mallinfo2().arena
 for _ in range(3):
     check = threading.Thread(target=hash_password, args=("guest", bytes(16)))
@@ -87,6 +87,27 @@ def test_password_checks_leave_no_memory_behind() -> None:
     """Each takes 16 MiB. In a process of its own: what the C library keeps depends on all that was there before."""
     result = subprocess.run([sys.executable, "-c", KEPT], capture_output=True, check=True, text=True)
     assert int(result.stdout) < MIB
+
+
+THREAD_PEAK = """
+import threading
+from node.system.memory import trim, tune_malloc, usage
+
+tune_malloc()
+before = usage().resident
+receiver = threading.Thread(target=lambda: [bytes([number]) * 100_000 for number in range(140)])
+receiver.start()
+receiver.join()
+trim()
+print(usage().resident - before)
+"""
+
+
+@pytest.mark.skipif(not hasattr(ctypes.CDLL(None), "malloc_trim"), reason="this C library cannot trim")
+def test_a_trim_returns_the_peak_of_another_thread() -> None:
+    """As when gRPC has buffered the parts of snapshots."""
+    result = subprocess.run([sys.executable, "-c", THREAD_PEAK], capture_output=True, check=True, text=True)
+    assert int(result.stdout) < 2 * MIB
 
 
 GARBAGE = """
