@@ -53,13 +53,13 @@ def claim_resources(config: Config, siblings: Siblings) -> Resources:
     Raises:
         StartupError, ConfigError
     """
+    tune_malloc()
     is_first, is_supervised = siblings.is_first, siblings.is_supervised
     process = config.name if is_supervised else ""
     levels = logs.configure(config.log_level, config.log_format, node_name_of(config.name), process)
     lines = install_log_buffer()
     for note in config.notes if is_first else ():
         logger.warning("%s", note)
-    tune_malloc()
     set_stack_size()
     raise_limit()
     definitions = read_definitions(config.definitions) if config.definitions is not None else None
