@@ -28,6 +28,8 @@ class BuildWithPage(build_py):
 def is_page_current() -> bool:
     """Whether the page was built after the last change of its sources."""
     index = BUILT / "index.html"
+    if Path("PKG-INFO").exists():  # a source package, whose times are those of its unpacking
+        return index.exists()
     sources = [*SOURCES.glob("package*.json"), *SOURCES.glob("src/**/*")]
     return index.exists() and all(file.stat().st_mtime <= index.stat().st_mtime for file in sources)
 
@@ -35,6 +37,7 @@ def is_page_current() -> bool:
 def build_page() -> None:
     """Do what `make page` does. An outdated page is removed in any case: it may not fit the API."""
     shutil.rmtree(BUILT, ignore_errors=True)
+    BUILT.mkdir()  # setuptools may have listed it as a package, which must then exist even if npm fails
     for arguments in (
         ["ci", "--include=dev", "--ignore-scripts", "--no-audit", "--no-fund"],
         ["run", "build"],

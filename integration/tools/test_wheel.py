@@ -43,6 +43,17 @@ def copy_sources(directory: Path) -> Path:
     return copy
 
 
+def copy_with_an_older_page(directory: Path) -> Path:
+    """The sources of its page were written after the page was built."""
+    copy = copy_sources(directory)
+    (copy / PAGE).mkdir(exist_ok=True)
+    (copy / PAGE / "index.html").write_text("old")
+    os.utime(copy / PAGE / "index.html", (0, 0))
+    (copy / "page").mkdir()
+    (copy / "page/package.json").touch()
+    return copy
+
+
 def build_without_compiler(directory: Path) -> Path:
     """Build the wheel from a copy of the sources."""
     copy = copy_sources(directory)
@@ -113,12 +124,9 @@ def dev(command: list[str], home: Path, nodes: int, **variables: str) -> Iterato
 
 
 def test_build_replaces_a_page_that_is_older_than_its_sources(tmp_path: Path) -> None:
-    copy = copy_sources(tmp_path)
-    (copy / "page").mkdir()
-    (copy / "page/package.json").touch()
+    copy = copy_with_an_older_page(tmp_path)
     npm = tmp_path / "npm"
-    script = f'[ "$1" = ci ] || {{ {shutil.which("mkdir")} ../{PAGE} && echo new >../{PAGE}/index.html; }}'
-    npm.write_text(f"#!/bin/sh\n{script}\n")
+    npm.write_text(f'#!/bin/sh\n[ "$1" = ci ] || echo new >../{PAGE}/index.html\n')
     npm.chmod(0o755)
     built = build_packages(copy, tools=tmp_path)
     packed = {str(file.relative_to(built)) for file in built.rglob("*") if file.is_file()}
@@ -126,11 +134,18 @@ def test_build_replaces_a_page_that_is_older_than_its_sources(tmp_path: Path) ->
     assert {file.name: file.read_text() for file in (built / PAGE).iterdir()} == {"index.html": "new\n"}
 
 
-def test_dev_prints_no_address_of_a_page_that_was_not_built(tmp_path: Path) -> None:
+def test_source_package_keeps_its_page_whatever_the_times_of_its_files(tmp_path: Path) -> None:
+    copy = copy_with_an_older_page(tmp_path)
+    (copy / "PKG-INFO").touch()
+    assert (build_packages(copy, tools=tmp_path) / PAGE / "index.html").read_text() == "old"
+
+
+@pytest.mark.parametrize("has_older_page", [False, True])
+def test_dev_prints_no_address_of_a_page_that_was_not_built(tmp_path: Path, has_older_page: bool) -> None:
     """Without npm the build succeeds, and `warren dev` says what to do."""
-    copy = copy_sources(tmp_path)
-    shutil.rmtree(copy / PAGE, ignore_errors=True)
-    (copy / "page").mkdir()
+    copy = copy_with_an_older_page(tmp_path)
+    if not has_older_page:
+        shutil.rmtree(copy / PAGE)
     built = build_packages(copy, tools=tmp_path)
     with dev([sys.executable, "-P", "-m", "node"], tmp_path, 1, PYTHONPATH=str(built)) as welcome:
         assert "\npage     not built: install npm" in welcome
