@@ -10,6 +10,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterator, Mapping
 from itertools import islice
 
+from cluster.cluster_time import TICK_MS
 from cluster.interfaces import GroupWrite, LogStore
 from cluster.raft.core import Raft
 from cluster.replication import checkpoint
@@ -23,6 +24,11 @@ CHECKPOINT_BYTES = 8 * 1024 * 1024
 """After this much applied log, a new checkpoint is worth its cost. As much of the log stays for slow followers."""
 CHECKPOINT_ENTRIES = 20_000
 """The same for logs of small entries, which a restart has to replay one by one."""
+CHECKPOINT_TICKS = 5 * 60_000 // TICK_MS
+"""The same for a quiet log. Else a new replica would replay hours of entries, of all groups at once, and keep the
+memory of that peak."""
+QUIET_ENTRIES_MIN = 100
+"""A shorter log is not compacted for its age, so an idle group writes nothing."""
 IDLE_BYTES = 256 * 1024
 """An idle group gets a checkpoint only if this much was applied since the last one: less is replayed in no time."""
 TRIMS_MAX = 512
@@ -67,6 +73,7 @@ class Compactor:
         self.checkpoint_pins: set[object] = set()
         self.marks = Marks()
         self._is_requested = self._is_checkpoint_requested = self._is_idle = False
+        self._compacted_at_tick = raft.clock.ticks
         self._applied_before = 0  # at the last `check_idle`
         self._trims: list[int] = []
         self._is_sweeping = False
@@ -158,6 +165,12 @@ class Compactor:
         if self.marks:
             self.marks.age()
 
+    def check_age(self, applied: int) -> None:
+        """A log that grows slowly is compacted by time."""
+        is_old = self._raft.clock.ticks - self._compacted_at_tick >= CHECKPOINT_TICKS
+        if is_old and applied - self._first_index() >= QUIET_ENTRIES_MIN:
+            self.request()
+
     def step(self, applied: int, term: int, ts: int, output: GroupOutput) -> None:
         """Add what is due to the write of this turn. Args: applied, term, ts: of the last applied entry."""
         if self._machine.is_counting:
@@ -239,6 +252,7 @@ class Compactor:
         if previous.index >= self._first_index():
             write.compact_to, write.compact_term = previous.index, previous.term
         self._compacted_at_bytes, self._is_requested = self.applied_bytes, False
+        self._compacted_at_tick = self._raft.clock.ticks
         self._find_trims(previous.index)
 
     def _find_trims(self, compact_to: int) -> None:

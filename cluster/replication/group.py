@@ -314,6 +314,7 @@ class Group:
         self.check_idle_at = self.raft.clock.ticks + IDLE_TICKS
         self.raft.time.now()
         self.compactor.check_idle(self.applied)
+        self.compactor.check_age(self.applied)
         if self.outboxes and self.raft.leader:
             self.outboxes.age(self.applied)
 

@@ -257,6 +257,30 @@ def test_group_that_has_come_to_rest_is_saved_if_it_is_worth_it(
     assert hosts.hosts[1].groups[GROUPS[2]].compactor.checkpoint.index == 0, "nothing was applied in this one"
 
 
+def test_quiet_log_is_compacted_by_time_until_it_is_short(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cluster.replication.compactor.CHECKPOINT_TICKS", 100)
+    monkeypatch.setattr("cluster.replication.compactor.QUIET_ENTRIES_MIN", 10)
+    hosts = Cluster(1)
+    world = hosts.world
+    world.run(until_ms=world.now_ms + 5000)
+    group = GROUPS[1]
+    views = [node.disk.view(group) for node in world.nodes.values()]
+    for number in range(1, 151):  # 25 in each period of 5 s
+        hosts.submit(1, group)
+        world.run(until_ms=world.now_ms + 200)
+        for view in views:
+            assert min(number, 20) - 2 <= view.last_index() - view.first_index() <= 60
+    world.run(until_ms=world.now_ms + 12_000)
+    assert all(view.last_index() - view.first_index() < 10 for view in views)
+    assert world.nodes[1].disk.view(GROUPS[2]).first_index() == 1, "it was short from the start"
+
+    turns: list[Any] = []
+    world.on_turn.append(lambda _, turn: turns.append(turn))
+    world.run(until_ms=world.now_ms + 12_000)
+    assert turns
+    assert not any(turn.writes for turn in turns)
+
+
 def test_log_of_a_group_that_rests_often_stays_for_members_that_were_away(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
