@@ -15,7 +15,6 @@ from functools import partial
 from typing import Any
 from unittest.mock import Mock
 
-from cluster.membership.leader_balancer import SETTLED_MS
 from cluster.membership.roster_changes import ChangeRefused, set_replicas
 from cluster.recovery import coordinator
 from cluster.recovery.coordinator import Procedure
@@ -310,7 +309,9 @@ class Story:
             cluster.join(name)
         settle(cluster, *[f"n{node}" for node in self.survivors], *self.names[:2])
         self._restart_some()
-        wait(cluster, SETTLED_MS + 4_000)  # by then, the new nodes have been handed their leaderships
+        wait(cluster, 4_000)
+        if not cluster.is_placed():
+            wait(cluster, 50)  # a planned transfer leaves a group without a leader for one round of votes
         if not cluster.is_placed():
             raise Violation("replicas are not placed", str(cluster.roster.placements))
         for gid in range(cluster.roster.shard_count + 1):
