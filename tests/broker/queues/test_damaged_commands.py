@@ -4,7 +4,7 @@ import struct
 
 import hypothesis.strategies as st
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 
 from node.broker.argument_tables import encode_table
 from node.broker.errors import UnknownCommand
@@ -201,6 +201,7 @@ def test_apply_of_any_bytes_raises_nothing_but_unknown_command(data: bytes) -> N
 
 
 @given(st.binary(max_size=60), st.integers(0, 70))
+@example(bytes([CommandKind.ENQUEUE_WITH]) + bytes(18), 0)
 def test_enqueue_layout_of_other_bytes_raises_malformed_command(data: bytes, offset: int) -> None:
     """The reader of an entry never gets a layout that does not add up."""
     try:

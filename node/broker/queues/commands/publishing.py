@@ -264,6 +264,8 @@ def enqueue_layout(data: bytes, command_offset: int) -> tuple[int, int]:
     _, length, _, count, queues = ENQUEUE.unpack_from(data, command_offset)
     records = command_offset + ENQUEUE.size + UID_BYTES * queues
     if kind != KIND_ENQUEUE:
+        if records + OPTIONS_LENGTH.size > len(data):
+            raise MalformedCommand(f"enqueue command at offset {command_offset} is cut off")
         records += OPTIONS_LENGTH.size + OPTIONS_LENGTH.unpack_from(data, records)[0]
     if records + count * RECORD_BYTES_MIN > command_offset + HEAD.size + length or not count:
         raise MalformedCommand(f"enqueue command at offset {command_offset} does not add up")
