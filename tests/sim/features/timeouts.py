@@ -38,7 +38,7 @@ class Timeouts(Plain):
         if not isinstance(consumer, SlowConsumer):
             return
         # Of its consumer of that tag: one that it has cancelled is served until the broker knows.
-        since_ts = consumer.since_ts[event.method.consumer_tag]
+        since_ts = consumer.since_ts(event.method.consumer_tag)
         consumer.given_ts[message] = max(self.arrival(message).ts, since_ts)
         assert consumer.client is not None
         if message in self.settled_ts and self.run.is_current(consumer.client, consumer.group):
@@ -62,7 +62,7 @@ class SlowConsumer(Consumer):
     def __init__(self, feature: Timeouts, name: str) -> None:
         super().__init__(feature.run, name, feature.name)
         self.feature = feature
-        self.since_ts: dict[str, int] = {}  # by consumer tag: when it was asked for
+        self.asked_ts: dict[str, dict[int, int]] = {}  # by consumer tag and group
         self.given_ts: dict[Message, int] = {}  # not earlier, by the time of the group
         self.uncertain: dict[Message, int] = {}  # settled and not known to be applied: when it may be taken
         self.left: dict[int, Message] = {}  # by delivery tag: of a consumer that has ended
@@ -71,7 +71,12 @@ class SlowConsumer(Consumer):
 
     def consume(self) -> None:
         super().consume()
-        self.since_ts[f"c{self.number}"] = self.feature.model.ts
+        groups = self.run.model.groups
+        self.asked_ts[f"c{self.number}"] = {group: model.ts for group, model in groups.items()}
+
+    def since_ts(self, consumer_tag: str) -> int:
+        """When it was asked for, by the time of the queue's group. A move takes it to a group with another time."""
+        return self.asked_ts[consumer_tag].get(self.run.groups[self.queue], 0)
 
     def act(self) -> None:
         current = f"c{self.number}" if self.is_consuming else ""
@@ -82,7 +87,7 @@ class SlowConsumer(Consumer):
     def deadline(self) -> int:
         """The earliest time at which something may be taken from it."""
         settled = [*self.unsynced, *(self.syncing or ()), *self.returns, *self.returns_syncing]
-        since_ts = self.since_ts[f"c{self.number}"]
+        since_ts = self.since_ts(f"c{self.number}")
         oldest = min(
             [self.given_ts[message] for message in (*self.held.values(), *settled)], default=since_ts
         )
