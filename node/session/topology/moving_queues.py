@@ -22,6 +22,7 @@ class Progress(Enum):
     """What the groups have applied of this node's part."""
 
     NOTHING = auto()
+    JOINED = auto()  # the target has this node's epoch, so it does not take the node for dead
     STOPPED = auto()
     FLUSHED = auto()  # the source is sealed, and all its effects have come
     CLAIMED = auto()
@@ -98,21 +99,25 @@ class MovingQueues:
 
     def _stop_publishing(self, uid: int, local: _LocalMove) -> None:
         node, move = self._node, local.move
-        if local.progress is not Progress.NOTHING or local.is_waiting:
+        if local.progress not in (Progress.NOTHING, Progress.JOINED) or local.is_waiting:
             return
         if any(uid in bundle.plan.uids for bundles in self.transactions.values() for bundle in bundles):
             return
-        if node.has_group(move.source) and node.has_group(move.target):
-            for consumer in self._consumers_of(uid):
-                assert consumer.writer is not None
-                consumer.writer.join(move.target)  # the end of this node's epoch there ends the consumer
-            self._requests.run(
-                self._reach,
-                local,
-                Progress.STOPPED,
-                move.source,
-                lambda number: moving.stop_publishing(number, uid, move.id),
-            )
+        if not (node.has_group(move.source) and node.has_group(move.target)):
+            return
+        if local.progress is Progress.NOTHING:
+            self._requests.run(self._reach, local, Progress.JOINED, move.target, commands.sync_point)
+            return
+        for consumer in self._consumers_of(uid):
+            assert consumer.writer is not None
+            consumer.writer.join(move.target)  # the end of this node's epoch there ends the consumer
+        self._requests.run(
+            self._reach,
+            local,
+            Progress.STOPPED,
+            move.source,
+            lambda number: moving.stop_publishing(number, uid, move.id),
+        )
 
     def _claim(self, uid: int, local: _LocalMove, group: int) -> None:
         windows = [(consumer.id, consumer.move_to(group)) for consumer in self._consumers_of(uid)]

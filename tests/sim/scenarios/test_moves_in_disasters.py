@@ -10,7 +10,7 @@ from node.broker.metadata.records import Phase
 from node.broker.queues.moves.marks import MoveMarks, Stage
 from node.control.queue_moves.coordinator import MoveCoordinator
 from node.core import NodeCore
-from node.session.topology.moving_queues import MovingQueues
+from node.session.topology.moving_queues import MovingQueues, Progress
 from tests.amqp_client import Confirmed, Received
 from tests.sim.backups import RestoredCluster
 from tests.sim.cluster import SimCluster
@@ -34,9 +34,14 @@ def steps_of(cluster: SimCluster) -> dict[str, Callable[[NodeCore], object]]:
     def is_imported(core: NodeCore) -> bool:
         return target in core.shards and core.shards[target].has_queue(uid)
 
+    def has_joined(core: NodeCore) -> bool:
+        local = core.frontend.moves._local.get(uid)
+        return local is not None and local.progress is not Progress.NOTHING
+
     return {
         "nothing": lambda _: True,
         "begin": lambda core: core.metadata.moves.active,
+        "join": has_joined,  # the target has nothing of the queue yet
         "stop": lambda core: (
             source in core.shards and core.shards[source].state_of(MoveMarks).get(uid).stage is Stage.STOPPING
         ),
@@ -130,16 +135,16 @@ def test_restore_has_each_confirmed_message_once_and_ends_the_move(
 CHEAP = {
     ("nothing", "all", "all"),
     ("begin", "stop", "all"),
-    ("begin", "seal", "nothing"),
+    ("begin", "seal", "join"),
     ("switch", "nothing", "all"),
-    ("all", "all", "nothing"),
+    ("all", "all", "join"),
 }
 KNOWN = [
     pytest.param(*each, marks=() if each in CHEAP else pytest.mark.long)
     for each in product(
         ("nothing", "begin", "switch", "all"),
         ("nothing", "stop", "seal", "all"),
-        ("nothing", "import", "all"),
+        ("join", "import", "all"),
     )
 ]
 """The last step that the survivor has in the metadata, the source and the target."""

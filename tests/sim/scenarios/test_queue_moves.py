@@ -203,6 +203,31 @@ def test_queue_goes_on_although_a_living_node_never_claims_its_consumer(monkeypa
     assert isinstance(consumer.events[-1].method, methods.BasicCancel)
 
 
+@pytest.mark.parametrize("cut_ms", [300, 1_500], ids=["delayed", "aborted"])
+def test_consumer_stays_although_its_node_has_no_epoch_in_the_target_yet(cut_ms):
+    cluster, _ = with_queue()
+    source = record_of(cluster).group
+    target = source % 2 + 1
+    node, leader = (cluster.cores[1].host.handles[gid].leader for gid in (METADATA_GROUP, target))
+    origins = cluster.cores[leader].host.groups[target].origins
+    cluster.crash(node)
+    until(cluster, lambda: node not in dict(origins.alive()))
+    cluster.world.start(node)
+    cluster.world.cut(node, leader)
+    wait(cluster, 300)
+    client = client_of(cluster, node)
+    stream = Stream(client, client, period_ms=20)
+    wait(cluster, 100)
+    assert stream.received and node not in dict(origins.alive())
+    begin(cluster)
+    wait(cluster, cut_ms)
+    cluster.world.heal()
+    until(cluster, lambda: is_at_rest(cluster))
+    wait(cluster, 1_500)
+    stream.check()
+    assert holders(cluster) == {record_of(cluster).group}
+
+
 def test_followers_end_a_move_whose_leader_takes_no_step(monkeypatch):
     cluster, client = with_queue()
     leader = cluster.cores[1].host.handles[record_of(cluster).group].leader
