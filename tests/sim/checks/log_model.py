@@ -42,10 +42,12 @@ class Arrival(NamedTuple):
     Args:
         ts: time of its entry.
         place: counts the messages of the group.
+        group: whose time `ts` is. The message's queue may have moved to another since.
     """
 
     ts: int
     place: int
+    group: int
 
 
 class Options(NamedTuple):
@@ -144,7 +146,7 @@ class GroupModel:
                 self.messages.setdefault(message, []).append((entry.index, offset, record))
                 if options.is_dead_letter:
                     continue
-                self.arrivals.setdefault(message, Arrival(entry.ts, len(self.arrivals)))
+                self.arrivals.setdefault(message, Arrival(entry.ts, len(self.arrivals), group))
                 if options.has_dedup_ids:
                     continue
                 for uid in uids:

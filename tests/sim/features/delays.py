@@ -39,6 +39,7 @@ class Delays(Feature):
 
     def delivered(self, consumer: Consumer, message: Message, event: Received) -> None:
         delay_ms, at_ms = self.waits[message]
-        due = max(self.arrival(message).ts + delay_ms, at_ms)
-        if self.model.ts < due:
-            self.run.violate("delivered early", f"{message}: {due - self.model.ts} ms")
+        arrival = self.arrival(message)
+        early_ms = max(arrival.ts + delay_ms, at_ms) - self.run.model.groups[arrival.group].ts
+        if early_ms > 0:
+            self.run.violate("delivered early", f"{message}: {early_ms} ms")

@@ -42,9 +42,10 @@ class TimeToLive(Plain):
         return self.arrival(message).ts + self.lives[message]
 
     def delivered(self, consumer: Consumer, message: Message, event: Received) -> None:
-        if isinstance(consumer, Getter) and consumer.asked_ts > self.end_of(message):
-            late_ms = consumer.asked_ts - self.end_of(message)
-            self.run.violate("expired and delivered", f"{message}: {late_ms} ms late")
+        if isinstance(consumer, Getter):
+            late_ms = consumer.asked_ts.get(self.arrival(message).group, 0) - self.end_of(message)
+            if late_ms > 0:
+                self.run.violate("expired and delivered", f"{message}: {late_ms} ms late")
 
     def dead(self, message: Message, death: dict[str, Any]) -> None:
         if death["reason"] == "expired" and death["time"] < self.end_of(message) // 1000:
@@ -52,12 +53,12 @@ class TimeToLive(Plain):
 
 
 class Getter(Consumer):
-    """Knows the time of the group when it asks: whatever it is given is taken from the queue after that."""
+    """Knows the time of each group when it asks: whatever it is given is taken from the queue after that."""
 
     def __init__(self, feature: TimeToLive) -> None:
         super().__init__(feature.run, f"getter-{feature.name}", feature.name, mode="get")
         self.feature = feature
-        self.asked_ts = 0
+        self.asked_ts: dict[int, int] = {}
 
     def asked(self) -> None:
-        self.asked_ts = self.feature.model.ts
+        self.asked_ts = {group: model.ts for group, model in self.run.model.groups.items()}
