@@ -9,6 +9,7 @@ from node.protocols.mqtt.connection.events import Acks, Closed, Connect, Disconn
 from node.protocols.mqtt.records import pack_records, unpack_records
 from tests.protocols.mqtt import samples
 from tests.protocols.mqtt.transcript import VERSIONS, Transcript, opened
+from tests.sweeps import seed_batches
 
 
 def mutated(random: Random, data: bytes) -> bytes:
@@ -86,8 +87,8 @@ def test_valid_streams_are_read_to_their_end() -> None:
         assert isinstance(peer.send(b"")[-1], Disconnect), seed
 
 
-@pytest.mark.parametrize("count", [1000, pytest.param(50_000, marks=pytest.mark.long)])
-def test_damaged_streams(count: int) -> None:
-    endings = [check(seed) for seed in range(count)]
+@pytest.mark.parametrize("seeds", seed_batches(quick=1_000, long=50_000, size=5_000), ids=str)
+def test_damaged_streams(seeds: range) -> None:
+    endings = [check(seed) for seed in seeds]
     assert len({each.reason for each in endings if isinstance(each, Closed)}) >= 4
     assert any(isinstance(each, Disconnect) for each in endings)

@@ -21,6 +21,7 @@ from node.protocols.mqtt.records import pack_records, unpack_records
 from node.protocols.mqtt.wire.reasons import Reason
 from tests.protocols.mqtt import client
 from tests.protocols.mqtt.transcript import VERSIONS, connecting, opened
+from tests.sweeps import seed_batches
 
 ANYWHERE = ("a", "é", "€", "😀", ".", "/", "*", "$", "%", " ", "\ufeff", "\u2028")
 IN_PROPERTIES = (*ANYWHERE, "\n", "\t", "\x1b", "\x7f", "\x85", "\ufdd0", "\uffff", "\U0010fffe")
@@ -133,11 +134,11 @@ def split(data: bytes) -> list[bytes]:
     return [data[:end], *split(data[end:])]
 
 
-@pytest.mark.parametrize("count", [400, pytest.param(20_000, marks=pytest.mark.long)])
+@pytest.mark.parametrize("seeds", seed_batches(quick=400, long=20_000, size=5_000), ids=str)
 @pytest.mark.parametrize("publisher", ["mqtt", "amqp"])
-def test_every_delivery_is_well_formed(publisher: str, count: int) -> None:
+def test_every_delivery_is_well_formed(publisher: str, seeds: range) -> None:
     delivered = 0
-    for seed in range(count):
+    for seed in seeds:
         random = Random(seed)
         try:
             records = from_mqtt(random) if publisher == "mqtt" else from_amqp(random)
@@ -147,7 +148,7 @@ def test_every_delivery_is_well_formed(publisher: str, count: int) -> None:
         except Exception as error:
             error.add_note(f"seed {seed}")
             raise
-    assert delivered > count
+    assert delivered > len(seeds)
 
 
 def test_every_refusal_is_well_formed() -> None:

@@ -129,8 +129,9 @@ def test_core_keeps_to_the_protocol_and_frees_everything(wrong_share: float) -> 
 
 @pytest.mark.long
 @pytest.mark.parametrize("wrong_share", [0, 0.03, 0.2])
-def test_core_with_more_seeds(wrong_share: float) -> None:
-    for seed in range(100, 1100):
+@pytest.mark.parametrize("first", range(100, 1100, 250))
+def test_core_with_more_seeds(wrong_share: float, first: int) -> None:
+    for seed in range(first, first + 250):
         run(seed, wrong_share)
 
 
