@@ -60,7 +60,7 @@ def _emptied(queue: Queue) -> Queue:
 
 MUTANTS = [
     (the_source_keeps_a_sealed_queue, 1),
-    (publishers_are_not_held, 1),
+    (publishers_are_not_held, 4),
     (a_queue_is_sealed_with_its_messages, 2),
     (consumers_stay_with_the_source, 2),
 ]

@@ -254,4 +254,4 @@ WILL_MUTANTS = [(a_will_is_sent_without_its_number, 3), (the_death_of_a_node_sen
 
 REPEAT_MUTANTS = [(the_inbox_takes_a_number_again, 1)]
 
-SLOW_LINK_MUTANTS = [(suback_comes_before_the_peers_know, 58)]
+SLOW_LINK_MUTANTS = [(suback_comes_before_the_peers_know, 116)]

@@ -52,10 +52,14 @@ def a_resource_alarm_is_not_broadcast(patch: Patch) -> None:
     patch.setattr(FailureDetector, "shortages", lambda proxies: {})
 
 
-MUTANTS = [(a_refusal_stays_with_the_owner, 49), (a_change_waits_for_no_peer, 1), (a_promise_binds_nobody, 3)]
+MUTANTS = [
+    (a_refusal_stays_with_the_owner, 49),
+    (a_change_waits_for_no_peer, 1),
+    (a_promise_binds_nobody, 42),
+]
 LIVENESS_MUTANTS = [
     (a_node_that_is_cut_off_keeps_its_clients, 5),
-    (a_leader_stays_at_a_broken_link, 1),
+    (a_leader_stays_at_a_broken_link, 23),
     (a_resource_alarm_is_not_broadcast, 10),
 ]
 STALE_NODE_MUTANTS = [(a_lease_never_lapses, 1)]
