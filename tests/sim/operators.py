@@ -93,12 +93,22 @@ class Policies(Part):
 
     def _set(self, runner: Runner, core: NodeCore, definition: dict[str, Any]) -> Script:
         """The leaders make the queues' groups follow."""
-        pattern = self._rng.choice((".*", ".*", ".*", "^none$"))
+        is_for_all = self._rng.choice((True, True, True, False))
+        pattern = self._pattern_for_all(definition) if is_for_all else "^none$"
         self.run.world.note(f"n{core.node_id}", "policy", pattern, definition)
         options = {"pattern": pattern, "definition": definition, "apply_to": "queues", "priority": -1}
         core.submit(METADATA_GROUP, changes.set_policy(runner.request(METADATA_GROUP), "/", "all", **options))
         reply = yield
-        self.run.changes["policies for all queues"] += isinstance(reply, PolicyChanged) and pattern == ".*"
+        self.run.changes["policies for all queues"] += isinstance(reply, PolicyChanged) and is_for_all
+
+    def _pattern_for_all(self, definition: dict[str, Any]) -> str:
+        """A policy overrides the arguments of a stream, so it spares those whose own limit it would lift."""
+        spared = [
+            name
+            for name, own in self.run.arguments.items()
+            if own.get("x-queue-type") == "stream" and any(f"x-{key}" in own for key in definition)
+        ]
+        return f"^(?!(?:{'|'.join(spared)})$)" if spared else ".*"
 
     def calm_down(self) -> None:
         self._is_calm = True
