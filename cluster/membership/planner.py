@@ -111,7 +111,10 @@ class _VoterPlanner:
     def plan(self) -> list[list[int]]:
         groups = [gid for gid, voters in enumerate(self._voters) if not self._waits(gid, voters)]
         for gid in groups:
+            has_gap = len(self._voters[gid]) < self._count(gid)
             self._resize(gid)
+            if has_gap:
+                self._revert_if_worse(gid)
         if self._usage.evacuating:
             for gid in sorted(groups, key=lambda gid: -self._usage.stored.get(gid, 0)):
                 self._evacuate(gid)
@@ -155,6 +158,18 @@ class _VoterPlanner:
                 self._add(gid, node)
         while len(voters) > count:
             self._remove(gid, min(voters, key=lambda node: self._worth(gid, node)))
+
+    def _revert_if_worse(self, gid: int) -> None:
+        """Give a move up if its substitute for a member that is down would spread the group worse than it is."""
+        voters, voting, roster = self._voters[gid], self._voting[gid], self._roster
+        may_stay = all(node in self._active and node not in self._usage.evacuating for node in voting)
+        if not (may_stay and len(voters) == len(voting) == len(roster.nodes_of(voting))):
+            return
+        if crowding(roster, voters) > crowding(roster, voting):
+            for node in list(voters):
+                self._remove(gid, node)
+            for node in voting:
+                self._add(gid, node)
 
     def _evacuate(self, gid: int) -> None:
         """Move the votes of members that are low on disk. One for which no other node has room to spare stays."""

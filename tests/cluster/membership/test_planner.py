@@ -10,7 +10,7 @@ import pytest
 from cluster.membership.planner import crowding, plan, refine
 from cluster.membership.roster_changes import admit, set_profile, set_replicas, set_state
 from cluster.membership.usage import Usage
-from cluster.roster import Departure, Profile, Roster, State
+from cluster.roster import Departure, Placement, Profile, Roster, State
 from tests.rosters import roster_of, with_active
 from tests.sweeps import sweep
 
@@ -91,6 +91,20 @@ def test_vote_that_was_not_taken_yet_goes_to_another_node() -> None:
     voting = {gid: placement.voters for gid, placement in enumerate(before.placements)}
     for gid, placement in enumerate(plan(wanted, [1, 2, 3, 4], voting)):
         assert 5 not in placement.voters or 5 in voting[gid]
+
+
+@pytest.mark.parametrize(
+    ("zones", "evacuating", "wanted"),
+    [("aabab", (), (1, 2, 3)), ("aaaaa", (), (1, 2, 4)), ("aabab", (3,), (1, 2, 4))],
+    ids=["spread better", "spread alike", "low on disk"],
+)
+def test_move_is_given_up_if_it_would_end_worse_without_a_node_that_is_down(
+    zones: str, evacuating: tuple[int, ...], wanted: tuple[int, ...]
+) -> None:
+    roster = in_zones(zones)
+    roster = replace(roster, placements=(roster.placements[0], Placement((2, 4, 5), 4)))
+    voting = {0: roster.placements[0].voters, 1: (1, 2, 3)}
+    assert plan(roster, [1, 2, 4], voting, Usage(evacuating=frozenset(evacuating)))[1].voters == wanted
 
 
 def test_leaving_node_keeps_its_votes_until_somebody_can_take_them() -> None:
