@@ -7,7 +7,7 @@ later.
 The steps, each with the group whose log has it:
 1. Begin (metadata): the source's leader gives the move an id. Only one source has moves at a time.
 2. Stop publishing (source): each member says that it defers all that would name the queue. Acks go on. It first waits
-   for a sync point of the target, which ends the consumers of any node that has no epoch in it.
+   for a sync point of the target, because the target ends the consumers of any node that has no epoch in it.
 3. Seal (source): once all have stopped and the queue is empty, a tombstone with its checkpoint rows replaces it.
 4. Import (target): the queue exists again. Its consumers keep their order and delivery ids, but have no credit.
 5. Switch (metadata): the queue's record names the target.
