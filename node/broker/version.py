@@ -38,6 +38,8 @@ class Behaviour(IntEnum):
     The metadata has the standbys, a retirement and a predecessor, and notes who has gained the tag standby.
     A stream has the marks of named publishers, offsets that clients store, readers that get the times of their
     messages, and groups of single active consumers. A consumer can drop deliveries as expired or forbidden."""
+    RELEASE_1_1 = version.RELEASE_1_1
+    """It behaves like the release before."""
 
 
 NEWEST = max(Behaviour)
