@@ -24,7 +24,7 @@ def marks_are_not_saved(patch: Patch) -> None:
 
     def add_changes(queue: Queue, rows: Any) -> None:
         if stream := stream_of(queue):
-            stream.dirty_marks.clear()
+            stream.marks.take_dirty()
         original(queue, rows)
 
     patch.setattr(histories, "add_changes", add_changes)

@@ -11,7 +11,7 @@ from node.broker.queues.state.history import Extent, History
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.streams import merging, readers
 from node.broker.queues.streams.kind import stream_of
-from node.broker.queues.streams.stream import Stream
+from node.broker.queues.streams.stream import StoredOffset, Stream
 from node.control import leader_tasks, merger
 from node.message import codec
 
@@ -58,7 +58,7 @@ def readers_are_not_woken(patch: Patch) -> None:
 def the_cursor_is_stored_as_the_offset(patch: Patch) -> None:
     def store_progress(stream: Stream, reader: Consumer, now: int) -> None:
         if reader.name:
-            stream.store(reader.name, reader.next_id - 1, now)
+            stream.offsets.put(reader.name, StoredOffset(reader.next_id - 1, now))
 
     patch.setattr(readers, "store_progress", store_progress)
 
@@ -94,7 +94,7 @@ def stored_offsets_are_not_saved(patch: Patch) -> None:
 
     def add_changes(queue: Queue, rows: Any) -> None:
         if stream := stream_of(queue):
-            stream.dirty_offsets.clear()
+            stream.offsets.take_dirty()
         original(queue, rows)
 
     patch.setattr(histories, "add_changes", add_changes)

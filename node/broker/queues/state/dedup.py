@@ -6,6 +6,7 @@ A queue knows an id until `IDS_MAX` newer ones have come, and some ids a little 
 from collections import deque
 from dataclasses import dataclass, field
 from itertools import islice
+from sys import getsizeof
 
 IDS_MAX = 8192
 CHUNK_SHIFT = 8
@@ -22,15 +23,23 @@ class DedupWindow:
     saved_low: int = 0  # chunk numbers [saved_low, saved_high) are in the store
     saved_high: int = 0
     saved_tail: int = 0  # the position after the last id that is saved
+    characters: int = 0  # of all ids
+
+    @property
+    def size_bytes(self) -> int:
+        """The memory that it takes."""
+        return getsizeof(self.ids) + getsizeof(self.known) + 48 * len(self.ids) + self.characters
 
     def add(self, dedup_id: bytes) -> None:
         if dedup_id in self.known:
             return
         self.known.add(dedup_id)
         self.ids.append(dedup_id)
+        self.characters += len(dedup_id)
         if len(self.ids) >= IDS_MAX + (1 << CHUNK_SHIFT):
             for _ in range(1 << CHUNK_SHIFT):
-                self.known.discard(self.ids.popleft())
+                self.known.discard(oldest := self.ids.popleft())
+                self.characters -= len(oldest)
             self.head += 1 << CHUNK_SHIFT
 
     @property
@@ -56,6 +65,7 @@ class DedupWindow:
             self.head = number << CHUNK_SHIFT
         ids = _split_ids(value)
         self.ids.extend(ids)
+        self.characters += len(value) - len(ids)
         self.known.update(ids)
 
     def mark_saved(self) -> None:

@@ -25,7 +25,7 @@ from node.broker.queues.streams.commands import (
     decode_start,
 )
 from node.broker.queues.streams.kind import stream_of
-from node.broker.queues.streams.stream import Stream
+from node.broker.queues.streams.stream import StoredOffset, Stream
 from node.broker.version import Behaviour
 
 
@@ -80,7 +80,7 @@ def store_last_offset(engine: Engine, meta: Meta, data: bytes, body: int, end: i
         raise MalformedCommand
     if found := _find(engine, meta, request_id, uid):
         if has_room := readers.has_room_for(found[1], name):
-            found[1].store(name, offset + 1, meta.ts)
+            found[1].offsets.put(name, StoredOffset(offset + 1, meta.ts))
         engine.effects.reply(meta, request_id, None if has_room else Rejection.TOO_MANY_NAMES)
 
 
@@ -100,7 +100,7 @@ def store_offset(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
     seek = decode_seek(whence, value)
     if stream := _free_name(engine, meta, request_id, uid, name):
         if readers.has_room_for(stream, name):
-            stream.store(name, readers.offset_of(stream.history, seek, meta.ts), meta.ts)
+            stream.offsets.put(name, StoredOffset(readers.offset_of(stream.history, seek, meta.ts), meta.ts))
             engine.effects.reply(meta, request_id, stream.offsets[name].offset)
         else:
             engine.effects.reply(meta, request_id, Rejection.TOO_MANY_NAMES)
@@ -109,10 +109,7 @@ def store_offset(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
 def delete_offset(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     request_id, uid, name = decode_head(REQUEST, data, body, end)
     if stream := _free_name(engine, meta, request_id, uid, name):
-        is_known = stream.offsets.pop(name, None) is not None
-        if is_known:
-            stream.dirty_offsets[name] = None
-        engine.effects.reply(meta, request_id, int(is_known))
+        engine.effects.reply(meta, request_id, int(stream.offsets.forget(name)))
 
 
 def merge(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:

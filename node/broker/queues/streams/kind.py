@@ -183,9 +183,7 @@ class StreamKind(Kind[Queue, Engine]):
 
     def take_changed_rows(self, uid: int) -> dict[bytes, bytes | None]:
         stream = self.stream
-        rows = dict(self._rows(uid, stream.dirty_offsets, stream.dirty_marks))
-        stream.dirty_offsets, stream.dirty_marks = {}, {}
-        return rows
+        return dict(self._rows(uid, stream.offsets.take_dirty(), stream.marks.take_dirty()))
 
     def _rows(
         self, uid: int, of_readers: Iterable[bytes], of_publishers: Iterable[bytes]
@@ -205,9 +203,9 @@ class StreamKind(Kind[Queue, Engine]):
         name = key[QUEUE_KEY.size :]
         if QUEUE_KEY.unpack_from(key)[2] == PUBLISHER:
             has_id, last_id, ts = _MARK_VALUE.unpack(value)
-            self.stream.marks[name] = HighWaterMark(last_id if has_id else -1, ts)
+            self.stream.marks.restore(name, HighWaterMark(last_id if has_id else -1, ts))
         else:
-            self.stream.offsets[name] = StoredOffset(*_OFFSET_VALUE.unpack(value))
+            self.stream.offsets.restore(name, StoredOffset(*_OFFSET_VALUE.unpack(value)))
 
     def restore_blocks(self, queue: Queue) -> None:
         groups.index(queue, self.stream)

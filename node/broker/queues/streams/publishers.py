@@ -13,7 +13,7 @@ from node.broker.queues.commands.publishing import ID_BYTES, PublishingIds
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, FIRST, Run, first_part, last_part
-from node.broker.queues.streams.stream import Stream
+from node.broker.queues.streams.stream import HighWaterMark, Stream
 
 MARKS_MAX: Final = 10_000
 """Names of publishers in one stream."""
@@ -29,9 +29,8 @@ def declare(stream: Stream, name: bytes, now: int) -> bool:
     if name not in marks and len(marks) >= MARKS_MAX:
         if (oldest := _take_unused(stream, now)) is None:
             return False
-        del marks[oldest]
-        stream.dirty_marks[oldest] = None
-    stream.mark(name, marks[name].last_id if name in marks else -1, now)
+        marks.forget(oldest)
+    marks.put(name, HighWaterMark(marks[name].last_id if name in marks else -1, now))
     return True
 
 
@@ -59,7 +58,7 @@ def take_new(queue: Queue, stream: Stream, run: Run, named: PublishingIds, now: 
 
     last_id, records = stream.marks[named.name].last_id, range(run[FIRST], run[FIRST] + run[COUNT])
     known = 0 if id_of(records[0]) > last_id else bisect_right(records, last_id, key=id_of)
-    stream.mark(named.name, max(last_id, id_of(records[-1])), now)
+    stream.marks.put(named.name, HighWaterMark(max(last_id, id_of(records[-1])), now))
     if known:
         queue.drop([first_part(run, known)], Exit.DUPLICATE)
     return last_part(run, known) if known < run[COUNT] else None

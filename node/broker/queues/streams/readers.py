@@ -24,7 +24,7 @@ from node.broker.queues.state.history import History
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, LOG_INDEX, first_part, last_part
 from node.broker.queues.streams.commands import Seek, Whence
-from node.broker.queues.streams.stream import Stream
+from node.broker.queues.streams.stream import StoredOffset, Stream
 
 WINDOW_MAX: Final = 65_535
 """The window of a reader without a prefetch: the highest that AMQP 0-9-1 can ask for."""
@@ -63,7 +63,7 @@ def place(stream: Stream, reader: Consumer, start: Seek, name: bytes, now: int) 
     reader.next_id = offset + 1
     if name:
         if name not in stream.offsets:
-            stream.store(name, offset, now)
+            stream.offsets.put(name, StoredOffset(offset, now))
         reader.name = name
         reader.is_standby = True
 
@@ -98,7 +98,7 @@ def store_progress(stream: Stream, reader: Consumer, now: int) -> None:
         first_id = reader.first_held(1) or reader.next_id
         offset = min(first_id, reader.returned_id or first_id) - 1
         if offset > stream.offsets[reader.name].offset:
-            stream.store(reader.name, offset, now)
+            stream.offsets.put(reader.name, StoredOffset(offset, now))
 
 
 def give_back(queue: Queue, engine: Engine, reader: Consumer, ranges: Ranges, *, is_unsent: bool) -> None:

@@ -6,9 +6,12 @@ from typing import NamedTuple
 from cluster.replication.incarnations import Incarnation
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.history import History
+from node.broker.queues.streams.names import NameTable
 
 INCARNATIONS_MAX = 64
 """A stream forgets older ones."""
+_AGE_BYTES = 104
+"""An entry of `marks_by_age`."""
 
 
 class StoredOffset(NamedTuple):
@@ -45,10 +48,8 @@ class Stream:
     """
 
     history: History
-    offsets: dict[bytes, StoredOffset] = field(default_factory=dict)  # by the name of the reader
-    dirty_offsets: dict[bytes, None] = field(default_factory=dict)
-    marks: dict[bytes, HighWaterMark] = field(default_factory=dict)
-    dirty_marks: dict[bytes, None] = field(default_factory=dict)
+    offsets: NameTable[StoredOffset] = field(default_factory=NameTable)  # by the name of the reader
+    marks: NameTable[HighWaterMark] = field(default_factory=NameTable)
     marks_by_age: list[tuple[int, bytes]] = field(default_factory=list)
     sorted_ts: int | None = None
     answers_due: dict[bytes, int] = field(default_factory=dict)
@@ -61,6 +62,16 @@ class Stream:
     incarnations: tuple[Incarnation, ...] = ()
     incarnation: int = 0
 
+    @property
+    def offsets_bytes(self) -> int:
+        """The memory that the stored offsets take."""
+        return self.offsets.size_bytes
+
+    @property
+    def marks_bytes(self) -> int:
+        """The memory that the names of publishers take."""
+        return self.marks.size_bytes + len(self.marks_by_age) * _AGE_BYTES
+
     def begin_incarnation(self, incarnation: int) -> None:
         earlier = [each for each in self.incarnations if each[0] < self.history.end]
         self.restore_incarnations((*earlier[1 - INCARNATIONS_MAX :], (self.history.end, incarnation)))
@@ -71,11 +82,3 @@ class Stream:
 
     def restore_incarnations(self, incarnations: tuple[Incarnation, ...]) -> None:
         self.incarnations, self.incarnation = incarnations, incarnations[-1][1] if incarnations else 0
-
-    def store(self, name: bytes, offset: int, now: int) -> None:
-        self.offsets[name] = StoredOffset(offset, now)
-        self.dirty_offsets[name] = None
-
-    def mark(self, name: bytes, last_id: int, now: int) -> None:
-        self.marks[name] = HighWaterMark(last_id, now)
-        self.dirty_marks[name] = None
