@@ -16,13 +16,14 @@ from typing import Any
 
 import pika
 
-from integration import released_mqtt, released_streams
+from integration import released_mqtt, released_records, released_streams
 from integration.harness import Node, temporary_directory
+from integration.helpers.raw_stream import open_stream_ports
 from integration.mqtt.cluster import MqttCluster
 from integration.nothing_lost import connected
 
 STORES = Path(__file__).parents[1] / "tests/golden/stores"
-SETTINGS = {"shards": 2, "cluster_secret": None}
+SETTINGS = {"shards": 2, "cluster_secret": None, **released_records.SETTINGS}
 QUEUES: dict[str, dict[str, Any]] = {
     "plain": {},
     "ranked": {"x-max-priority": 5},
@@ -114,6 +115,7 @@ def unpack(archive: Path, home: Path) -> None:
 def _make(checkout: Path, archive: Path, *, is_killed: bool) -> None:
     with temporary_directory() as directory:
         cluster = MqttCluster(directory, SETTINGS | released_mqtt.SETTINGS, nodes=1)
+        open_stream_ports(cluster)
         (node,) = cluster.nodes
         try:
             for life in range(LIVES):
@@ -121,6 +123,7 @@ def _make(checkout: Path, archive: Path, *, is_killed: bool) -> None:
                 cluster.wait_ready()
                 with connected(node) as channel:
                     fill(channel, life)
+                released_records.leave(node, life)
                 is_last = life == LIVES - 1
                 with released_mqtt.leave(cluster.mqtt_ports, [life]), released_streams.leave(node, life):
                     node.kill() if is_killed and is_last else node.stop()

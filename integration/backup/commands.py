@@ -32,10 +32,14 @@ def api_url(node: Node, login: str = "guest:guest") -> str:
 
 
 def restored(
-    directory: Path, target: object, nodes: int, variables: Mapping[str, str] | None = None
+    directory: Path,
+    target: object,
+    nodes: int,
+    variables: Mapping[str, str] | None = None,
+    settings: Mapping[str, object] | None = None,
 ) -> Cluster:
     """A cluster of another name, not started yet. Its first and last node have run `warren restore`."""
-    cluster = Cluster(directory, nodes, name="restored")
+    cluster = Cluster(directory, nodes, settings, name="restored")
     for node in cluster.nodes[:1] + cluster.nodes[1:][-1:]:
         succeed("restore", target, "--config", node.file, variables=variables)
     return cluster

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from integration import released_mqtt, released_streams
+from integration import released_mqtt, released_records, released_streams
 from integration.backup.commands import (
     FEW_SHARDS,
     RUN_S_MAX,
@@ -26,10 +26,11 @@ from integration.backup.commands import (
 )
 from integration.docs.test_operations_pages import commands
 from integration.harness import HOST, Cluster, Node, claim_ports, wait_for
+from integration.helpers.raw_stream import open_stream_ports
 from node.backup.catalog import Catalog
 from node.backup.targets.folder import Folder
 from node.storage.data_directory import has_data
-from tests.backup.golden import GOLDEN, MESSAGES, PASSWORD, WITHOUT_MQTT
+from tests.backup.golden import GOLDEN, IDENTITY, MESSAGES, PASSWORD, WITHOUT_MQTT
 from tests.backup.s3_server import ABSENT, BUCKET, find, s3_server
 from tests.compatibility.releases import RELEASES
 
@@ -91,6 +92,8 @@ def test_dev_restores_the_backup_of_each_release(tmp_path: Path, backup: Path) -
         "dev",
         "--restore",
         backup,
+        "--identity",
+        IDENTITY,
         "--nodes",
         2,
         "--data",
@@ -123,9 +126,14 @@ def test_dev_restores_the_backup_of_each_release(tmp_path: Path, backup: Path) -
 @pytest.mark.parametrize(
     "release", [each for each in RELEASES if each not in released_streams.RELEASES_WITHOUT]
 )
-def test_streams_and_links_in_the_backup_of_a_release_go_on(tmp_path: Path, release: str) -> None:
-    with restored(tmp_path, GOLDEN / release, 1) as cluster:
+def test_streams_links_and_records_in_the_backup_of_a_release_go_on(tmp_path: Path, release: str) -> None:
+    key = {"WARREN_BACKUP_IDENTITY_FILE": str(IDENTITY)}
+    cluster = restored(tmp_path, GOLDEN / release, 1, key, released_records.SETTINGS)
+    open_stream_ports(cluster)
+    with cluster:
         released_streams.check(cluster.nodes[0], 2)
+        if release not in released_records.RELEASES_WITHOUT:
+            released_records.check(cluster.nodes[0], 2)
 
 
 def has_recorded_restore(node: Node, backup_id: str) -> bool:

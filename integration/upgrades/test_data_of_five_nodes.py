@@ -1,4 +1,4 @@
-"""What five nodes of the newest release hold, of AMQP, MQTT, streams and links, is whole under the present program.
+"""What five nodes of the newest release hold, of messages, links and records, is whole under the present program.
 
 The cheap variants: the golden stores and backups, and the rolling upgrade of three nodes.
 """
@@ -11,9 +11,10 @@ from pathlib import Path
 import pytest
 
 import node as present
-from integration import released_mqtt, released_stores, released_streams
+from integration import released_mqtt, released_records, released_stores, released_streams
 from integration.backup.commands import api_url, succeed
 from integration.harness import PROGRAM, READY_S_MAX, wait_for
+from integration.helpers.raw_stream import open_stream_ports
 from integration.mqtt.cluster import MqttCluster
 from integration.nothing_lost import connected
 from integration.upgrades.test_upgrade_from_releases import RollingUpgrade
@@ -36,11 +37,13 @@ def old(tmp_path: Path, program: tuple[str, ...]) -> Iterator[MqttCluster]:
     with contextlib.closing(MqttCluster(tmp_path / "old", released_mqtt.SETTINGS, nodes=5)) as cluster:
         for node in cluster.nodes:
             node.program = program
+        open_stream_ports(cluster)
         with cluster:
             assert cluster.nodes[0].status()["version"] != present.__version__
             for life in range(released_stores.LIVES):
                 with connected(cluster.nodes[life]) as channel:
                     released_stores.fill(channel, life)
+            released_records.leave(cluster.nodes[0], 0)
             with (
                 released_mqtt.leave(cluster.mqtt_ports, NUMBERS),
                 released_streams.leave(cluster.nodes[0], 0),
@@ -58,6 +61,7 @@ def check(cluster: MqttCluster) -> None:
     released_stores.check(cluster.nodes[-1])
     released_mqtt.check(cluster.mqtt_ports, NUMBERS)
     released_streams.check(cluster.nodes[-1], 1)
+    released_records.check(cluster.nodes[-1], 1)
     assert [node.name for node in cluster.nodes if "Traceback" in node.log()] == []
 
 
@@ -87,6 +91,7 @@ def test_backup_restores(old: MqttCluster, tmp_path: Path) -> None:
     print(releases.succeed(first.program, "backup", tmp_path / "backup", "--url", api_url(first)), end="")
     old.close()
     with contextlib.closing(MqttCluster(tmp_path / "new", nodes=5)) as new:
+        open_stream_ports(new)
         succeed("restore", tmp_path / "backup", "--config", new.nodes[0].file)
         with new:
             check(new)

@@ -4,8 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from integration import released_mqtt, released_streams
+from integration import released_mqtt, released_records, released_streams
 from integration.harness import IS_RELAYED, SECRET
+from integration.helpers.raw_stream import open_stream_ports
 from integration.mqtt.cluster import MqttCluster
 from integration.released_stores import LIVES, SETTINGS, STORES, check, unpack
 from tests.compatibility.releases import RELEASES
@@ -22,6 +23,7 @@ def test_each_release_has_left_both_stores() -> None:
 def test_store_of_a_release_opens_intact(tmp_path: Path, archive: Path) -> None:
     secret = {"cluster_secret": SECRET} if IS_RELAYED else {}  # storage nodes join, and copy the shards
     cluster = MqttCluster(tmp_path, SETTINGS | secret, nodes=1)
+    open_stream_ports(cluster)
     (node,) = cluster.nodes
     unpack(archive, node.home)
     with cluster:
@@ -30,3 +32,5 @@ def test_store_of_a_release_opens_intact(tmp_path: Path, archive: Path) -> None:
             released_mqtt.check(cluster.mqtt_ports, range(LIVES))
         if not archive.name.startswith(released_streams.RELEASES_WITHOUT):
             released_streams.check(node, LIVES)
+        if not archive.name.startswith(released_records.RELEASES_WITHOUT):
+            released_records.check(node, LIVES)

@@ -8,8 +8,9 @@ import pika
 import pytest
 
 import node as present
-from integration import nothing_lost, released_mqtt, released_streams
+from integration import nothing_lost, released_mqtt, released_records, released_streams
 from integration.harness import PROGRAM, READY_S_MAX, SECRET, Cluster, Node, wait_for
+from integration.helpers.raw_stream import open_stream_ports
 from integration.helpers.relayed_mode import not_relayed
 from integration.mqtt.cluster import MqttCluster, port
 from integration.nothing_lost import connected
@@ -94,7 +95,10 @@ def test_rolling_upgrade_from_a_release(tmp_path: Path, release: str) -> None:
     old = program(check_out_or_skip(release, tmp_path / "release"))
     has_mqtt = release not in released_mqtt.RELEASES_WITHOUT
     has_links = release not in released_streams.RELEASES_WITHOUT
+    has_records = release not in released_records.RELEASES_WITHOUT
     cluster = MqttCluster(tmp_path) if has_mqtt else Cluster(tmp_path)
+    if has_records:
+        open_stream_ports(cluster)
     first, second, third = cluster.nodes
     mqtt_ports = [port(node) for node in cluster.nodes]
     for node in cluster.nodes:
@@ -102,6 +106,8 @@ def test_rolling_upgrade_from_a_release(tmp_path: Path, release: str) -> None:
     with cluster:
         assert first.status()["version"] != present.__version__
         store(first)
+        if has_records:
+            released_records.leave(first, 0)
         steps = [(first, PROGRAM), (second, PROGRAM), (first, old), (third, PROGRAM), (first, PROGRAM)]
         with contextlib.ExitStack() as stack:
             if has_mqtt:
@@ -123,6 +129,8 @@ def test_rolling_upgrade_from_a_release(tmp_path: Path, release: str) -> None:
             assert wait_for(lambda: link_states(first) == ["running"], READY_S_MAX)
         if has_mqtt:
             released_mqtt.check(mqtt_ports, [0])
+        if has_records:
+            released_records.check(third, 1)
 
 
 @not_relayed("the release has no relay")

@@ -20,12 +20,11 @@ from node.backup.targets.folder import Folder
 from node.cli.backup_keys import read_identities, read_recipients
 from node.cli.main import main
 from node.storage.data_directory import has_data
-from tests.backup.golden import GOLDEN, WITHOUT_MQTT
+from tests.backup.golden import GOLDEN, IDENTITY, WITHOUT_MQTT
 
 pytestmark = pytest.mark.usefixtures("one_parser")
 
-ENCRYPTED = GOLDEN.with_name("encrypted_backup")
-IDENTITY = ENCRYPTED / "identity.txt"
+ENCRYPTED = IDENTITY.parent
 TEXT = IDENTITY.read_text()
 PUBLIC, PRIVATE = TEXT.split()[-2:]
 OTHER_TEXT, OTHER_PUBLIC = keys.generate()

@@ -13,7 +13,7 @@ from node.backup.parts import PartWriter
 from node.backup.targets.folder import Folder
 from node.cli.main import main
 from node.storage.data_directory import has_data
-from tests.backup.golden import GOLDEN, WITHOUT_MQTT
+from tests.backup.golden import GOLDEN, IDENTITY, WITHOUT_MQTT
 
 pytestmark = pytest.mark.usefixtures("one_parser")
 
@@ -51,12 +51,13 @@ def assert_refused(run: Run, target: Path, line: str) -> None:
 
 @pytest.mark.parametrize("backup", sorted(GOLDEN.iterdir()), ids=lambda path: path.name)
 def test_the_backup_of_each_release_verifies(run: Run, backup: Path) -> None:
-    code, printed = run("backup", "verify", backup)
-    results = [line.partition(": ")[2] for line in printed.splitlines()]
+    code, printed = run("backup", "verify", backup, "--identity", IDENTITY)
+    results = [line.partition(": ")[2].partition(";")[0] for line in printed.splitlines()]
     held = {
         WITHOUT_MQTT: "7 messages in 3 queues",
         "0.4.0": "49 messages in 19 queues",
         "0.5.0": "169 messages in 27 queues",
+        "1.0.0": "193 messages in 31 queues",
     }[backup.name]
     assert (code, results) == (0, [f"can be restored: {held}", "all checksums match"])
 

@@ -18,6 +18,7 @@ RELEASES = {
     "0.3.0": "b6f3c69abf0faedb6c8d7ce078fedab0b79178f8",
     "0.4.0": "8a3c123e0e7c6ea0cf45f0ca8b8db3259d352eee",
     "0.5.0": "c31674a66a360aae37210b241a32bb5c0a319f67",
+    "1.0.0": "3afb536a51bb23718bc1788b55000d670060592c",
 }
 """The commit of each release, oldest first."""
 NEWEST = list(RELEASES)[-1]

@@ -18,10 +18,12 @@ import pika
 from prometheus_client.parser import text_string_to_metric_families
 
 from integration.harness import HOST, Cluster, Node, wait_for
+from integration.helpers.raw_stream import OK, RawStream, open_stream_ports
 from integration.mqtt.cluster import MqttCluster
 from integration.mqtt.device import Device
 from integration.nothing_lost import connected
 from tests.compatibility.releases import program
+from tests.protocols.stream import frames
 
 PATHS = ("/status", "/health/live", "/health/ready", "/health/stoppable")
 SCRAPES = (
@@ -66,6 +68,7 @@ QUESTIONS = {
     "/api/mqtt/publish/{vhost}": {"topic": "other", "payload": "text", "qos": 1},
 }  # fmt: skip
 """Routes that answer a POST with fields, each with a body."""
+QUERIES = ("/api/queues?page=1", "/api/trace?id=followed")
 ENDLESS = ("/api/news", "/api/watch")
 TYPES = {bool: "boolean", int: "number", float: "number", str: "text", list: "list", dict: "object"}
 WAIT_S_MAX = 60.0
@@ -103,11 +106,13 @@ class Served:
         names = NAMES | {"port": str(self._node.amqp)}
         for kind in ("connection", "channel"):
             rows = self._node.api("GET", f"{kind}s")
-            names[kind] = next((row["name"] for row in rows if "MQTT" not in row.get("protocol", "")), "-")
+            names[kind] = next((row["name"] for row in rows if _is_amqp(row)), "-")
+        streamed = [row["name"] for row in self._node.api("GET", "stream/connections")]
+        of_streams = names | {"queue": "sales", "connection": next(iter(streamed), "-")}
         asked = {f"/api{route}": None for route, methods in self._routes.items() if "get" in methods}
-        for route, body in (asked | QUESTIONS | {"/api/queues?page=1": None}).items():
+        for route, body in (asked | QUESTIONS | dict.fromkeys(QUERIES)).items():
             if route not in (*ENDLESS, "/api/openapi.json"):
-                path = _path(route, names)
+                path = _path(route, of_streams if route.startswith("/api/stream/") else names)
                 yield from _fields(f"{'POST' if body else 'GET'} {route}", _ask(self._node, path, body))
 
 
@@ -121,9 +126,12 @@ def serving(sources: Path, directory: Path) -> Iterator[Served]:
         Cluster(directory / "alarmed", 1, alone | short),
     )
     usual["n1"].program = alarmed["n1"].program = program(sources)
-    with contextlib.closing(alarmed), usual, alarmed, furnished(usual["n1"]), _with_links(usual["n1"]):
+    open_stream_ports(usual)
+    node = usual["n1"]
+    with contextlib.closing(alarmed), usual, alarmed, furnished(node), _with_links(node), _with_streams(node):
+        _leave_traces(node)
         assert wait_for(lambda: alarmed["n1"].status()["alarms"], WAIT_S_MAX)
-        yield Served(usual["n1"], alarmed["n1"])
+        yield Served(node, alarmed["n1"])
 
 
 @contextlib.contextmanager
@@ -172,6 +180,38 @@ def _with_links(node: Node) -> Iterator[None]:
             lambda: [row["state"] for row in node.api("GET", "links")] == ["running"] * 2, WAIT_S_MAX
         )
         yield
+
+
+@contextlib.contextmanager
+def _with_streams(node: Node) -> Iterator[None]:
+    """Within the block, a client of the stream protocol has a named publisher, a subscription and an offset."""
+    with RawStream(node) as client:
+        assert client.call(frames.create(1, "sales")).code == OK
+        assert client.call(frames.declare_publisher(1, 0, "sales", "g")).code == OK
+        client.publish(0, [(1, frames.data_message(b"text"))])
+        assert client.call(frames.subscribe(1, 0, "sales", properties={"name": "g"})).code == OK
+        client.socket.sendall(frames.store_offset("g", "sales", 0))
+        assert client.call(frames.query_offset(1, "g", "sales")).code == OK
+        yield
+
+
+def _leave_traces(node: Node) -> None:
+    """A rule, and messages with a timeline: one was acknowledged, one was rejected and one waits."""
+    node.api("PUT", "trace/rules/%2F/g", {"exchange": "x", "routing_key": "other", "seconds": 900})
+    followed = pika.BasicProperties(message_id="followed", headers={"x-trace": True})
+    with connected(node) as channel:
+        channel.confirm_delivery()
+        channel.queue_declare("traced", durable=True)
+        for _ in range(3):
+            channel.basic_publish("", "traced", b"text", followed)
+        channel.basic_ack(channel.basic_get("traced")[0].delivery_tag)
+        channel.basic_reject(channel.basic_get("traced")[0].delivery_tag, requeue=False)
+    assert wait_for(lambda: node.api("GET", "trace/losses")["events"], WAIT_S_MAX)
+
+
+def _is_amqp(row: dict[str, Any]) -> bool:
+    """Args: row: of a connection or a channel."""
+    return str(row.get("protocol", "AMQP")).startswith("AMQP")
 
 
 def _path(route: str, names: dict[str, str]) -> str:

@@ -12,9 +12,14 @@ import node
 from tests.compatibility.releases import RELEASES
 
 ROOT = Path(__file__).parents[2]
+RELEASE_FILE = r"(?:warren(?:_broker)?[-:]|image\.tag=)(\d+\.\d+\.\d+(?:[.-]dev\.?\d+)?)"
 VERSIONS = {
-    "docs/operations/kubernetes.md": r"image\.tag=(\S+)",
-    "docs/operations/upgrade.md": r"image\.tag=(\S+)",
+    "README.md": r"describes version \[(\S+)\]",
+    "docs/getting-started.md": RELEASE_FILE,
+    **{
+        f"docs/operations/{page}.md": RELEASE_FILE
+        for page in ("containers", "install", "kubernetes", "upgrade")
+    },
     "deploy/docker/Dockerfile": r"image\.version=(\S+)",
     "deploy/helm/warren/Chart.yaml": r"(?m)^(?:appVersion|version): \"?([^\"\n]+)",
 }

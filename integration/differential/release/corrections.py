@@ -45,6 +45,7 @@ CORRECTIONS: dict[str, list[Correction]] = {
             "it is a share of the recent time, as in RabbitMQ, and was only 0 or 1",
         ),
     ],
+    "1.0.0": [],
 }
 """By the last release whose answer was wrong."""
 
