@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import Any
 
 from cluster.replication.envelope import FREEZE_MS_MAX
 from cluster.timeouts import FAILOVER_MS_MAX
@@ -18,6 +19,7 @@ from node.session.delivery.locator import Locator
 from node.session.delivery.progress import Stopwatch
 from node.session.delivery.succession import Successions
 from node.session.flow_control.backpressure import BackPressure
+from node.session.flow_control.budget import Budget
 from node.session.flow_control.consumer_lag import LagControl
 from node.session.flow_control.input_budget import InputBudget
 from node.session.flow_control.memory_guard import MemoryGuard
@@ -50,7 +52,7 @@ class SessionOptions:
     Args:
         connection_bytes_max: if a client has submitted more bytes than this and they are not applied yet, its socket is
             not read.
-        node_bytes_max: the same bound for all connections together.
+        node_bytes_max: the same bound for all connections together. Both also bound open transactions.
         budget_bytes_max: most bytes of unfinished messages of all connections together. Also most bytes that were sent
             to all clients together and are not read yet.
         output_bytes_max: most bytes of deliveries for one connection in one turn. The others wait as references.
@@ -85,7 +87,7 @@ class SessionContext:
         "lag_control", "local_transient", "locator", "memory", "metadata_sync", "moves", "node", "options",
         "output_budget", "outputs", "pressure", "publish_notes", "queue_creator", "queue_watchers", "readers",
         "requests", "router", "stalled", "stopwatch", "successions", "taps", "throttles", "tickets", "timers", "topics",
-        "tracer", "windows",
+        "tracer", "transactions", "windows",
     )  # fmt: skip
 
     def __init__(
@@ -108,6 +110,7 @@ class SessionContext:
         self.pressure = BackPressure(
             options.connection_bytes_max, options.node_bytes_max, sessions, self.outputs
         )
+        self.transactions: Budget[Any] = Budget(options.node_bytes_max, sessions)  # of `Transaction`
         self.memory = MemoryGuard(self.pressure, self.requests)
         self.throttles = Throttles(node, sessions, self.pressure, self.timers)
         self.metadata_sync = MetadataSync(node, self.requests, self.timers, sessions)

@@ -65,6 +65,14 @@ class Client:
         self.driver.ack()
         return self._request(0)
 
+    def begin(self) -> Outcome:
+        self.driver.begin()
+        return self._request(1)
+
+    def commit(self) -> Outcome:
+        self.driver.commit()
+        return self._request(1)
+
     def hang_up(self) -> None:
         self.link.hang_up()
         self._wait()

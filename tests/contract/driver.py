@@ -60,6 +60,13 @@ class Driver(ABC):
     def ack(self) -> None:
         """Acknowledge all messages so far."""
 
+    def begin(self) -> None:
+        """Begin a transaction, which takes the unconfirmed messages. Only for a dialect that `has_transactions`."""
+        raise NotImplementedError
+
+    def commit(self) -> None:
+        raise NotImplementedError
+
     @abstractmethod
     def receive(self, data: bytes) -> Iterator[Event]:
         """Decode the node's bytes. Assert that the strictest client of the protocol would take them."""
@@ -89,6 +96,7 @@ class Dialect(NamedTuple):
     is_long: bool = False
     needs_credit: bool = False
     has_topics: bool = True
+    has_transactions: bool = False
 
     def __str__(self) -> str:
         return f"{self.column} {self.variant}".strip().replace(" ", "-")

@@ -19,7 +19,7 @@ from node.management.administration import Administration
 from node.management.interfaces import Caller
 from node.protocols.amqp091.wire.methods import ChannelClose, ConnectionClose, Method
 from node.runtime.protocols import PROTOCOLS, sessions_of
-from node.session.flow_control.backpressure import BackPressure
+from node.session.channels.transaction import Transaction
 from node.session.flow_control.charges import Charge
 from node.session.flow_control.memory_guard import MemoryGuard
 from tests.contract.driver import Dialect, Done, Login, Refused
@@ -226,7 +226,7 @@ def _ledger() -> Iterator[Counter[str]]:
         patch(MemoryGuard, "take"),
         patch(MemoryGuard, "pace"),
         patch(MemoryGuard, "spend"),
-        patch(BackPressure, "charge_transaction"),
+        patch(Transaction, "_charge"),
     ):
         yield ledger
 

@@ -35,7 +35,15 @@ WITHOUT_A_ROW = {
         *("local_transient", "node", "options", "moves", "stopwatch"),
     },
     "a cluster knows a few standbys, and a user has the tag once": {RowKind.STANDBY, RowKind.STANDBY_TAG},
-    "it is a budget itself": {"input_budget", "memory", "output_budget", "pressure", "throttles", "windows"},
+    "it is a budget itself": {
+        "input_budget",
+        "memory",
+        "output_budget",
+        "pressure",
+        "throttles",
+        "transactions",
+        "windows",
+    },
     "it has an entry for a thing that has a row, and is measured with that": {
         *("channel_counts", "consumers", "counters", "lag_control", "router"),
         *("metadata_sync", "queue_creator", "queue_watchers", "readers"),

@@ -199,6 +199,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
         self._deferred_bytes, self.numbering, self.outcomes = 0, None, None
         if self.transaction is not None:
             self.transaction.clear()
+            self.transaction = None
         self._on_end(self)
 
     def free(self, *, is_awaited: bool) -> None:

@@ -1,8 +1,13 @@
-"""The uncommitted publishes and settlements of a transactional channel. `commit.py` commits them."""
+"""The uncommitted publishes and settlements of a transactional channel. `commit.py` commits them.
 
+Open transactions are bounded for each connection and for the node. They cannot wait for room, because the node would
+then never read their commits. So when the node's budget is used up, the largest holder is rolled back.
+"""
+
+from collections.abc import Callable
 from typing import ClassVar
 
-from node.errors import ContentTooLarge
+from node.errors import AmqpError, ContentTooLarge
 from node.message.channel_events import Settle
 from node.session.channels.settle import Settler
 from node.session.clients.client import ClientSession
@@ -14,19 +19,24 @@ SETTLEMENT_BYTES = 64
 
 
 class Transaction:
-    """What channels of a client have published and settled for a commit. `size_bytes` counts for back-pressure."""
+    """What channels of a client have published and settled for a commit.
 
-    __slots__ = ("_is_too_large", "_session", "bundles", "returned", "settled", "size_bytes")
+    Args:
+        on_abort: tells the client that it must give way to the transactions of other connections.
+    """
+
+    __slots__ = ("_on_abort", "_refusal", "bundles", "returned", "session", "settled", "size_bytes")
 
     SETTLES_AFTER_REFUSAL: ClassVar[bool] = True
     """As in RabbitMQ, a commit does all else when a full queue refuses messages. False: it leaves `settled` undone."""
 
-    def __init__(self, session: ClientSession) -> None:
-        self._session = session
+    def __init__(self, session: ClientSession, on_abort: Callable[[AmqpError], None]) -> None:
+        self.session = session
+        self._on_abort = on_abort
         self.bundles: list[Bundle] = []
         self.returned: list[tuple[int, bytes]] = []  # count, packed
         self.settled: dict[Settler, list[Settle]] = {}
-        self._is_too_large = False
+        self._refusal = ""
         self.size_bytes = 0
 
     @property
@@ -40,10 +50,10 @@ class Transaction:
 
     def keep(self, bundles: list[Bundle], size_bytes: int) -> None:
         self.bundles += bundles
-        self._session.context.moves.transactions[self] = self.bundles
+        self.session.context.moves.transactions[self] = self.bundles
         self._charge(size_bytes)
         if bundles:
-            self._session.context.memory.pace(self._session, UNCOMMITTED.times(len(bundles)))
+            self.session.context.memory.pace(self.session, UNCOMMITTED.times(len(bundles)))
 
     def add_returned(self, count: int, packed: bytes) -> None:
         """Buffer unroutable mandatory messages."""
@@ -56,17 +66,34 @@ class Transaction:
 
     def check(self) -> None:
         """Raise 311 if the transaction has become too large."""
-        if self._is_too_large:
-            bytes_max = self._session.context.options.connection_bytes_max
-            raise ContentTooLarge(f"the transactions of this connection hold more than {bytes_max} bytes")
+        if self._refusal:
+            raise ContentTooLarge(self._refusal)
 
     def clear(self) -> None:
+        session = self.session
         self.bundles, self.returned, self.settled = [], [], {}
-        self._session.context.moves.transactions.pop(self, None)
-        self._session.release_transaction(self.size_bytes)
-        self.size_bytes = 0
+        session.context.moves.transactions.pop(self, None)
+        session.context.transactions.set(self, session, 0)
+        session.transaction_bytes -= self.size_bytes
+        self.size_bytes, self._refusal = 0, ""
 
     def _charge(self, size_bytes: int) -> None:
+        """Each bound may be exceeded by one charge, so that a message of any size fits."""
+        session = self.session
+        budget, bytes_max = session.context.transactions, session.context.options.connection_bytes_max
+        if session.transaction_bytes > bytes_max:
+            self._refusal = f"the transactions of this connection hold more than {bytes_max} bytes"
+        session.transaction_bytes += size_bytes
         self.size_bytes += size_bytes
-        if not self._session.charge_transaction(size_bytes):
-            self._is_too_large = True
+        budget.set(self, session, self.size_bytes)
+        while budget.size_bytes - size_bytes > budget.bytes_max and not self._refusal:
+            largest: Transaction = budget.largest()
+            text = (
+                f"open transactions fill the {budget.bytes_max} bytes that this node has for them (memory_bytes_max "
+                "sets it), and this user's hold most: commit sooner"
+            )
+            if largest.session is session:
+                self._refusal = text
+            else:
+                budget.set(largest, largest.session, 0)
+                largest._on_abort(ContentTooLarge(text))

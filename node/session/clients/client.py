@@ -284,12 +284,6 @@ class ClientSession(ClientConnection):
     def release(self, size_bytes: int) -> None:
         self.context.pressure.release(self, size_bytes)
 
-    def charge_transaction(self, size_bytes: int) -> bool:
-        return self.context.pressure.charge_transaction(self, size_bytes)
-
-    def release_transaction(self, size_bytes: int) -> None:
-        self.context.pressure.release_transaction(self, size_bytes)
-
     def touch(self) -> None:
         """Mark the connection dirty: it may have output."""
         self.context.dirty[self.conn] = self

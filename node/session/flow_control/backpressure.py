@@ -5,8 +5,6 @@ its bound. TCP then slows down this client and nobody else. While all connection
 the node stops reading each one that goes on publishing. It reads on when less than half of the bound waits, so that a
 socket is not switched for every run.
 
-Open transactions are bounded in the same way, but a transaction over the bound ends with an error.
-
 While any node has a disk or memory alarm (a shortage), this one blocks each client that publishes: it notifies
 the client, and does not read it until the alarm clears. Consumers that do not publish notice nothing. A vhost at its
 storage quota blocks its own publishers in the same way.
@@ -65,7 +63,6 @@ class BackPressure:
         "paused",
         "pending_bytes",
         "shortage",
-        "transaction_bytes",
     )  # fmt: skip
 
     def __init__(
@@ -87,7 +84,6 @@ class BackPressure:
         self.full_vhosts: Mapping[str, int] = {}  # storage quotas of the vhosts that have reached them
         self._blocks: dict[str | None, _Block] = {}  # by vhost; None: the alarm
         self.pending_bytes = 0
-        self.transaction_bytes = 0
         self.paused: dict[int, ClientConnection] = {}
 
     def charge(self, session: ClientConnection, size_bytes: int, *, published: int = 0) -> bool:
@@ -133,23 +129,6 @@ class BackPressure:
                 self.resume(paused)
         elif self.paused:
             self.resume(session)
-
-    def charge_transaction(self, session: ClientConnection, size_bytes: int) -> bool:
-        """Count bytes that wait for a commit. False: open transactions hold too much.
-
-        The node goes on reading the socket. If it stopped, it would never read the commit.
-        """
-        fits = (
-            session.transaction_bytes <= self._connection_bytes_max
-            and self.transaction_bytes <= self._node_bytes_max
-        )
-        session.transaction_bytes += size_bytes
-        self.transaction_bytes += size_bytes
-        return fits
-
-    def release_transaction(self, session: ClientConnection, size_bytes: int) -> None:
-        session.transaction_bytes -= size_bytes
-        self.transaction_bytes -= size_bytes
 
     def set_shortage(self, reason: str | None) -> None:
         """Set the reason of a disk or memory alarm. None: there is no alarm."""

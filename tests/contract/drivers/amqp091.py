@@ -49,6 +49,12 @@ class AmqpDriver(Driver):
             self._amqp.ack(CONSUMING, self._last_tag, multiple=True)
             self._last_tag = 0
 
+    def begin(self) -> None:
+        self._amqp.send(UNCONFIRMED, m.TxSelect())
+
+    def commit(self) -> None:
+        self._amqp.send(UNCONFIRMED, m.TxCommit())
+
     def receive(self, data: bytes) -> Iterator[Event]:
         for event in self._amqp.receive_data(data):
             match event:
@@ -56,7 +62,7 @@ class AmqpDriver(Driver):
                     for channel in CHANNELS:
                         self._open(channel)
                     yield Done()
-                case Replied(_, m.BasicConsumeOk()):
+                case Replied(_, m.BasicConsumeOk() | m.TxSelectOk() | m.TxCommitOk()):
                     yield Done()
                 case Confirmed(_, seqs, ok):
                     yield from [Done() if ok else Refused("nack")] * len(seqs)
@@ -83,4 +89,4 @@ class AmqpDriver(Driver):
             self._amqp.confirm_select(channel)
 
 
-DIALECTS = [Dialect("amqp091", "AMQP 0-9-1", AmqpDriver)]
+DIALECTS = [Dialect("amqp091", "AMQP 0-9-1", AmqpDriver, has_transactions=True)]

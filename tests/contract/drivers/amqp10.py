@@ -7,7 +7,7 @@ from urllib.parse import quote
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire import sections
 from tests.contract.driver import Dialect, Done, Driver, Event, Login, Message, Refused
-from tests.protocols.amqp10.client import Client, Link
+from tests.protocols.amqp10.client import Client, Link, control_message
 
 CREDIT = 100_000
 FIRST_FRAME_BYTES = 512
@@ -24,6 +24,8 @@ class Amqp10Driver(Driver):
         self._unsent: deque[tuple[bytes, bool]] = deque()
         self._receivers: list[Link] = []
         self._raw: dict[bytes, bytes] = {}
+        self._controls: list[p.Declare | p.Discharge] = []
+        self._state: p.TransactionalState | None = None
 
     def connect(self, login: Login) -> None:
         user, password, vhost, name = map(self._text, login)
@@ -50,6 +52,13 @@ class Amqp10Driver(Driver):
         if self._session.expected_id:
             self._session.settle(0, self._session.expected_id - 1)
 
+    def begin(self) -> None:
+        self._coordinator = self._session.sender(p.Coordinator())
+        self._controls.append(p.Declare())
+
+    def commit(self) -> None:
+        self._controls.append(p.Discharge(self._state.txn_id, False))
+
     def receive(self, data: bytes) -> Iterator[Event]:
         for _, body, _ in self._client.receive_data(data):
             yield from self._events_of(body)
@@ -69,6 +78,9 @@ class Amqp10Driver(Driver):
                 yield Done()
             case p.Attach(role=p.SENDER, source=p.Source()):
                 yield Done()
+            case p.Disposition(state=p.Declared(txn_id)):
+                self._state = p.TransactionalState(txn_id)
+                yield Done()
             case p.Disposition(_, first, last, _, state):
                 is_refused = isinstance(state, p.Rejected)
                 yield from [_refusal("rejected", state.error) if is_refused else Done()] * (last - first + 1)
@@ -79,10 +91,15 @@ class Amqp10Driver(Driver):
         while self._unsent and self._sender.credit:
             payload, is_settled = self._unsent.popleft()
             self._sender.start(
-                payload[:FIRST_FRAME_BYTES], settled=is_settled, more=len(payload) > FIRST_FRAME_BYTES
+                payload[:FIRST_FRAME_BYTES],
+                settled=is_settled,
+                more=len(payload) > FIRST_FRAME_BYTES,
+                state=self._state if is_settled else None,
             )
             for at in range(FIRST_FRAME_BYTES, len(payload), FRAME_BYTES):
                 self._sender.transfer(payload[at : at + FRAME_BYTES], more=at + FRAME_BYTES < len(payload))
+        while self._controls and self._coordinator.credit:
+            self._coordinator.send(control_message(self._controls.pop(0)))
         data = self._client.data_to_send()
         for stand_in, raw in self._raw.items():
             data = data.replace(stand_in, raw)
@@ -101,4 +118,4 @@ def _refusal(frame: str, error: p.Error) -> Refused:
     return Refused(f"{frame} {error.condition.rpartition(':')[2]}")
 
 
-DIALECTS = [Dialect("amqp10", "AMQP 1.0", Amqp10Driver, needs_credit=True)]
+DIALECTS = [Dialect("amqp10", "AMQP 1.0", Amqp10Driver, needs_credit=True, has_transactions=True)]

@@ -15,6 +15,7 @@ class StompDriver(Driver):
         self._output: list[bytes] = []
         self._unacked: list[str] = []
         self._name = ""
+        self._transaction: dict[str, str] = {}
         self._subscriptions = 0
 
     def connect(self, login: Login) -> None:
@@ -24,9 +25,8 @@ class StompDriver(Driver):
 
     def publish(self, message: Message, *, is_confirmed: bool) -> None:
         headers = {"destination": _destination(message.topic), "content-length": len(message.body)}
-        self._send(
-            "SEND", {**headers, **message.headers, **({"receipt": "r"} if is_confirmed else {})}, message.body
-        )
+        last = {"receipt": "r"} if is_confirmed else self._transaction
+        self._send("SEND", {**headers, **message.headers, **last}, message.body)
 
     def subscribe(self, topic: str) -> None:
         self._subscriptions += 1
@@ -37,6 +37,14 @@ class StompDriver(Driver):
         for each in self._unacked:
             self._send("ACK", {"id" if self._version == "1.2" else "message-id": each})
         self._unacked.clear()
+
+    def begin(self) -> None:
+        self._transaction = {"transaction": "tx"}
+        self._send("BEGIN", {**self._transaction, "receipt": "r"})
+
+    def commit(self) -> None:
+        self._send("COMMIT", {**self._transaction, "receipt": "r"})
+        self._transaction = {}
 
     def receive(self, data: bytes) -> Iterator[Event]:
         for command, headers, body in self._decoder.feed(data):
@@ -59,7 +67,7 @@ def _destination(topic: str) -> str:
 
 
 DIALECTS = [
-    Dialect("stomp", "STOMP", StompDriver),
+    Dialect("stomp", "STOMP", StompDriver, has_transactions=True),
     Dialect("stomp", "STOMP", partial(StompDriver, "1.1", is_durable=True), "durable", is_long=True),
     Dialect("stomp", "STOMP", partial(StompDriver, "1.0"), "1.0", is_long=True),
 ]

@@ -53,7 +53,7 @@ def assert_nothing_is_held(broker: Broker) -> None:
     """All clients have gone."""
     frontend = broker.cores[1].frontend
     assert (frontend.connection_count, frontend.consumer_count, frontend.channel_count) == (0, 0, 0)
-    assert (frontend.pending_bytes, frontend.partial_bytes, frontend.context.pressure.transaction_bytes) == (
+    assert (frontend.pending_bytes, frontend.partial_bytes, frontend.context.transactions.size_bytes) == (
         0,
         0,
         0,

@@ -153,7 +153,7 @@ def _recover(channel: AmqpChannel, method: methods.BasicRecover | methods.BasicR
 
 
 def _tx_select(channel: AmqpChannel, _method: methods.TxSelect) -> None:
-    channel.transaction = channel.transaction or Transaction(channel.session)
+    channel.transaction = channel.transaction or Transaction(channel.session, channel.fail)
     channel.answer(methods.TxSelectOk())
 
 

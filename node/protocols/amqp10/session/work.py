@@ -5,9 +5,10 @@ links of its transaction: it waits until they have executed all that came before
 Each link meets the discharges in the order of the client's frames, so no two wait for each other.
 """
 
+from functools import partial
 from typing import Final
 
-from node.errors import ContentTooLarge
+from node.errors import AmqpError, ContentTooLarge
 from node.message.channel_events import Deliveries, Request, Settle
 from node.protocols.amqp10.connection.outgoing import OutgoingLink
 from node.protocols.amqp10.connection.session import REQUEUED, effect_of
@@ -50,7 +51,7 @@ class Work(Transaction):
     SETTLES_AFTER_REFUSAL = False
 
     def __init__(self, session: ClientSession, txn: Txn, wakeups: Wakeups) -> None:
-        super().__init__(session)
+        super().__init__(session, partial(_roll_back, txn))
         self.txn = txn
         self._wakeups = wakeups
         self._links: dict[LinkChannel, int] = {}  # with the number of their parts that are not executed yet
@@ -75,6 +76,7 @@ class Work(Transaction):
     def keep(self, bundles: list[Bundle], size_bytes: int) -> None:
         if not (self.txn.fault or self._is_over):
             super().keep(bundles, size_bytes)
+            self.check()
 
     def check(self) -> None:
         try:
@@ -158,6 +160,10 @@ class Work(Transaction):
             for event in settled.get(link, ()):
                 _give_default_outcome(link, event.deliveries)
         self._wakeups.fire(self._ended)
+
+
+def _roll_back(txn: Txn, error: AmqpError) -> None:
+    txn.work.set_rollback_only(error.text)
 
 
 def _extend(events: list[Settle] | None, event: Settle) -> bool:

@@ -44,7 +44,7 @@ def _execute(channel: StompChannel, step: Step) -> Script:
             yield from open_temp_queue(channel, destination, queue)
         case Extend(name, size_bytes):
             if name not in transactions:
-                transactions[name] = Transaction(channel.session)
+                transactions[name] = Transaction(channel.session, channel.session.fail)
             transactions[name].keep([], size_bytes)
             transactions[name].check()
         case Commit(name, settled):

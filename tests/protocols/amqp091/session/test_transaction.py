@@ -375,3 +375,15 @@ def test_bound_is_free_again_after_a_commit() -> None:
         client.publish("q", bytes(900))
         client.call(m.TxCommit(), m.TxCommitOk)
     assert _count(broker, "q") == (5, 0)
+
+
+def test_transaction_that_gives_way_is_told_why() -> None:
+    broker = Loopback(node_bytes_max=10_000)
+    large, small = _selected(broker, "q"), _selected(broker, "q")
+    large.publish("q", bytes(20_000))
+    small.publish("q", b"hello")
+    (closed,) = large.take_methods()
+    assert closed.reply_code == 311 and "fill the 10000 bytes that this node has" in closed.reply_text
+    assert closed.reply_text.endswith("commit sooner")
+    small.call(m.TxCommit(), m.TxCommitOk)
+    assert _count(broker, "q") == (1, 0)

@@ -152,7 +152,7 @@ def _leave(site: Site, rng: Random, peers: list[RandomPeer]) -> None:
         frontend.unread_bytes,
         frontend.consumer_count,
     ) == (0, 0, 0, 0)
-    assert (frontend.context.pressure.transaction_bytes, frontend.context.moves.transactions) == (0, {})
+    assert (frontend.context.transactions.size_bytes, frontend.context.moves.transactions) == (0, {})
     assert frontend.channel_count == frontend.connection_count <= 1  # that of `site.manage`
 
 

@@ -1,5 +1,6 @@
 """Local transactions, as Qpid JMS, Proton and AMQP.NET Lite use them."""
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -90,7 +91,7 @@ def test_messages_appear_with_the_commit_and_not_after_a_rollback(nodes: int) ->
     link.detach()
     assert [client.discharge(dropped, fail=True), client.discharge(kept)] == ["accepted"] * 2
     assert client.left() == [0, 1, 2, 3]
-    assert site.core.frontend.context.pressure.transaction_bytes == 0
+    assert site.core.frontend.context.transactions.size_bytes == 0
 
 
 def test_commit_waits_for_a_link_that_waits_and_keeps_its_place() -> None:
@@ -140,7 +141,7 @@ def test_end_without_a_discharge_rolls_back(ending: str) -> None:
     site.wait(500)
     again = site.receiver(10)
     assert (numbers(again), counts(again)) == ([0, 1], [1, 1])
-    assert site.core.frontend.context.pressure.transaction_bytes == 0
+    assert site.core.frontend.context.transactions.size_bytes == 0
 
 
 @pytest.mark.parametrize("settled", [False, True])
@@ -186,10 +187,10 @@ def test_message_that_crosses_the_detach_of_its_link_lets_no_commit_succeed() ->
 def test_transaction_that_outgrows_its_bound_is_freed_and_the_links_live_on() -> None:
     client = Controller()
     context = client.site.core.frontend.context
-    context.pressure._connection_bytes_max = 50_000
+    context.options = replace(context.options, connection_bytes_max=50_000)
     link, txn = client.sender(), client.declare()
     outcomes = [client.post(link, txn, numbered(0, 30_000))[0] for _ in range(4)]
-    assert (outcomes, context.pressure.transaction_bytes) == (["accepted"] * 2 + [ROLLBACK] * 2, 0)
+    assert (outcomes, context.transactions.size_bytes) == (["accepted"] * 2 + [ROLLBACK] * 2, 0)
     assert "hold more than" in client.answer(client.link.discharge(txn)).error.description
     txn = client.declare()
     client.post(link, txn, numbered(1))
@@ -220,7 +221,7 @@ def test_delivery_is_removed_only_when_another_shard_has_the_message(is_full: bo
     link.detach()
     assert client.answer(commit) == (None if is_full else p.ACCEPTED)
     assert (client.left(), site.ready("other")) == (([0], 0) if is_full else ([], 1))
-    assert site.core.frontend.context.pressure.transaction_bytes == site.core.frontend.pending_bytes == 0
+    assert site.core.frontend.context.transactions.size_bytes == site.core.frontend.pending_bytes == 0
 
 
 def test_delivery_stays_if_a_full_queue_of_its_own_shard_refuses_the_message() -> None:

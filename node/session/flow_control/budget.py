@@ -1,0 +1,113 @@
+"""Memory that the clients of a node share, and the one rule for sharing it (ADR 83).
+
+Bytes are counted by vhost, and by user within it, so more connections do not give anybody more. When a budget is used
+up, it pushes back on whoever holds most. A quarter of it is shared out equally, and a client within its share goes on.
+"""
+
+from collections.abc import Hashable, Iterator, Sized
+from typing import Final, Generic, TypeVar
+
+from node.session.clients.connection import ClientConnection
+
+SHARED_PARTS: Final = 4
+"""One of so many parts of a budget is for those who hold little."""
+
+Holder = TypeVar("Holder", bound=Hashable)
+
+
+class Budget(Generic[Holder]):
+    """Counts what its holders take. Its user decides whether one that takes too much waits or is refused.
+
+    Args:
+        connected: all connections of the node.
+
+    Attributes:
+        holders: the vhost, the user and the bytes of each that holds any.
+    """
+
+    __slots__ = ("_by_user", "_by_vhost", "_connected", "bytes_max", "holders", "size_bytes")
+
+    def __init__(self, bytes_max: int, connected: Sized) -> None:
+        self.bytes_max = bytes_max
+        self._connected = connected
+        self.size_bytes = 0
+        self.holders: dict[Holder, tuple[str, str, int]] = {}
+        self._by_vhost: dict[str, int] = {}
+        self._by_user: dict[str, dict[str, int]] = {}  # by vhost first
+
+    def set(self, holder: Holder, session: ClientConnection, size_bytes: int) -> None:
+        """Record what a holder of this client takes in all. It is on the path of messages, so it calls nothing."""
+        by_vhost, by_user = self._by_vhost, self._by_user
+        if holder in self.holders:
+            vhost, user, before_bytes = self.holders[holder]  # the client may have logged in since
+            self.size_bytes -= before_bytes
+            by_vhost[vhost] -= before_bytes
+            by_user[vhost][user] -= before_bytes
+            if not by_vhost[vhost]:
+                del by_vhost[vhost], by_user[vhost]
+            elif not by_user[vhost][user]:
+                del by_user[vhost][user]
+            if not size_bytes:
+                del self.holders[holder]
+        if size_bytes:
+            vhost, user = session.vhost, session.user
+            self.holders[holder] = vhost, user, size_bytes
+            if vhost not in by_vhost:
+                by_vhost[vhost], by_user[vhost] = 0, {}
+            if user not in by_user[vhost]:
+                by_user[vhost][user] = 0
+            self.size_bytes += size_bytes
+            by_vhost[vhost] += size_bytes
+            by_user[vhost][user] += size_bytes
+
+    def is_small(self, session: ClientConnection, size_bytes: int, more_bytes: int = 0) -> bool:
+        """Whether a client that holds `size_bytes` stays within its own share or its user's, if it takes more."""
+        return size_bytes + more_bytes <= self.connection_share_bytes or self.is_modest(session, more_bytes)
+
+    @property
+    def connection_share_bytes(self) -> int:
+        return self.bytes_max // SHARED_PARTS // (len(self._connected) or 1)
+
+    def is_modest(self, session: ClientConnection, more_bytes: int = 0) -> bool:
+        """Whether its user stays within its share. The vhosts that hold any have equal ones, as have their users."""
+        users = self._by_user.get(session.vhost, {})
+        parts = (len(self._by_vhost) + (not users)) * (len(users) + (session.user not in users))
+        return (users.get(session.user, 0) + more_bytes) * parts * SHARED_PARTS <= self.bytes_max
+
+    def largest(self) -> Holder:
+        """The largest holder of the largest user of the largest vhost. There must be one."""
+        vhost = max(self._by_vhost, key=self._by_vhost.__getitem__)
+        user = max(self._by_user[vhost], key=self._by_user[vhost].__getitem__)
+        own = {holder: each[2] for holder, each in self.holders.items() if each[:2] == (vhost, user)}
+        return max(own, key=own.__getitem__)
+
+
+class FairQueue:
+    """Clients that wait for a budget. The vhosts take turns, as do the users of each; a user's clients go in order."""
+
+    __slots__ = ("_by_user", "owners")
+
+    def __init__(self) -> None:
+        self.owners: dict[ClientConnection, tuple[str, str]] = {}  # the vhost and the user of each that waits
+        self._by_user: dict[str, dict[str, dict[ClientConnection, None]]] = {}
+
+    def __iter__(self) -> Iterator[ClientConnection]:
+        """The first is the one whose turn it is."""
+        return (each for users in self._by_user.values() for own in users.values() for each in own)
+
+    def add(self, session: ClientConnection) -> None:
+        """One that waits already keeps its place."""
+        vhost, user = self.owners.setdefault(session, (session.vhost, session.user))
+        self._by_user.setdefault(vhost, {}).setdefault(user, {})[session] = None
+
+    def remove(self, session: ClientConnection) -> None:
+        """If it has waited, its user and its vhost have had their turn."""
+        if session in self.owners:
+            vhost, user = self.owners.pop(session)
+            users = self._by_user.pop(vhost)
+            own = users.pop(user)
+            del own[session]
+            if own:
+                users[user] = own
+            if users:
+                self._by_user[vhost] = users
