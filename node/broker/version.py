@@ -39,7 +39,7 @@ class Behaviour(IntEnum):
     A stream has the marks of named publishers, offsets that clients store, readers that get the times of their
     messages, and groups of single active consumers. A consumer can drop deliveries as expired or forbidden."""
     RELEASE_1_1 = version.RELEASE_1_1
-    """It behaves like the release before."""
+    """A queue saves digests in place of its deduplication ids."""
 
 
 NEWEST = max(Behaviour)

@@ -59,7 +59,7 @@ def _checksum(queue: Queue) -> int:
             _add_lane(lane, numbers)
     if queue.consumers.by_key:
         _add_consumers(queue, numbers)
-    if queue.delayed.count or queue.outbox.run_count or queue.sources or queue.dedup_window.ids:
+    if queue.delayed.count or queue.outbox.run_count or queue.sources or queue.dedup_window:
         taken = sum(
             [source.low + sum([last for _, last in source.taken]) for source in queue.sources.values()]
         )

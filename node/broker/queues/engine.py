@@ -126,6 +126,11 @@ class Engine:
         (self.ended if queue.has_ended else self.queues)[queue.uid] = queue
         queue.witness = self.witness
         self.open_books(queue)
+        self.pack_ids(queue)
+
+    def pack_ids(self, queue: Queue) -> None:
+        if self.version >= Behaviour.RELEASE_1_1 and queue.dedup_window.pack():
+            self.dirty.touch(queue.uid)
 
     def open_books(self, queue: Queue) -> None:
         if self.version >= Behaviour.RELEASE_1_0 and not queue.books.since_ms:

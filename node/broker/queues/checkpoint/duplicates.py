@@ -4,6 +4,7 @@ import struct
 from collections.abc import Iterator
 
 from node.broker.queues.checkpoint.layout import DEDUP, NUMBER_KEY, SOURCE, Rows
+from node.broker.queues.state.dedup import CHUNK_SHIFT
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.sequence_window import SequenceWindow
 
@@ -11,8 +12,8 @@ RANGE = struct.Struct(">QQ")
 
 
 def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
-    for number in range(*queue.dedup_window.chunk_range()):
-        yield NUMBER_KEY.pack(b"Q", queue.uid, DEDUP, number), queue.dedup_window.chunk(number)
+    for number, value in queue.dedup_window.chunks():
+        yield NUMBER_KEY.pack(b"Q", queue.uid, DEDUP, number), value
     for source_uid, source in queue.sources.items():
         yield NUMBER_KEY.pack(b"Q", queue.uid, SOURCE, source_uid), _source_value(source)
 
@@ -25,10 +26,11 @@ def add_changes(queue: Queue, rows: Rows) -> None:
     if window.end_position == window.saved_tail:
         return
     low, high = window.chunk_range()
-    for number in range(window.saved_low, min(window.saved_high, low)):
-        rows[NUMBER_KEY.pack(b"Q", queue.uid, DEDUP, number)] = None
-    for number in range(max(low, window.saved_high - 1), high):
-        rows[NUMBER_KEY.pack(b"Q", queue.uid, DEDUP, number)] = window.chunk(number)
+    for number in range(window.saved_low, window.saved_high):
+        if not low <= number < high:
+            rows[NUMBER_KEY.pack(b"Q", queue.uid, DEDUP, number)] = None
+    for number, value in window.chunks(window.saved_tail >> CHUNK_SHIFT):
+        rows[NUMBER_KEY.pack(b"Q", queue.uid, DEDUP, number)] = value
 
 
 def saved_keys(queue: Queue) -> Iterator[bytes]:

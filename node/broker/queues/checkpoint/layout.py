@@ -11,7 +11,7 @@ Keys, all big-endian:
     Q uid 4 origin u16 consumer u64 chunk    what it holds: delivery ids chunk * 1024 ...
     Q uid 5 due u64 index u64 offset first   a delayed run
     Q uid 6 number u64                       dead letters that wait to be forwarded
-    Q uid 7 chunk u64                        deduplication ids at positions chunk * 256 ...
+    Q uid 7 chunk u64                        deduplication ids at positions chunk * 256 ...; since version 21 digests
     Q uid 8 source u64                       which dead letters of another queue have arrived
     Q uid 9                                  its consumers are paused: since when, and by whom
     Q uid 10 priority u8 number u64          a block of ready runs

@@ -50,11 +50,12 @@ def change_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
 def upgrade_queues(engine: Engine, meta: Meta) -> None:
     """Put the arguments into effect that were stored before the group knew them, as if a policy set them now.
 
-    Also open the books of the queues that are older than these.
+    Also open the books of the queues that are older than these, and pack their deduplication ids.
     """
     engine.upgraded_to = engine.version
     for _, queue in sorted(engine.queues.items()):
         engine.open_books(queue)
+        engine.pack_ids(queue)
         if queue.config.awaits_upgrade(engine.version):
             # Only the header of a revised queue stores a pending backfill.
             _change(engine, queue, queue.revision or 1, queue.config.arguments, meta)

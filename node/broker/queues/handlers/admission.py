@@ -12,6 +12,7 @@ from node.broker.queues.commands.special_ids import LINKED, NUMBERED
 from node.broker.queues.engine import Engine
 from node.broker.queues.ordering.keys import by_key, read_hashes
 from node.broker.queues.state.books import Exit
+from node.broker.queues.state.dedup import digests_of
 from node.broker.queues.state.lane import BLOCK_RUNS
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import (
@@ -43,8 +44,10 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
 ) -> list[Range]:
     """`Kind.admit` of FIFO and keyed queues."""
     options, settings, now = options or _NO_OPTIONS, queue.settings, engine.now
-    dedup_ids = options.dedup_ids
-    runs = without_duplicates(queue, run, dedup_ids) if dedup_ids else [run]
+    ids = options.dedup_ids and options.dedup_ids[run[FIRST] : run[FIRST] + run[COUNT]]
+    digests = digests_of(ids) if ids else []
+    runs = without_duplicates(queue, run, digests) if ids else [run]
+    are_new = runs == [run] if ids else False
     if queue.counts_bytes:
         runs = [part for one in runs for part in by_size(one, sizes)]
         queue.stored_bytes += size_of(runs)
@@ -76,8 +79,10 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
         rejected = _place_each(queue, runs, dues, last_due, options, engine, can_refuse=can_refuse)
     elif runs[1:] or (runs and not queue.kind.try_hand_over(queue, engine, runs[0])):
         queue.put_all(runs)
-    if dedup_ids:
-        rejected += remember_ids(queue, run, dedup_ids, rejected)
+    if ids:
+        if rejected:
+            rejected += _reject_repeats(run, digests, rejected)
+        remember_ids(queue, engine, ids, digests, are_new=are_new)
     engine.follow_up(queue)
     if queue.ready_count > BLOCK_RUNS:
         queue.pack_backlog()
@@ -130,44 +135,43 @@ def _put_within_limits(queue: Queue, run: Run, follow_up: Callable[[Queue], None
         run = last_part(run, capacity)
 
 
-def without_duplicates(queue: Queue, run: Run, dedup_ids: tuple[bytes, ...]) -> list[Run]:
+def without_duplicates(queue: Queue, run: Run, digests: list[bytes]) -> list[Run]:
     """The parts of a run whose x-dedup-ids are new to the queue. The other parts are dropped."""
+    is_new = queue.dedup_window.are_new(digests)
+    if False not in is_new:
+        return [run]
     parts: list[Run] = []
     duplicates: list[Run] = []
-    is_new: list[bool] = []
-    known = queue.dedup_window.known
-    seen: set[bytes] = set()  # never iterated: its order differs between replicas
-    for dedup_id in dedup_ids[run[FIRST] : run[FIRST] + run[COUNT]]:
-        is_new.append(not dedup_id or (dedup_id not in known and dedup_id not in seen))
-        seen.add(dedup_id)
     start = 0
     for at in range(1, len(is_new) + 1):
         if at == len(is_new) or is_new[at] != is_new[start]:
             part = first_part(last_part(run, start), at - start)
             (parts if is_new[start] else duplicates).append(part)
             start = at
-    if duplicates:
-        queue.drop(duplicates, Exit.DUPLICATE)
+    queue.drop(duplicates, Exit.DUPLICATE)
     return parts
 
 
-def remember_ids(queue: Queue, run: Run, dedup_ids: tuple[bytes, ...], rejected: list[Range]) -> list[Range]:
-    """Remember the ids of the messages that were taken. Rejected messages may come again.
+def remember_ids(
+    queue: Queue, engine: Engine, ids: tuple[bytes, ...], digests: list[bytes], *, are_new: bool
+) -> None:
+    queue.dedup_window.add(digests, ids if engine.version < Behaviour.RELEASE_1_1 else (), are_new=are_new)
+
+
+def _reject_repeats(run: Run, digests: list[bytes], rejected: list[Range]) -> list[Range]:
+    """Empty the digests of rejected messages, which may come again.
 
     Returns:
         More rejected messages: each has the id of a message before it in the run, and that one was rejected.
     """
     rejected_at = {at for first, last in rejected for at in range(first, last + 1)}
-    lost = {dedup_ids[at] for at in rejected_at}
+    lost = {digests[at - run[FIRST]] for at in rejected_at}
     more: list[Range] = []
-    for at in range(run[FIRST], run[FIRST] + run[COUNT]):
-        dedup_id = dedup_ids[at]
-        if not dedup_id or at in rejected_at:
-            continue
-        if dedup_id in lost:
-            more.append((at, at))
-        else:
-            queue.dedup_window.add(dedup_id)
+    for at, digest in enumerate(digests, run[FIRST]):
+        if digest and digest in lost:
+            digests[at - run[FIRST]] = b""
+            if at not in rejected_at:
+                more.append((at, at))
     return more
 
 

@@ -7,6 +7,7 @@ from node.broker.queues.commands.publishing import records_bytes
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.admission import by_size, by_times, remember_ids, without_duplicates
 from node.broker.queues.retention import uneven_bytes_max
+from node.broker.queues.state.dedup import digests_of
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import (
     COUNT,
@@ -44,8 +45,9 @@ def admit(  # noqa: PLR0917 - as `Kind.admit`
     if stream.incarnation != engine.incarnation:
         _begin_incarnation(queue, stream, engine)
     if options is not None and options.dedup_ids:
-        runs = without_duplicates(queue, run, options.dedup_ids)
-        remember_ids(queue, run, options.dedup_ids, [])
+        ids = options.dedup_ids[run[FIRST] : run[FIRST] + run[COUNT]]
+        runs = without_duplicates(queue, run, digests := digests_of(ids))
+        remember_ids(queue, engine, ids, digests, are_new=runs == [run])
     dues = options.times(run[FIRST] + run[COUNT], now)[0] if options is not None else ()
     if not dues or max(dues) <= now:
         for part in runs:
