@@ -46,6 +46,7 @@ ANSWER_S_MAX = 30.0
 """Deadlines end a test that hangs. They say nothing about speed, so they leave room for a busy machine."""
 POLL_S = 2.0
 """For a question that is asked again if there is no answer."""
+BUG = re.compile(r"INTERNAL_ERROR - unexpected (?!MemoryError)")
 
 
 class NotReady(Exception):
@@ -279,7 +280,11 @@ class Cluster:
         self.wait_ready()
 
     def __exit__(self, *_: object) -> None:
+        """A node goes on after a bug, but the test fails with it."""
         self.close()
+        for node in self.members + self.former_nodes:
+            if (node.home / "warren.log").exists() and (found := BUG.search(log := node.log())):
+                raise AssertionError(f"{node.name} has met a bug:\n{log[: found.end()][-4000:]}")
 
     def close(self) -> None:
         """End every process: kindly first, surely in the end."""

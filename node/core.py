@@ -8,6 +8,7 @@ go from the sessions to the host's command pipelines, and the effects of applied
 import itertools
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from operator import attrgetter
 from typing import NamedTuple, TypeVar
 
@@ -124,6 +125,7 @@ class NodeCore:
         self._answers = HeldAnswers(self.metadata, self.host.invalidations)
         self._followed_changes: object = None  # `MetadataMachine.change_count`, as the services know it
         self.frontend = Frontend(sessions, self)
+        self._faults = self.frontend.context.faults
         self.auditor = Auditor(self.frontend.context)
         self.frontend.watch_leases(self.host.health.leases.lapsed)
         self.relay = RelayEndpoint(
@@ -378,11 +380,14 @@ class NodeCore:
         host.tick(now_ms)
         if not host.is_resting:
             self._follow_health()
-        self.frontend.tick()
-        if self.sightings.is_busy:
-            self.sightings.tick()
-        for service in self._services:
-            service.tick()
+        try:
+            self.frontend.tick()
+            if self.sightings.is_busy:
+                self.sightings.tick()
+            for service in self._services:
+                service.tick()
+        except Exception as error:  # noqa: BLE001 - the boundary
+            self._faults.contain(None, error)
         if not host.is_resting:
             self._run_control_loops(host.clock.ticks)
         return host.rest.is_on
@@ -414,19 +419,25 @@ class NodeCore:
         if ticks % QUOTA_CHECK_TICKS == 0:
             self.frontend.set_full(self._quotas.check())
         if ticks % RECONCILE_TICKS == 0 and not self.host.rest.skips_passes:
-            self._placement.recount()
-            self.usage_reports.report()
-            self._reconciler.start_pass()
-            self.auditor.start_pass(self.host.roster)
-            for service in self._services:
-                service.start_pass()
-            self.mover.sweep()
-            self.move_policy.start_pass()
+            self._start_passes()
         has_tasks |= self._reconciler.sync_queues()
         if self.metadata.moves.active:
             self.mover.step()  # a deadline may have passed
         if has_tasks or self.metadata.moves.active or self._flows.is_urgent or self.frontend.is_draining:
             self.host.rest.note_activity()
+
+    def _start_passes(self) -> None:
+        passes: list[Callable[[], object]] = [
+            self._placement.recount,
+            self.usage_reports.report,
+            self._reconciler.start_pass,
+            partial(self.auditor.start_pass, self.host.roster),
+            *[service.start_pass for service in self._services],
+            self.mover.sweep,
+            self.move_policy.start_pass,
+        ]
+        for start in passes:
+            self._faults.guard(None, start)
 
     def broadcast_if_stalled(self, now_ms: int) -> bool:
         return self.host.broadcast_if_stalled(now_ms)
@@ -502,7 +513,7 @@ class NodeCore:
             self.retiring.follow()
             frontend.context.publish_notes.follow_metadata()
             for service in self._services:
-                service.on_metadata()
+                self._faults.guard(None, service.on_metadata)
         for group, effects in turn.effects:
             if group == METADATA_GROUP:
                 self._follow_metadata(effects)

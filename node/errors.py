@@ -145,7 +145,9 @@ class AmqpNotImplemented(HardError, reply_code=540, reply_name="NOT_IMPLEMENTED"
 
 
 class InternalError(HardError, reply_code=541, reply_name="INTERNAL_ERROR"):
-    """A fault of the node itself."""
+    """A fault of the node itself. `is_reported`: it is counted and logged; see node/session/faults.py."""
+
+    is_reported = False
 
     def drop_traceback(self) -> None:
         """Keep the traceback, for the log."""

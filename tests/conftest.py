@@ -9,6 +9,8 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from node.cli import main
+from node.errors import InternalError
+from node.session.faults import UNEXPECTED, Faults
 from node.system.logs import AREAS
 from tests.sweeps import examples
 
@@ -39,6 +41,29 @@ def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.Tes
         (name, text.encode(errors="backslashreplace").decode()) for name, text in report.sections
     ]
     return report
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
+    """A node goes on after a bug, but the test fails with it, unless it is marked `plants_faults`."""
+    if item.get_closest_marker("plants_faults"):
+        return (yield)
+    causes: list[Exception] = []
+    report = Faults.report
+
+    def note(faults: Faults, owner_kind: str, cause: Exception) -> InternalError:
+        error = report(faults, owner_kind, cause)
+        if error.text.startswith(UNEXPECTED):  # any other is damage, which tests cause on purpose
+            causes.append(error.__cause__)
+        return error
+
+    Faults.report = note
+    try:
+        return (yield)
+    finally:
+        Faults.report = report
+        if causes:
+            raise causes[0]
 
 
 @pytest.fixture(scope="module")

@@ -4,7 +4,7 @@ groups:
   - name: warren
     rules:
       - alert: WarrenAlarm
-        expr: max by (job, instance, alarm) (warren_alarm{job="warren", alarm!~"time|move_stuck|few_replicas|placement|link_stalled|standby_behind|retired"}) > 0
+        expr: max by (job, instance, alarm) (warren_alarm{job="warren", alarm!~"time|move_stuck|few_replicas|placement|internal_error|link_stalled|standby_behind|retired"}) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -18,6 +18,14 @@ groups:
         annotations:
           summary: "the cluster shows the alarm {{ $labels.alarm }}"
           description: "Queues work. `warren status` and `warren nodes` say more."
+
+      - alert: WarrenInternalError
+        expr: max by (job, instance) (warren_alarm{job="warren", alarm=~"internal_error"}) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has met a bug, and has ended one connection, link or request"
+          description: "Queues work. The node's log has the traceback; please report it."
 
       - alert: WarrenLinkStalled
         expr: max by (job) (warren_alarm{job="warren", alarm=~"link_stalled"}) > 0

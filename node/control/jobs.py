@@ -18,7 +18,6 @@ from typing import Any, Final, NamedTuple
 from cluster.interfaces import RepairPending
 from cluster.multiraft.directory import GroupDirectory
 from cluster.types import Entry
-from node.broker.events import INTERNAL_USER
 from node.broker.queues.commands import Parts
 from node.broker.queues.machine import QueueMachine
 from node.session.pending_requests import PendingRequests, Runner, Script, Signal
@@ -81,7 +80,7 @@ class Jobs:
                 if key in group.due:
                     self.budget -= group.running[key].held
                 else:
-                    group.running[key].script.close()
+                    group.running[key].close()
             if not group.due:
                 del self.groups[gid]
         for wait in list(self.stepped.waits):
@@ -105,7 +104,8 @@ class Jobs:
             group.waiting += [key for key in group.due if key not in group.running]
         while group.waiting and self.budget > 0 and len(group.running) < self._kind.running_max:
             if (key := group.waiting.popleft()) in group.due:
-                next(Job(self, gid, group.machine, run, key).script, None)
+                job = Job(self, gid, group.machine)
+                job.run(run(job, key))
 
 
 class Job(Runner):
@@ -118,10 +118,8 @@ class Job(Runner):
 
     __slots__ = ("_jobs", "group", "held", "machine", "owed")
 
-    def __init__(
-        self, jobs: Jobs, group: int, machine: QueueMachine, script: Callable[..., Script], key: Hashable
-    ) -> None:
-        super().__init__(jobs.requests, script, (key,), None, INTERNAL_USER)
+    def __init__(self, jobs: Jobs, group: int, machine: QueueMachine) -> None:
+        super().__init__(jobs.requests)
         self._jobs = jobs
         self.group = group
         self.machine = machine

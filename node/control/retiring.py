@@ -30,7 +30,7 @@ class Retiring:
         self._context = frontend.context
         self._handles = handles
         self._followed: Retirement | None = None
-        self._closing: Script | None = None
+        self._closing: Runner | None = None
         self.on_change: Callable[[], None] = lambda: None
         self.follow()
 

@@ -33,9 +33,12 @@ class Guard:
         try:
             function(*args)
         except Exception as error:  # noqa: BLE001 - the root of a link's work
-            self.fault = self.fault or error
-            for socket in list(self.sockets):
-                socket.close()
+            self.fail(error)
+
+    def fail(self, error: Exception) -> None:
+        self.fault = self.fault or error
+        for socket in list(self.sockets):
+            socket.close()
 
 
 class _GuardedSocket:

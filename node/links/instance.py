@@ -4,19 +4,21 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Final, NamedTuple
+from typing import ClassVar, Final, NamedTuple
 
 from cluster.backoff import Backoff
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.records import LinkProgress
 from node.core import NodeCore
+from node.errors import InternalError
 from node.links import rights
 from node.links.budget import Budget
 from node.links.catalog import DesiredLink
 from node.links.guard import Guard
 from node.links.interfaces import Dialer, LinkContext, RunningLink, State, Status, Stop
 from node.links.spec import LinkStart
+from node.session.faults import LINK
 from node.session.pending_requests import NoReply, Runner, Script, Signal
 
 SAMPLE_MS: Final = 1_000
@@ -55,6 +57,8 @@ class LinkEnvironment:
 
 class Instance:
     """`status` is the latest sample. `stop_reason` is None until the manager stops it, even if the link has ended."""
+
+    owner_kind: ClassVar = LINK
 
     def __init__(self, node: LinkEnvironment, desired: DesiredLink, *, is_cleanup: bool = False) -> None:
         assert desired.record is not None
@@ -97,11 +101,9 @@ class Instance:
         is_changed = (status.doubtful, status.checkpoint) != (self._saved.doubtful, self._saved.checkpoint)
         is_urgent = is_changed or self._link is None or status.remaining is not None
         if is_urgent or now_ms // SAVE_MS != last_ms // SAVE_MS:
-            progress = LinkProgress(
-                status.forwarded, status.doubtful, status.dropped, status.remaining, status.checkpoint
-            )
+            progress = self._progress
             if not self._is_saving and (progress != self._saved or self._is_finished):
-                self._core.frontend.context.requests.run(self._save, progress)
+                self._core.frontend.context.requests.run(self._save, progress, owner=self)
 
     def stop(self, reason: Stop) -> None:
         if self.stop_reason is None:
@@ -112,6 +114,12 @@ class Instance:
     def abort(self) -> None:
         if self._link is not None:
             self._guard.call(self._link.abort)
+
+    def crash(self, error: InternalError) -> None:
+        """Its progress may have been saved, and the counts must not be added twice."""
+        self._saved = self._progress._replace(remaining=None, checkpoint="")
+        self._is_saving = False
+        self._guard.fail(error)
 
     @property
     def is_draining(self) -> bool:
@@ -125,6 +133,13 @@ class Instance:
             return False
         wait_ms = FAULT_MS if self.stop_reason is None else LAST_SAVE_MS * self._is_saving
         return self._ticked_ms >= self._ended_ms + wait_ms
+
+    @property
+    def _progress(self) -> LinkProgress:
+        status = self.status
+        return LinkProgress(
+            status.forwarded, status.doubtful, status.dropped, status.remaining, status.checkpoint
+        )
 
     @property
     def unsaved(self) -> LinkProgress:

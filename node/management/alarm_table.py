@@ -40,6 +40,7 @@ ALARMS = {
     "clock": Severity.CRITICAL,
     "time": Severity.INFO,
     "certificate": Severity.CRITICAL,
+    "internal_error": Severity.WARNING,
     "link_stalled": Severity.WARNING,
     "standby_behind": Severity.WARNING,
     "standby_stopped": Severity.CRITICAL,

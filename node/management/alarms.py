@@ -24,6 +24,8 @@ QUEUES_NAMED_MAX = 3
 """In an alarm."""
 LOST_MS = 24 * 3600 * 1000
 """The alarm about lost messages stays on for this time."""
+FAULT_MS = 3600 * 1000
+"""The alarm about an internal error stays on for this time."""
 
 
 class LocalAlarm(NamedTuple):
@@ -87,11 +89,22 @@ class Alarms:
         for divergence in self._core.host.consistency_check.divergences:
             yield AlarmStatus("replicas_differ", self.format_divergence(divergence), divergence.since_ms)
         yield from self._corruption_alarms()
+        yield from self._internal_errors(now)
         local = {name: text for name, check in self._local_alarms if (text := check())}
         for name, text in local.items():
             yield self._onsets.alarm(name, text + (self._disk_advice.text() if name == "disk" else ""))
         if "memory" not in local:
             yield from self._unfinished_messages()
+
+    def _internal_errors(self, now_ms: int) -> Iterator[AlarmStatus]:
+        faults = self._core.frontend.context.faults
+        if faults.last is not None and now_ms - faults.last[0] < FAULT_MS:
+            text = (
+                f"this node has met a bug or damage ({faults.last[1]}), and has ended only the connection, link, "
+                f"request or task concerned; internal errors since its start: {sum(faults.counts.values())}. Report "
+                "it with the traceback from the log; this alarm ends an hour after the last one, or with a restart"
+            )
+            yield self._onsets.alarm("internal_error", text)
 
     def _unfinished_messages(self) -> Iterator[AlarmStatus]:
         frontend = self._core.frontend

@@ -19,7 +19,7 @@ def run_script(
     *args: *Args,
     user: str = INTERNAL_USER,
 ) -> asyncio.Future[T]:
-    """The result of a script, or UnansweredError. It starts at once, and cancelling the future closes it.
+    """The result of a script, its exception, or UnansweredError. It starts at once, and cancelling closes it.
 
     If it submits anything, the caller must wake the driver.
     """
@@ -31,6 +31,10 @@ def run_script(
         except NoReply as error:
             if not result.cancelled():
                 result.set_exception(UnansweredError(NO_QUORUM if error.is_expired else CUT_OFF))
+        except Exception as error:  # the coroutine's owner answers for it
+            if result.cancelled():
+                raise
+            result.set_exception(error)
         else:
             if not result.cancelled():
                 result.set_result(value)

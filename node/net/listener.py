@@ -43,6 +43,15 @@ logger = logging.getLogger(__name__)
 OVERFULL_PAUSE_S = 0.05
 """A node over its bound reads `READ_BYTES_MAX` of all clients together in this time."""
 CLOSED = "%d clients are closed, and told: %s. Check the network, and whether this machine is short of processor time"
+FAULT = "internal error (%s): %s, and the node goes on. Please report it with this traceback"
+ENDS = {
+    "connection": "a client's connection ends",
+    "link": "a link starts again",
+    "request": "a request fails",
+    "node": "a task of the node ends",
+}
+FAULT_PERIOD_S = 3600.0
+"""A bug is logged once in this time, however often clients meet it."""
 MOVED = "queue %r in vhost %r has moved from shard %d to shard %d"
 NOT_MOVED = (
     "queue %r in vhost %r stays in shard %d and does not move to shard %d: it did not drain in time, a transaction "
@@ -90,6 +99,7 @@ class Listener:
         self._rejections = RejectionLog("clients")
         self._refusals = RejectionLog("requests")
         self._oversized = RateLimitedLog(logger, "oversized deliveries", PERIOD_S)
+        self._faults = RateLimitedLog(logger, "internal errors", FAULT_PERIOD_S, level=logging.ERROR)
         self._acceptor = Acceptor(self._rejections)
         self._proxies = Proxies(proxies, self._rejections)
         frontend.watch_sockets(self._backlog_of)
@@ -161,10 +171,7 @@ class Listener:
         """`read_s`: a `time.perf_counter` after the read. After a pause, sockets are served before the next tick."""
         if read_s > self._check_due_s:
             self.check_lease(read_s)
-        try:
-            self._frontend.receive(conn, data)
-        except Exception as error:  # noqa: BLE001 - the event loop would close the connection without an error frame
-            self._frontend.failed_at(conn, error)
+        self._frontend.receive(conn, data)
         self._read_bytes += len(data)
         if self._read_bytes >= READ_BYTES_MAX:
             self._read_bytes = 0
@@ -230,8 +237,11 @@ class Listener:
             if isinstance(output, CheckLogin | CheckAccess):
                 self._check(output)
                 continue
-            if isinstance(output, EventsDropped | ClientsClosed | QueueMoved | Fault):
+            if isinstance(output, EventsDropped | ClientsClosed | QueueMoved):
                 _log(output)
+                continue
+            if isinstance(output, Fault):
+                self._faults.warn(FAULT % (output.place, ENDS[output.owner_kind]), output.place, output.error)
                 continue
             client = self._sockets.get(output.conn)
             if client is None:
@@ -277,7 +287,7 @@ class Listener:
             self._refusals.log(f"a request from {client.peer}", output.reason)
 
 
-def _log(output: EventsDropped | ClientsClosed | QueueMoved | Fault) -> None:
+def _log(output: EventsDropped | ClientsClosed | QueueMoved) -> None:
     match output:
         case EventsDropped():
             logger.warning(
@@ -291,5 +301,3 @@ def _log(output: EventsDropped | ClientsClosed | QueueMoved | Fault) -> None:
         case QueueMoved():
             text = MOVED if output.is_done else NOT_MOVED
             logger.info(text, output.queue, output.vhost, output.source, output.target)
-        case Fault():
-            logger.error("a client's connection ends by a fault of this node", exc_info=output.error)

@@ -21,6 +21,7 @@ from node.management.link_alarm import stalled_text
 from node.net.listener import Listener
 from node.net.outbound.dialer import NetworkDialer
 from node.runtime.protocols import internal_sessions
+from node.session.faults import LINK
 from node.system.memory import usable_bytes
 
 logger = logging.getLogger(__name__)
@@ -53,7 +54,7 @@ class LinkRunner:
         )
         self._changes = RateLimitedLog(logger, "links", LOG_PERIOD_S, level=logging.INFO)
         self._warnings = RateLimitedLog(logger, "links", LOG_PERIOD_S)
-        self._faults = RateLimitedLog(logger, "faults in links", LOG_PERIOD_S, level=logging.ERROR)
+        self._faults = core.frontend.context.faults
         self._is_running = False
         self._alarm_ticks = count(step=TICK_MS)
         self.alarm: str | None = None
@@ -102,6 +103,6 @@ class LinkRunner:
 
     def _log(self, report: Report) -> None:
         if report.fault is not None:
-            self._faults.warn(report.text, key=report.text, fault=report.fault)
+            self._faults.report(LINK, report.fault).add_note(report.text)
         else:
             (self._warnings if report.is_warning else self._changes).warn(report.text)

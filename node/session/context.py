@@ -18,6 +18,7 @@ from node.session.delivery.consumer import Consumers
 from node.session.delivery.locator import Locator
 from node.session.delivery.progress import Stopwatch
 from node.session.delivery.succession import Successions
+from node.session.faults import Faults
 from node.session.flow_control.backpressure import BackPressure
 from node.session.flow_control.budget import Budget
 from node.session.flow_control.consumer_lag import LagControl
@@ -83,7 +84,7 @@ class SessionContext:
     """One for each node. `sessions` is a live view of all connected clients, by connection."""
 
     __slots__ = (
-        "channel_counts", "closes", "consumers", "counters", "dirty", "events", "firehose", "input_budget",
+        "channel_counts", "closes", "consumers", "counters", "dirty", "events", "faults", "firehose", "input_budget",
         "lag_control", "local_transient", "locator", "memory", "metadata_sync", "moves", "node", "options",
         "output_budget", "outputs", "pressure", "publish_notes", "queue_creator", "queue_watchers", "readers",
         "requests", "router", "stalled", "stopwatch", "successions", "taps", "throttles", "tickets", "timers", "topics",
@@ -97,7 +98,9 @@ class SessionContext:
         self.node = node
         # The `RoutePlan.groups` of this node's transient queues.
         self.local_transient = (transient_group_of(node.node_id),)
-        self.closes = Closes()
+        self.outputs: list[Output] = []
+        self.faults = Faults(node.now_ms, self.outputs)
+        self.closes = Closes(self.faults)
         self.timers = Timers(node, self.closes)
         self.tickets = LoginTickets(node)
         self.taps = Taps(node, self.timers)
@@ -105,7 +108,6 @@ class SessionContext:
         self.tracer = Tracer(node)
         self.publish_notes = PublishNotes(node, self.tracer)
         self.counters = NodeCounters(node.now_ms(), lambda: self.router.flush_counts())  # noqa: PLW0108 - it comes later
-        self.outputs: list[Output] = []
         self.requests = PendingRequests(node, self.timers, options.request_timeout_ms)
         self.pressure = BackPressure(
             options.connection_bytes_max, options.node_bytes_max, sessions, self.outputs
@@ -126,7 +128,13 @@ class SessionContext:
         self.stopwatch = Stopwatch(node, self.counters)
         notes = DeliveryNotes(node, self.tracer)
         self.consumers = Consumers(
-            node, self.locator, self.output_budget, self.stalled, self.stopwatch, notes=notes
+            node,
+            self.locator,
+            self.output_budget,
+            self.stalled,
+            self.stopwatch,
+            notes=notes,
+            faults=self.faults,
         )
         self.windows = Windows(self.consumers, self.memory)
         self.successions = Successions(self.consumers, options.request_timeout_ms)

@@ -32,7 +32,7 @@ from node.broker.metadata.records import Scope
 from node.broker.queues import commands
 from node.broker.topics.subscriptions import SubscriptionsChanged
 from node.connection.lifecycle import CLOSED
-from node.errors import ConnectionForced, InternalError
+from node.errors import ConnectionForced
 from node.limits import RELEASE_TIMEOUT_MS, SHUTDOWN_RELEASE_TIMEOUT_MS
 from node.session.access.connection_limits import count_open
 from node.session.access.remote_grant import Answers
@@ -98,6 +98,8 @@ class Frontend:
         self.lag_control = self._context.lag_control
         self.moves = self._context.moves
         self.effect_handlers: dict[type, Callable[[Any], None]] = {
+            Rewound: self._on_rewound,
+            Cancelled: self._on_cancelled,
             Followed: self._context.consumers.notes.on_effect,
             Dated: partial(_tell_reader, self._context.consumers.by_id, ChunkReader.dated),
             TurnChanged: partial(_tell_reader, self._context.consumers.by_id, ChunkReader.turn_changed),
@@ -167,27 +169,30 @@ class Frontend:
         if session is not None:
             self._context.dirty.pop(conn, None)
             self._context.stalled.pop(conn, None)
-            session.lose()
+            self._context.faults.guard(session, session.lose)
 
     def receive(self, conn: int, data: bytes) -> None:
         """Handle bytes from a client. With b"", resume with the buffered ones: its socket is read again."""
         session = self._sessions.get(conn)
         if session is None:
             return
-        if session.is_ending:
-            self._fail_condemned(session)
-        if session.held_input or not self._lease.is_valid:
-            data = self._held.exchange(session, data, is_leased=self._lease.is_valid)
-            if session.has_hung_up:
-                session.touch()
-        if session.throttle is not None:
-            self._context.throttles.receive(session, session.throttle, data)
-            if session.has_hung_up:
-                session.touch()
-        elif conn in self._undecided:
-            self._receive_header(session, data)
-        elif data:
-            session.receive(data)
+        try:
+            if session.is_ending:
+                self._fail_condemned(session)
+            if session.held_input or not self._lease.is_valid:
+                data = self._held.exchange(session, data, is_leased=self._lease.is_valid)
+                if session.has_hung_up:
+                    session.touch()
+            if session.throttle is not None:
+                self._context.throttles.receive(session, session.throttle, data)
+                if session.has_hung_up:
+                    session.touch()
+            elif conn in self._undecided:
+                self._receive_header(session, data)
+            elif data:
+                session.receive(data)
+        except Exception as error:  # noqa: BLE001 - also a MemoryError, which the event loop would only log
+            self._context.faults.crash(session, error)
 
     def _receive_header(self, session: ClientSession, data: bytes) -> None:
         conn = session.conn
@@ -221,19 +226,6 @@ class Frontend:
         ):
             return b""
         return session.answer_ping(data)
-
-    def failed_at(self, conn: int, cause: Exception) -> None:
-        """End a connection because `receive` has raised `cause`, which is a bug. The client gets an internal error.
-
-        Raises:
-            Exception: `cause`, if the connection had ended already. Then nothing else would report it.
-        """
-        session = self._sessions.get(conn)
-        if session is None or session.ended:
-            raise cause
-        error = InternalError(f"unexpected {type(cause).__name__}")
-        error.__cause__ = cause
-        session.fail(error)
 
     def unread(self, conn: int, size_bytes: int, pinned_bytes: int = 0) -> None:
         """Record how many bytes wait in the socket's write buffer, and how many sent ones they keep in memory."""
@@ -352,8 +344,7 @@ class Frontend:
             each.conn: each for each in sessions if each is not None and each.consumes and not each.ended
         }
         self._report_closes(revoked.values(), "session_expired", GROUP_RESET)
-        for session in revoked.values():  # at once: nothing may follow the gap in their output
-            session.fail(ConnectionForced(GROUP_RESET))
+        self._fail_now(revoked.values(), GROUP_RESET)  # nothing may follow the gap in their output
         return [output for output in outputs if not (isinstance(output, Write) and output.conn in revoked)]
 
     def set_full(self, limits: Mapping[str, int]) -> None:
@@ -387,8 +378,11 @@ class Frontend:
 
     def fail_all(self, text: str) -> None:
         """Close every connection with 320 in this turn, however many there are: none may get another answer."""
-        for session in self.sessions():
-            session.fail(ConnectionForced(text))
+        self._fail_now(self.sessions(), text)
+
+    def _fail_now(self, sessions: Iterable[ClientConnection], text: str) -> None:
+        for session in sessions:
+            self._context.faults.guard(session, session.fail, ConnectionForced(text))
 
     def _close(self, text: str, timeout_ms: int, session: ClientSession) -> None:
         if session.conn in self._sessions:
@@ -462,34 +456,37 @@ class Frontend:
         consumers, fed = self._context.consumers.by_id, self._context.consumers.fed
         for effect in effects:
             kind = type(effect)
-            if kind is Reply:
-                answer(effect.request_id, effect.value)  # type: ignore[attr-defined]  # narrowed by `kind`
-            elif kind is Deliver:
-                consumer = consumers.get(effect.consumer)  # type: ignore[attr-defined]
-                if consumer is not None:
-                    fed[consumer] = None
-                    consumer.is_ordered = effect.is_ordered  # type: ignore[attr-defined]
-                    consumer.deliver(effect.slices, is_late=effect.is_late)  # type: ignore[attr-defined]
-            elif kind is Recall:
-                self._context.consumers.recall(group, effect)  # type: ignore[arg-type]
-            elif kind is Rewound:
-                consumer = consumers.get(effect.consumer)  # type: ignore[attr-defined]
-                if consumer is not None:
-                    consumer.rewound()
-            elif kind is Probed:
-                answer_to = transient_group_of(effect.origin)  # type: ignore[attr-defined]
-                self._node.submit(answer_to, commands.answer(effect.request_id, effect.is_here))  # type: ignore[attr-defined]
-            elif kind is Cancelled:
-                self._on_cancelled(effect.consumer)  # type: ignore[attr-defined]
-            elif kind is Challenged or kind is Vouched:
-                self._context.successions.receive(group, effect)  # type: ignore[arg-type]
-            elif group == METADATA_GROUP:
-                self._on_metadata_effect(effect)
-            elif kind in self.effect_handlers:
-                self.effect_handlers[kind](effect)
+            try:
+                if kind is Reply:
+                    answer(effect.request_id, effect.value)  # type: ignore[attr-defined]  # narrowed by `kind`
+                elif kind is Deliver:
+                    consumer = consumers.get(effect.consumer)  # type: ignore[attr-defined]
+                    if consumer is not None:
+                        fed[consumer] = None
+                        consumer.is_ordered = effect.is_ordered  # type: ignore[attr-defined]
+                        consumer.deliver(effect.slices, is_late=effect.is_late)  # type: ignore[attr-defined]
+                elif kind is Recall:
+                    self._context.consumers.recall(group, effect)  # type: ignore[arg-type]
+                elif kind is Probed:
+                    answer_to = transient_group_of(effect.origin)  # type: ignore[attr-defined]
+                    self._node.submit(answer_to, commands.answer(effect.request_id, effect.is_here))  # type: ignore[attr-defined]
+                elif kind is Challenged or kind is Vouched:
+                    self._context.successions.receive(group, effect)  # type: ignore[arg-type]
+                elif group == METADATA_GROUP:
+                    self._on_metadata_effect(effect)
+                elif kind in self.effect_handlers:
+                    self.effect_handlers[kind](effect)
+            except Exception as error:  # noqa: BLE001 - the boundary
+                consumer = consumers.get(getattr(effect, "consumer", 0))
+                owner = consumer.writer.session if consumer is not None and consumer.writer else None
+                self._context.faults.contain(owner, error)
 
-    def _on_cancelled(self, consumer_id: int) -> None:
-        consumer = self._context.consumers.by_id.get(consumer_id)
+    def _on_rewound(self, effect: Rewound) -> None:
+        if (consumer := self._context.consumers.by_id.get(effect.consumer)) is not None:
+            consumer.rewound()
+
+    def _on_cancelled(self, effect: Cancelled) -> None:
+        consumer = self._context.consumers.by_id.get(effect.consumer)
         if consumer is not None and consumer.writer is not None:
             consumer.writer.cancelled(consumer)
 
@@ -515,7 +512,7 @@ class Frontend:
         self._context.router.evict_creations()
         affected: dict[int, ClientConnection] = {}
         for waiter in waiters:
-            waiter.abandoned()
+            self._context.faults.guard(waiter.session, waiter.abandoned)
             if waiter.session is not None:
                 affected[waiter.session.id] = waiter.session
         idle = []  # only these can wait: they have nothing under way that would go on in the next epoch
@@ -527,34 +524,36 @@ class Frontend:
                 else:
                     idle.append(session)
         self._report_closes([*affected.values(), *idle], "session_expired", GROUP_RESET)
-        for connection in affected.values():
-            connection.fail(ConnectionForced(GROUP_RESET))
+        self._fail_now(affected.values(), GROUP_RESET)
         self._force_close(idle, GROUP_RESET)
 
     def on_group_lost(self, group: int) -> None:
         """Complete all requests to a transient group: its node has ended, and its queues are gone."""
         for waiter in self._context.requests.take_group(group):
-            waiter.answered(0)
+            self._context.faults.guard(waiter.session, waiter.answered, 0)
 
     def on_group_unreachable(self, group: int) -> None:
         """Fail all requests to a transient group that may still have its queues: no message counts as stored."""
         for waiter in self._context.requests.take_group(group):
-            waiter.answered(ALL_REFUSED)
+            self._context.faults.guard(waiter.session, waiter.answered, ALL_REFUSED)
 
     # Output
 
-    def take_output(self) -> list[Output]:
+    def take_output(self) -> list[Output]:  # noqa: C901 - the hot path
         """Return everything that the shell has to do, in order. There is at most one Write for each connection."""
         context, revocation = self._context, self._revocation
-        for service in self.services:
-            if service.is_active:
-                service.step()
-        if context.closes.work:
-            context.closes.begin_turn()
-        if self._node.metadata.accounts.change_count != revocation.seen:  # not every change has an effect
-            revocation.follow_accounts()
-        if revocation.has_news:
-            revocation.tell_clients()
+        try:
+            for service in self.services:
+                if service.is_active:
+                    service.step()
+            if context.closes.work:
+                context.closes.begin_turn()
+            if self._node.metadata.accounts.change_count != revocation.seen:  # not every change has an effect
+                revocation.follow_accounts()
+            if revocation.has_news:
+                revocation.tell_clients()
+        except Exception as error:  # noqa: BLE001 - the boundary
+            context.faults.contain(None, error)
         if context.stalled:
             self._flush_stalled()
         outputs: list[Output] = []
@@ -569,7 +568,12 @@ class Frontend:
         context.dirty = {}
         for conn, connection in dirty.items():
             core = connection.core
-            chunks = core.data_to_send()
+            try:
+                chunks = core.data_to_send()
+            except Exception as error:  # noqa: BLE001 - the boundary
+                core.lose()  # its output has a gap
+                context.faults.contain(connection, error)
+                chunks = []
             connection.budget_bytes = budget_bytes
             if conn not in self._sessions:
                 continue
@@ -591,7 +595,7 @@ class Frontend:
         del self._sessions[session.conn]
         self._undecided.pop(session.conn, None)
         self._context.stalled.pop(session.conn, None)
-        session.lose()
+        self._context.faults.guard(session, session.lose)
         return Close(session.conn, session.core.client_closes_first)
 
     def _flush_stalled(self) -> None:
@@ -599,7 +603,7 @@ class Frontend:
         self._context.stalled.clear()
         for session in stalled:
             for consumer in list(session.stalled.values()):
-                consumer.flush()
+                self._context.faults.guard(session, consumer.flush)
 
     def _on_metadata_effect(self, effect: object) -> None:
         if isinstance(effect, QueueDeleted):

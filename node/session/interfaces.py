@@ -286,10 +286,15 @@ class CheckAccess(NamedTuple):
 
 
 class Fault(NamedTuple):
-    """An internal error has ended the connection `conn`. Write `error` to the log, with its cause and its notes."""
+    """An internal error has ended its owner. Write `error` to the log, with its cause and its notes.
 
-    conn: int
+    `place` names the exception and the code that raised it, so it is the same for each case of one bug.
+    """
+
+    owner_kind: str
+    place: str
     error: InternalError
+    conn: int = 0
 
 
 BAD_CREDENTIALS = "the user or the password is wrong"

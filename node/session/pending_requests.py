@@ -3,21 +3,21 @@
 Each command that needs a reply carries a request id, and the reply names it. A request completes at most once. A
 late reply is dropped: after the deadline, or if nobody waits any more.
 
-Whatever waits is a script. The `Sequencer` runs those of a client's requests, one after the other.
-`PendingRequests.run` starts any other, of a client or of the node itself.
+Whatever waits is a script, and a `Runner` runs it for its owner. A `Sequencer` is one that gets the scripts of a
+client's requests, one after the other. `PendingRequests.run` starts any other, of a client or of the node itself.
 """
 
-from abc import ABC, abstractmethod
 from collections import OrderedDict, deque
 from collections.abc import Callable, Generator
-from contextlib import suppress
 from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, TypeVarTuple
 
 from cluster.types import METADATA_GROUP
 from node.broker.events import INTERNAL_USER
+from node.errors import AmqpError
 from node.limits import NEVER_MS
 from node.session.clients.connection import ClientConnection
 from node.session.clients.timers import BUCKET_MS, Timers
+from node.session.faults import Faults, Owner
 from node.session.interfaces import NodeInterface
 
 Script = Generator[None, Any, None]
@@ -55,7 +55,7 @@ class Waiter(Protocol):
 
 
 class Signal:
-    """Something that scripts wait for, by `AnyRunner.wait`. It keeps no state: who comes late waits for the next time.
+    """Something that scripts wait for, by `Runner.wait`. It keeps no state: who comes late waits for the next time.
 
     Attributes:
         waits: oldest first. A script that ends while it waits leaves them.
@@ -79,11 +79,11 @@ class Signal:
 
 
 class _Wait:
-    """One call of `AnyRunner.wait`. It may have ended by the time that its signal or its timer gets to it."""
+    """One call of `Runner.wait`. It may have ended by the time that its signal or its timer gets to it."""
 
     __slots__ = ("_has_deadline", "_runner", "_signal", "due_ms", "timer_due_ms")
 
-    def __init__(self, runner: "AnyRunner", signal: Signal, *, has_deadline: bool) -> None:
+    def __init__(self, runner: "Runner", signal: Signal, *, has_deadline: bool) -> None:
         self._runner = runner
         self._signal = signal
         self._has_deadline = has_deadline
@@ -95,7 +95,7 @@ class _Wait:
 
     def on_timer(self, now_ms: int) -> None:
         if now_ms < self.due_ms:
-            self._runner.requests.timers.at(self.due_ms, self)
+            self._runner.requests.timers.at(self.due_ms, self, self._runner.owner)
         elif not self._has_deadline:
             self.fire()
         elif self._signal.waits.pop(self, False) is None:
@@ -106,26 +106,80 @@ class _Wait:
             self._runner.abandoned()
 
 
-class AnyRunner(ABC):
-    """The `Waiter` of a script. The script waits by `yield from` on one of these methods."""
+class Runner:
+    """Runs a script, and is the `Waiter` of its requests. The script waits by `yield from` on one of these methods.
 
-    __slots__ = ("requests", "session")
+    An uncaught `NoReply` ends the script, and its later replies are dropped. Any other exception ends `owner` too.
 
-    requests: "PendingRequests"
-    session: ClientConnection | None
+    Attributes:
+        user: whom events name as the actor of its commands, if it has no session.
+        script: None: it has ended.
+    """
 
-    @abstractmethod
-    def request(self, group: int, *, has_deadline: bool = ...) -> int:
+    __slots__ = ("owner", "requests", "script", "session", "user")
+
+    def __init__(
+        self,
+        requests: "PendingRequests",
+        session: ClientConnection | None = None,
+        owner: Owner | None = None,
+        user: str = INTERNAL_USER,
+    ) -> None:
+        self.requests = requests
+        self.session = session
+        self.owner = owner or session
+        self.user = user
+        self.script: Script | None = None
+
+    def run(self, script: Script) -> None:
+        """Start a script. It runs until it waits."""
+        self.script = script
+        self.step(None)
+
+    def step(self, value: object, error: Exception | None = None) -> None:
+        """Resume the script with a value, or with an exception. Scripts run nowhere else."""
+        if (script := self.script) is None:
+            return
+        try:
+            try:
+                script.send(value) if error is None else script.throw(error)
+            except (StopIteration, NoReply):
+                self._drop_script()
+            except AmqpError as refusal:
+                self._drop_script()
+                self.fail(refusal)
+        except Exception as fault:  # noqa: BLE001 - the root of a task
+            self.script = None
+            self.requests.faults.contain(self.owner, fault)
+
+    answered = step
+
+    def expired(self) -> None:
+        self.step(None, NoReply(is_expired=True))
+
+    def abandoned(self) -> None:
+        self.step(None, NoReply(is_expired=False))
+
+    def fail(self, error: AmqpError) -> None:
+        """The script has refused its request. Only one that executes a client's request may."""
+        raise error
+
+    def close(self) -> None:
+        """End the script where it waits."""
+        if (script := self.script) is not None:
+            self._drop_script()
+            self.requests.faults.guard(self.owner, script.close)
+
+    def _drop_script(self) -> None:
+        self.script = None
+
+    @property
+    def is_busy(self) -> bool:
+        return self.script is not None
+
+    def request(self, group: int, *, has_deadline: bool = False) -> int:
         """Open a request to `group`, and return its id. The script must submit the command next."""
-
-    @abstractmethod
-    def answered(self, value: object) -> None: ...
-
-    @abstractmethod
-    def expired(self) -> None: ...
-
-    @abstractmethod
-    def abandoned(self) -> None: ...
+        return self.requests.issue(self, group, has_deadline=has_deadline)
 
     def ask(
         self,
@@ -151,7 +205,8 @@ class AnyRunner(ABC):
         signal.waits[wait] = requests.waits.setdefault(owner, {})[wait] = None
         if has_deadline or wait_ms_max != NEVER_MS:
             wait.due_ms = requests.node.now_ms() + (requests.timeout_ms if has_deadline else wait_ms_max)
-            requests.timers.at(wait.due_ms - BUCKET_MS + 1, wait)  # rounded down, so that it is no tick late
+            # Rounded down, so that it is no tick late.
+            requests.timers.at(wait.due_ms - BUCKET_MS + 1, wait, self.owner)
         try:
             yield
         finally:
@@ -175,56 +230,20 @@ class AnyRunner(ABC):
         def run(runner: Runner) -> Script:
             try:
                 results.append((yield from script(runner, *args)))
-            except NoReply:
+            except Exception:
                 if ended.waits:
                     self.abandoned()
-            else:
-                ended.fire()
+                raise
+            ended.fire()
 
-        self.requests.run(run, session=self.session)
-        if not results:
+        if self.requests.run(run, session=self.session, owner=self.owner).is_busy:
             yield from self.wait(ended)
+        if not results:
+            raise NoReply(is_expired=False)
         return results[0]
 
 
-class Runner(AnyRunner):
-    """Runs one script beside all others. An uncaught `NoReply` ends the script, and its later replies are dropped.
-
-    Attributes:
-        user: whom events name as the actor of its commands, if it has no session.
-    """
-
-    __slots__ = ("script", "user")
-
-    def __init__(
-        self,
-        requests: "PendingRequests",
-        script: Callable[..., Script],
-        args: tuple[object, ...],
-        session: ClientConnection | None,
-        user: str,
-    ) -> None:
-        self.requests = requests
-        self.script = script(self, *args)
-        self.session = session
-        self.user = user
-
-    def request(self, group: int, *, has_deadline: bool = False) -> int:
-        return self.requests.issue(self, group, has_deadline=has_deadline)
-
-    def answered(self, value: object) -> None:
-        try:  # noqa: SIM105 - `suppress` costs three calls
-            self.script.send(value)
-        except StopIteration:
-            pass
-
-    def expired(self) -> None:
-        with suppress(StopIteration, NoReply):
-            self.script.throw(NoReply(is_expired=True))
-
-    def abandoned(self) -> None:
-        with suppress(StopIteration, NoReply):
-            self.script.throw(NoReply(is_expired=False))
+AnyRunner = Runner
 
 
 class PendingRequests:
@@ -235,11 +254,12 @@ class PendingRequests:
         readable: a read that has raised `RepairPending` may succeed now. It fires with each tick, too.
     """
 
-    __slots__ = ("_open", "deadlines", "node", "readable", "timeout_ms", "timers", "waits")
+    __slots__ = ("_open", "deadlines", "faults", "node", "readable", "timeout_ms", "timers", "waits")
 
     def __init__(self, node: NodeInterface, timers: Timers, timeout_ms: int) -> None:
         self.node = node
         self.timers = timers
+        self.faults: Faults = timers.faults
         self.timeout_ms = timeout_ms
         self.waits: dict[int, dict[_Wait, None]] = {}
         self.readable = Signal()
@@ -255,12 +275,19 @@ class PendingRequests:
         script: Callable[[Runner, *Args], Script],
         *args: *Args,
         session: ClientConnection | None = None,
+        owner: Owner | None = None,
         user: str = INTERNAL_USER,
-    ) -> Script:
-        """Start a script, and return it. `session` is closed if a group never replies; see also `abandon_waits`."""
-        started = Runner(self, script, args, session, user).script
-        next(started, None)
-        return started
+    ) -> Runner:
+        """Start a script.
+
+        Args:
+            session: is closed if a group never replies; see also `abandon_waits`. A bug in the script closes it too.
+            owner: is what a bug ends, for a link, or a script that outlasts its connection.
+        """
+        runner = Runner(self, session, owner, user)
+        runner.script = script(runner, *args)
+        runner.step(None)
+        return runner
 
     def abandon_waits(self, session: ClientConnection) -> None:
         """A connection has ended, and so do its scripts that wait for a signal or sleep.
@@ -283,7 +310,10 @@ class PendingRequests:
         """Pass a reply to its waiter, if the request is still open."""
         entry = self._open.pop(request_id, None)
         if entry is not None:
-            entry[0].answered(value)
+            try:
+                entry[0].answered(value)
+            except Exception as error:  # noqa: BLE001 - the boundary
+                self.faults.contain(entry[0].session, error)
 
     def waiter(self, request_id: int) -> Waiter | None:
         """The waiter of a request; None: it is not open."""
@@ -300,7 +330,7 @@ class PendingRequests:
         while deadlines and (deadlines[0][0] <= now_ms or deadlines[0][1] not in self._open):
             entry = self._open.pop(deadlines.popleft()[1], None)
             if entry is not None:
-                entry[0].expired()
+                self.faults.guard(entry[0].session, entry[0].expired)
 
     def take_group(self, group: int) -> list[Waiter]:
         """Remove all requests to a group. Returns their waiters, oldest first."""

@@ -85,8 +85,27 @@ def test_many_failing_links_do_not_fill_the_log(monkeypatch, caplog):
     assert len(caplog.messages) == WARNINGS_MAX + 1
 
 
-def test_fault_of_the_manager_is_logged_once_and_stays_out_of_the_driver(monkeypatch, caplog):
-    scene = Scene(monkeypatch)
+@pytest.mark.plants_faults
+def test_fault_of_the_manager_is_reported_and_stays_out_of_the_driver(monkeypatch):
+    scene, logged = Scene(monkeypatch), []
+    monkeypatch.setattr(scene.a.core.frontend.context.faults, "_outputs", logged)
     monkeypatch.setattr(scene.runner.manager, "tick", lambda: 1 / 0)
     scene.wait(2)
-    assert [each.exc_info[0] for each in caplog.records] == [ZeroDivisionError]
+    assert {(each.owner_kind, type(each.error.__cause__)) for each in logged} == {("link", ZeroDivisionError)}
+
+
+@pytest.mark.plants_faults
+def test_a_bug_while_progress_is_saved_ends_only_the_link_for_a_while(monkeypatch):
+    scene = Scene(monkeypatch, "orders")
+    scene.b.is_down = False
+    faults = scene.a.core.frontend.context.faults
+    monkeypatch.setattr(faults, "_outputs", [])  # the brokers of this scene raise what they would log
+    with monkeypatch.context() as patch:
+        patch.setattr("node.broker.metadata.changes.save_link", lambda *_: 1 / 0)
+        scene.a.queue("in", b"first")
+        scene.wait(8)
+        assert [row["state"] for row in scene.runner.manager.rows()] == ["failed"]
+    scene.a.queue("in", b"second")
+    scene.wait(12)
+    assert scene.b.bodies("out") == [b"first", b"second"]
+    assert faults.counts == {"connection": 0, "link": 1, "request": 0, "node": 0}

@@ -46,14 +46,9 @@ class Recorder:
 
     def receive(self, conn: int, data: bytes) -> None:
         self.received += data
-        if data == b"poison":
-            raise ValueError(data)
 
     def answer_ping(self, _conn: int, data: bytes) -> bytes:
         return b"pong" if data == b"pi" else b""
-
-    def failed_at(self, conn: int, cause: Exception) -> None:
-        self.calls.append(("failed_at", conn, str(cause)))
 
     def unread(self, conn: int, size_bytes: int, pinned_bytes: int) -> None:
         self.unread_bytes.append(size_bytes)
@@ -296,19 +291,6 @@ async def _client_waits_while_the_system_cannot_accept_it() -> None:
     server.listener.close()
 
 
-async def _exception_is_answered_on_its_connection() -> None:
-    """The event loop would cut the client off without a word."""
-    server = Server()
-    await server.start([server.socket])
-    reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
-    writer.write(b"poison")
-    await server.until(lambda: ("failed_at", 1, "b'poison'") in server.frontend.calls)
-    server.listener.execute([Write(1, [b"sorry"]), Close(1)])
-    assert await reader.read() == b"sorry"
-    writer.close()
-    server.listener.close()
-
-
 async def _flooding_client_yields_to_the_loop() -> None:
     """However fast a client sends, the loop goes on after `READ_BYTES_MAX`, and nothing is lost."""
     server = Server()
@@ -400,7 +382,6 @@ SCENARIOS = [
     _connections_are_bounded,
     _reserve_is_kept_from_clients,
     _client_waits_while_the_system_cannot_accept_it,
-    _exception_is_answered_on_its_connection,
 ]
 
 
@@ -438,14 +419,21 @@ def test_what_the_kernel_keeps_for_a_client_counts_as_waiting(loop: str) -> None
 
 
 def test_fault_of_the_node_goes_to_the_log(caplog: pytest.LogCaptureFixture) -> None:
-    """Also when the client has gone meanwhile."""
+    """Once, however many clients meet it, and also when they have gone meanwhile."""
     error = InternalError("entry 7 is missing")
     error.__cause__ = KeyError(7)
     error.add_note("client 10.0.0.1:4242")
     server = Server()
     with server.socket, caplog.at_level(logging.ERROR):
-        server.listener.execute([Fault(99, error)])
-    for fact in ("fault of this node", "entry 7 is missing", "KeyError: 7", "client 10.0.0.1:4242"):
+        server.listener.execute([Fault("connection", "KeyError in locate", error)] * 3)
+    assert len(caplog.records) == 1
+    for fact in (
+        "a client's connection ends",
+        "KeyError in locate",
+        "entry 7 is missing",
+        "KeyError: 7",
+        "client 10.0.0.1:4242",
+    ):
         assert fact in caplog.text
 
 

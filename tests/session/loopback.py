@@ -351,6 +351,9 @@ class Loopback:
             if isinstance(output, EventsDropped):
                 self.dropped_events.append(output.events)
                 continue
+            if isinstance(output, Fault):
+                self.faults.append(output)
+                continue
             client = self.clients.get(output.conn)
             assert client is not None, f"{output} for a socket that is gone"
             match output:
@@ -369,8 +372,6 @@ class Loopback:
                 case ResumeReading():
                     client.paused = False
                     self.frontend.receive(output.conn, b"")
-                case Fault():
-                    self.faults.append(output)
                 case CheckLogin(conn, _, user, password, _):
                     is_right = password == user and self.metadata.accounts.user(user) is not None
                     answer = Identity(user) if is_right else BAD_CREDENTIALS

@@ -31,16 +31,20 @@ def test_missing_message_is_reported_once_to_the_client_and_to_the_log() -> None
         assert fact in _logged_text(fault)
 
 
-def test_unexpected_exception_ends_only_the_connection_that_it_concerns() -> None:
+@pytest.mark.plants_faults
+def test_unexpected_exception_ends_only_the_connection_that_it_concerns(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     broker = Loopback()
     client, other = ready(broker), ready(broker)
-    cause = ValueError("never expected")
-    broker.frontend.failed_at(client.conn, cause)
-    broker.run()
-    (close,) = client.take_methods()
+    with monkeypatch.context() as patch:
+        patch.setattr("node.session.channels.consume.share_prefetch", lambda *_: 1 / 0)
+        client.send(1, m.BasicQos(prefetch_count=1))
+    close = client.take_methods()[-1]
     assert isinstance(close, m.ConnectionClose)
-    assert (close.reply_code, close.reply_text) == (541, "INTERNAL_ERROR - unexpected ValueError")
-    assert [fault.error.__cause__ for fault in broker.faults] == [cause]
+    assert (close.reply_code, close.reply_text) == (541, "INTERNAL_ERROR - unexpected ZeroDivisionError")
+    (fault,) = broker.faults
+    assert fault.place.startswith("ZeroDivisionError in ")
+    assert "user 'guest'" in _logged_text(fault)
+    assert broker.frontend.context.faults.counts["connection"] == 1
     other.call(m.BasicGet(queue="q"), m.BasicGetEmpty)
-    with pytest.raises(ValueError, match="never expected"):
-        broker.frontend.failed_at(client.conn, cause)

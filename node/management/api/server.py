@@ -10,6 +10,7 @@ from urllib.parse import parse_qsl, unquote
 from weakref import WeakValueDictionary
 
 from aiohttp import web
+from aiohttp.http import HttpProcessingError
 
 import node.management.api.resources  # noqa: F401  # they register
 from cluster.backup.manager import BackupBusy
@@ -17,7 +18,15 @@ from cluster.backup.stream import BackupFailed
 from cluster.membership.roster_changes import ChangeRefused
 from node.auth.failed_logins import FailedLoginLog
 from node.auth.http_login import address_of, is_encrypted, is_from_other_site, parse_login
-from node.errors import AccessRefused, AmqpError, ConnectionForced, NotAllowed, NotFound, ResourceError
+from node.errors import (
+    AccessRefused,
+    AmqpError,
+    ConnectionForced,
+    InternalError,
+    NotAllowed,
+    NotFound,
+    ResourceError,
+)
 from node.management.api import errors
 from node.management.api.parsing.json_reader import SHORT_BYTES
 from node.management.api.request import ApiRequest, ManagedNode, Tag
@@ -41,6 +50,7 @@ from node.management.definitions.section import InvalidDefinitions
 from node.management.interfaces import RetiredError, UnansweredError
 from node.session.access.remote_grant import UNANSWERED
 from node.session.access.token_scopes import TryLater
+from node.session.faults import REQUEST
 from node.session.interfaces import NOT_LOOPBACK
 
 REALM: Final = {"WWW-Authenticate": 'Basic realm="RabbitMQ Management"'}
@@ -52,6 +62,7 @@ NEEDS_TLS: Final = (
 )
 
 REFUSALS: Final[dict[type[Exception], tuple[int, str]]] = {
+    InternalError: (500, "internal_error"),
     NotFound: (404, "not_found"),
     BackupBusy: (409, "conflict"),
     RetiredError: (409, "retired"),
@@ -60,6 +71,8 @@ REFUSALS: Final[dict[type[Exception], tuple[int, str]]] = {
 }
 """The status and the `error` for what the node's parts raise. The first class that fits counts."""
 _CAUGHT: Final[tuple[type[Exception], ...]] = (errors.ApiError, *REFUSALS)
+_OF_THE_CONNECTION: Final = (web.HTTPException, HttpProcessingError, web.RequestPayloadError, ConnectionError)
+"""The client has gone, or has broken the rules of HTTP. The server deals with these."""
 
 
 class Api:
@@ -75,6 +88,13 @@ class Api:
             return _finalize(await self._authorize(http))
         except _CAUGHT as error:
             return _finalize(_error_response(error))
+        except _OF_THE_CONNECTION:
+            raise
+        except Exception as error:  # noqa: BLE001 - the root of a request
+            fault = self._node.core.frontend.context.faults.report(REQUEST, error)
+            if http.writer.output_size:  # the client must see that the answer is cut off
+                raise ConnectionAbortedError from None
+            return _finalize(_error_response(fault))
 
     async def _authorize(self, http: web.Request) -> web.StreamResponse:
         route = find(_segments(http.rel_url.raw_path, http.query))

@@ -238,6 +238,11 @@ def _node(core: NodeCore) -> list[Metric]:
             by_label("cause", core.frontend.counters.forced_closes),
         ),
         Metric.counter(
+            "internal_errors",
+            "Bugs or damage that this node has contained, by the owner that ended: connection, link, request or node.",
+            by_label("owner", core.frontend.context.faults.counts),
+        ),
+        Metric.counter(
             "queue_moves",
             "Moves of queues out of the shards that this node led, by outcome: moved or aborted.",
             by_label("outcome", {"moved": core.mover.moved, "aborted": core.mover.aborted}),

@@ -34,7 +34,7 @@ def decided(script: AnyRunner, session: ClientSession, check: Callable[[], T]) -
         grant.learn(answers)
         if not session.ended:
             grant.on_expiry = session.on_answers_expired
-            session.context.timers.after(max(valid_ms, VALID_MS_MIN), grant)
+            session.context.timers.after(max(valid_ms, VALID_MS_MIN), grant, session)
 
 
 def is_decided(session: ClientSession, check: Callable[[], object]) -> bool:

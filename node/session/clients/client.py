@@ -21,7 +21,7 @@ from node.session.clients.connection import ClientConnection
 from node.session.context import SessionContext
 from node.session.delivery.consumer import ClientConsumer
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
-from node.session.interfaces import NO_SOCKET, Fault, LoginRefused, RequestRefused
+from node.session.interfaces import NO_SOCKET, LoginRefused, RequestRefused
 from node.session.pending_requests import Waiter
 
 Row = dict[str, Any]
@@ -178,7 +178,7 @@ class ClientSession(ClientConnection):
 
     def set_timer(self) -> None:
         """Call this after each event that can make the core's next deadline earlier."""
-        self.context.timers.at(self.core.due_ms, self)
+        self.context.timers.at(self.core.due_ms, self, self)
 
     def log(self, reason: str) -> None:
         """Tell the operator why the client is refused or closed. Not every protocol can tell the client."""
@@ -234,7 +234,7 @@ class ClientSession(ClientConnection):
 
     def report_fault(self, error: InternalError) -> None:
         error.add_note(f"client {self.peer}, user '{self.user}', vhost '{self.vhost}'")
-        self.context.outputs.append(Fault(self.conn, error))
+        self.context.faults.report(self.owner_kind, error)
 
     def close_in_metadata(self, request_id: int = 0) -> None:
         """Delete the exclusive queues of a client that `may_own` some, and count it no longer."""
@@ -263,7 +263,9 @@ class ClientSession(ClientConnection):
         if isinstance(self.grant, Grant) and not self.ended:
             timer = self._token_timer = self._token_timer or TokenTimer(self._on_token_expired)
             self.context.timers.drop(timer)
-            self.context.timers.at(self.grant.ends_s * 1000 + self.renews_tokens * RENEWAL_GRACE_MS, timer)
+            self.context.timers.at(
+                self.grant.ends_s * 1000 + self.renews_tokens * RENEWAL_GRACE_MS, timer, self
+            )
 
     def _on_token_expired(self) -> None:
         """A client without subscriptions can do nothing but renew its token. If it can do that, it may stay."""

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Any, Final, TypeVar
 
 from node.session.clients.connection import ClientConnection
+from node.session.faults import Faults
 
 WORK_MAX: Final = 400
 """Of one turn. Each step, connection, channel and consumer counts 1, so that is some 100 ordinary clients."""
@@ -22,16 +23,17 @@ class Closes:
         work: of this turn so far. Whatever ends a connection or a channel adds to it.
     """
 
-    __slots__ = ("waiting", "work")
+    __slots__ = ("faults", "waiting", "work")
 
-    def __init__(self) -> None:
+    def __init__(self, faults: Faults) -> None:
+        self.faults = faults
         self.work = 0
         self.waiting: OrderedDict[tuple[ClientConnection, Callable[[Any], None]], None] = OrderedDict()
 
     def run(self, session: Session, step: Callable[[Session], None]) -> None:
         """Take a step towards the end of a connection, now or in a later turn. By then it may have ended otherwise."""
         if not self.defer(session, step):
-            step(session)
+            self.faults.guard(session, step, session)
 
     def defer(self, session: Session, step: Callable[[Session], None]) -> bool:
         """Like `run`. False: this turn has room, and the caller takes the step."""
@@ -47,4 +49,4 @@ class Closes:
         while self.waiting and self.work < WORK_MAX:
             (session, step), _ = self.waiting.popitem(last=False)
             self.work += 1
-            step(session)
+            self.faults.guard(session, step, session)

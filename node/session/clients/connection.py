@@ -4,11 +4,12 @@ Those parts live in the `SessionContext`, on which `ClientSession` depends. They
 """
 
 from abc import ABC, abstractmethod
-from typing import Protocol
+from typing import ClassVar, Protocol
 
 from cluster.token_bucket import TokenBucket
 from node.connection.lifecycle import ProtocolConnection
-from node.errors import AmqpError
+from node.errors import AmqpError, InternalError
+from node.session.faults import CONNECTION
 from node.session.flow_control.bulk_detector import BulkDetector
 from node.session.interfaces import NETWORK, NodeInterface
 
@@ -84,6 +85,7 @@ class ClientConnection(ABC):
         "vhost", "writable",
     )  # fmt: skip
 
+    owner_kind: ClassVar = CONNECTION
     publishes_by_credit = False
     """After `notify_blocked`, the client soon has to stop publishing, even if its socket is read."""
 
@@ -129,6 +131,15 @@ class ClientConnection(ABC):
     @abstractmethod
     def fail(self, error: AmqpError) -> None:
         """Close the connection with an error, and abandon all unfinished work."""
+
+    def crash(self, error: InternalError) -> None:
+        """See `Owner`. If even its last words fail, the connection ends without them."""
+        try:
+            self.fail(error)
+        except Exception:
+            self.core.lose()
+            self.fail(error)
+            raise
 
     @property
     @abstractmethod

@@ -11,24 +11,22 @@ from typing import Generic, TypeVar
 from node.errors import AmqpError
 from node.session.clients.client import ClientSession
 from node.session.flow_control.accounting import EVENT_BYTES
-from node.session.pending_requests import AnyRunner, Script
+from node.session.pending_requests import Runner
 
 Event = TypeVar("Event")
 
 
-class Sequencer(AnyRunner, Generic[Event]):
-    """Executes a client's events one after the other. It is the `Waiter` for the requests of the running script."""
+class Sequencer(Runner, Generic[Event]):
+    """Executes a client's events one after the other, each at once or by `run`."""
 
-    __slots__ = ("_request_id", "_script", "_waiting")
+    __slots__ = ("_request_id", "_waiting")
 
     session: ClientSession
     has_deadlines = True
     """False: its requests wait for as long as the connection lasts."""
 
     def __init__(self, session: ClientSession) -> None:
-        self.session = session
-        self.requests = session.requests
-        self._script: Script | None = None
+        super().__init__(session.requests, session)
         self._request_id = 0
         self._waiting: deque[Event] = deque()
 
@@ -42,7 +40,7 @@ class Sequencer(AnyRunner, Generic[Event]):
 
     def handle(self, event: Event) -> None:
         """Execute an event of the client, now or when all earlier events are done."""
-        if self._script is None:
+        if self.script is None:
             self._dispatch(event)
             return
         if not self._overtakes(event):
@@ -57,27 +55,21 @@ class Sequencer(AnyRunner, Generic[Event]):
     def _overtakes(self, event: Event) -> bool:
         """Execute an event at once if it need not wait for the running script. Returns whether it has."""
 
-    @property
-    def is_busy(self) -> bool:
-        return self._script is not None
-
-    def run(self, script: Script) -> None:
-        """Start a script. It runs until it needs a reply."""
-        self._script = script
-        self._step(None)
-
     def request(self, group: int, *, has_deadline: bool = True) -> int:
         """Batched acks for the group are submitted first, because the reply may depend on them."""
         self.session.context.consumers.submit_settlements(group)
         self._request_id = self.requests.issue(self, group, has_deadline=has_deadline and self.has_deadlines)
         return self._request_id
 
-    def answered(self, value: object) -> None:
+    def answered(self, value: object, error: Exception | None = None) -> None:
         """Resume the running script, then execute the waiting events."""
-        self._step(value)
-        while self._waiting and self._script is None:
-            self.session.release(self._waiting_bytes(self._waiting[0]))
-            self._dispatch(self._waiting.popleft())
+        self.step(value, error)
+        try:
+            while self._waiting and self.script is None:
+                self.session.release(self._waiting_bytes(self._waiting[0]))
+                self._dispatch(self._waiting.popleft())
+        except Exception as fault:  # noqa: BLE001 - another client's work may have resumed this one
+            self.requests.faults.contain(self.owner, fault)
 
     @abstractmethod
     def expired(self) -> None:
@@ -88,24 +80,12 @@ class Sequencer(AnyRunner, Generic[Event]):
 
     def drop_all(self) -> list[Event]:
         """Give up the running script and the waiting events. Returns these events."""
-        if self._script is not None:
-            self._drop_script()
+        self._drop_script()
         dropped = list(self._waiting)
         self._waiting.clear()
         self.session.release(sum(map(self._waiting_bytes, dropped)))
         return dropped
 
-    def _step(self, value: object) -> None:
-        script = self._script
-        assert script is not None, "a reply without a request"
-        try:
-            script.send(value)
-        except StopIteration:
-            self._drop_script()
-        except AmqpError as error:
-            self._drop_script()
-            self.fail(error)
-
     def _drop_script(self) -> None:
         self.requests.drop(self._request_id)
-        self._script = None  # the last reference: this closes the script, and so ends its wait for a signal
+        self.script = None  # the last reference: this closes the script, and so ends its wait for a signal

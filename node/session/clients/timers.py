@@ -10,6 +10,7 @@ from typing import Final, Protocol
 from cluster.cluster_time import TICK_MS
 from node.limits import NEVER_MS
 from node.session.clients import closes
+from node.session.faults import Owner
 from node.session.interfaces import NodeInterface
 
 BUCKET_MS: Final = TICK_MS
@@ -31,17 +32,18 @@ class TimerTarget(Protocol):
 
 
 class Timers:
-    __slots__ = ("_buckets", "_closes", "_dropped", "_node", "_times")
+    __slots__ = ("_buckets", "_closes", "_dropped", "_node", "_times", "faults")
 
     def __init__(self, node: NodeInterface, paced: closes.Closes) -> None:
         self._closes = paced
         self._node = node
-        self._buckets: dict[int, dict[TimerTarget, None]] = {}  # by the time of each bucket
+        self.faults = paced.faults
+        self._buckets: dict[int, dict[TimerTarget, Owner | None]] = {}  # by the time of each bucket
         self._times: list[int] = []  # a heap of the same times
         self._dropped = 0  # timers since the empty buckets were dropped
 
-    def at(self, due_ms: int, target: TimerTarget) -> None:
-        """Fire the target's timer at `due_ms`, unless it is set to fire earlier."""
+    def at(self, due_ms: int, target: TimerTarget, owner: Owner | None = None) -> None:
+        """Fire the target's timer at `due_ms`, unless it is set to fire earlier. A bug in it ends `owner`."""
         timer_due_ms = -(-due_ms // BUCKET_MS) * BUCKET_MS
         if due_ms >= NEVER_MS or timer_due_ms >= target.timer_due_ms:
             return
@@ -51,11 +53,11 @@ class Timers:
         if bucket is None:
             bucket = self._buckets[timer_due_ms] = {}
             heappush(self._times, timer_due_ms)
-        bucket[target] = None
+        bucket[target] = owner
 
-    def after(self, delay_ms: int, target: TimerTarget) -> None:
+    def after(self, delay_ms: int, target: TimerTarget, owner: Owner | None = None) -> None:
         """Fire the target's timer after `delay_ms`, unless it is set to fire earlier."""
-        self.at(self._node.now_ms() + delay_ms, target)
+        self.at(self._node.now_ms() + delay_ms, target, owner)
 
     def drop(self, target: TimerTarget) -> None:
         if target.timer_due_ms != NEVER_MS:
@@ -77,15 +79,15 @@ class Timers:
 
     def tick(self) -> None:
         now_ms, times = self._node.now_ms(), self._times
-        due: list[TimerTarget] = []
+        due: dict[TimerTarget, Owner | None] = {}
         while times and times[0] <= now_ms:
-            due += self._buckets.pop(heappop(times))
+            due |= self._buckets.pop(heappop(times))
         for target in due:
             target.timer_due_ms = NEVER_MS
         # After a network failure, all clients time out at once.
         work_max = self._closes.work + closes.WORK_MAX
-        for target in due:
+        for target, owner in due.items():
             if self._closes.work < work_max:
-                target.on_timer(now_ms)
+                self.faults.guard(owner, target.on_timer, now_ms)
             else:
-                self.at(now_ms, target)
+                self.at(now_ms, target, owner)

@@ -176,7 +176,7 @@ class ClientCredit:
 
     def _poll(self) -> None:
         if self.timer_due_ms == NEVER_MS:
-            self._session.context.timers.after(POLL_MS, self)
+            self._session.context.timers.after(POLL_MS, self, self._session)
 
     def _drain_round(self, runner: Runner, consumer: ClientConsumer) -> Script:
         """Ask the group whether it has more. Its reply follows all that it assigns up to then."""

@@ -25,6 +25,7 @@ from node.session.delivery.ack_batcher import AckBatcher
 from node.session.delivery.locator import Locator
 from node.session.delivery.progress import Progress, Stopwatch
 from node.session.delivery.read_ahead import AckRate, ReadAheadBuffer
+from node.session.faults import Faults
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX, OutputBudget
 from node.session.interfaces import NodeInterface
 from node.session.tracing.deliveries import DeliveryNotes
@@ -129,8 +130,8 @@ class Consumers:
     """
 
     __slots__ = (
-        "ack_batcher", "awaiting", "by_id", "fed", "getters", "locator", "node", "notes", "output_budget", "stalled",
-        "stopwatch", "waiting",
+        "ack_batcher", "awaiting", "by_id", "faults", "fed", "getters", "locator", "node", "notes", "output_budget",
+        "stalled", "stopwatch", "waiting",
     )  # fmt: skip
 
     def __init__(
@@ -142,7 +143,9 @@ class Consumers:
         stopwatch: Stopwatch,
         *,
         notes: DeliveryNotes,
+        faults: Faults,
     ) -> None:
+        self.faults = faults
         self.node = node
         self.locator = locator
         self.output_budget = output_budget
@@ -347,6 +350,9 @@ class ClientConsumer:
                 consumers.node.fetch_records(self.group, buffer.peek(max(credit, FETCH_COUNT_MIN)))
                 credit = 0
                 break
+            except Exception as error:  # noqa: BLE001 - it is this client's fault, whoever has called
+                consumers.faults.contain(session, error)
+                return False
             count = piece.count
             credit -= count
             self.unacked += count
@@ -403,7 +409,11 @@ class ClientConsumer:
             or not self._consumers.output_budget.may_send(session)
         ):
             return False
-        writer.write_packed(self, count, packed)
+        try:
+            writer.write_packed(self, count, packed)
+        except Exception as error:  # noqa: BLE001 - it is not the publisher's fault
+            self._consumers.faults.contain(session, error)
+            return False
         clock = self._consumers.stopwatch.clock
         self.progress.sent(self.uid, (0, 0, 0, count, 0, False, 0), 0, clock.ts, clock.now_ms)  # type: ignore[arg-type]  # a plain tuple is faster
         return True

@@ -90,7 +90,7 @@ class Receipt:
             elif context.node.lease.is_valid:
                 context.lag_control.confirm_in_time(self.publisher, self.only, self._count, self._finish)
             else:
-                context.requests.run(self._finish_when_leased)
+                context.requests.run(self._finish_when_leased, owner=self.session)
 
     def _finish_when_leased(self, runner: Runner) -> Script:
         """The cluster may have been retired, and its successor may lack these messages. Then the client is closed."""

@@ -1122,7 +1122,7 @@ spec:
         description: '`warren status` says more.'
         summary: '{{ $labels.instance }} shows the alarm {{ $labels.alarm }}'
       expr: max by (job, instance, alarm) (warren_alarm{job="shop-warren-nodes", namespace="sales",
-        alarm!~"time|move_stuck|few_replicas|placement|link_stalled|standby_behind|retired"})
+        alarm!~"time|move_stuck|few_replicas|placement|internal_error|link_stalled|standby_behind|retired"})
         > 0
       for: 1m
       labels:
@@ -1134,6 +1134,16 @@ spec:
       expr: max by (job, alarm) (warren_alarm{job="shop-warren-nodes", namespace="sales",
         alarm=~"move_stuck|few_replicas|placement"}) > 0
       for: 5m
+      labels:
+        severity: warning
+    - alert: WarrenInternalError
+      annotations:
+        description: Queues work. The node's log has the traceback; please report it.
+        summary: '{{ $labels.instance }} has met a bug, and has ended one connection,
+          link or request'
+      expr: max by (job, instance) (warren_alarm{job="shop-warren-nodes", namespace="sales",
+        alarm=~"internal_error"}) > 0
+      for: 1m
       labels:
         severity: warning
     - alert: WarrenLinkStalled

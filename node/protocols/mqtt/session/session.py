@@ -335,7 +335,7 @@ class MqttSession(MqttClient):
             self.node.submit(self.home, commands.vouch(asked.origin, asked.newcomer))
         elif not self._is_asked_to_leave:
             self._is_asked_to_leave = True
-            self.requests.run(takeover.step_down, self, self._give_up)  # it outlasts the connection
+            self.requests.run(takeover.step_down, self, self._give_up, owner=self)
 
     def _give_up(self) -> None:
         self.end()
@@ -382,7 +382,7 @@ class MqttSession(MqttClient):
         """Its messages go through other groups than its session. They come before its will, and its next connection."""
         groups = self._publishing.awaited_groups() if self._publishing is not None and self.uid else []
         if groups:
-            self.requests.run(self._free_when_stored, groups)
+            self.requests.run(self._free_when_stored, groups, owner=self)
         else:
             self._free()
 
@@ -411,7 +411,7 @@ class MqttSession(MqttClient):
         if self._publishing is not None:
             self._publishing.close()
         self._end_pause = self._outbound = self._publishing = None
-        self.script.session = weakref.proxy(self)
+        self.script.session = self.script.owner = weakref.proxy(self)
 
     # For the node
 

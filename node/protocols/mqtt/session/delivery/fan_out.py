@@ -147,4 +147,7 @@ def _send(
 ) -> None:
     for subscriber, options in subscribers:
         if not (options.no_local and subscriber.session is sender):
-            subscriber.send(header, payloads, size_bytes, options)
+            try:
+                subscriber.send(header, payloads, size_bytes, options)
+            except Exception as error:  # noqa: BLE001 - it is neither the sender's fault nor the other subscribers'
+                subscriber.session.context.faults.contain(subscriber.session, error)

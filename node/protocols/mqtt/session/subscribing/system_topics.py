@@ -68,7 +68,7 @@ class SystemTopics:
 
     def _set_timer(self) -> None:
         session = self._outbound.session
-        session.context.timers.after(session.service.options.sys_interval_s * 1000, self)
+        session.context.timers.after(session.service.options.sys_interval_s * 1000, self, session)
 
     def _may_write(self) -> bool:
         """A client that does not read misses a round, and gets the newer values in a later one."""

@@ -1,0 +1,49 @@
+"""A bug in a request of the HTTP API fails that request, and operators see it."""
+
+import pytest
+
+from node.management import alarms
+from node.session.pending_requests import Runner
+from tests.management.api.simulated import apis_of
+from tests.management.watched import Watched
+
+pytestmark = pytest.mark.plants_faults
+
+
+@pytest.fixture
+def watched(monkeypatch):
+    watched = Watched(1)
+    # The simulator fails at each fault.
+    monkeypatch.setattr(type(watched.cluster), "_carry_out", lambda *_: None)
+    return watched
+
+
+def break_at_its_reply(monkeypatch):
+    def broken(runner, _value):
+        runner.step(None, KeyError("a user's secret"))
+
+    monkeypatch.setattr(Runner, "answered", broken)
+
+
+def test_request_gets_500_and_the_next_one_works(watched, monkeypatch):
+    api = apis_of(watched.cluster)[1]
+    assert api("GET", "vhosts").status == 200
+    with monkeypatch.context() as patch:
+        break_at_its_reply(patch)
+        answer = api("GET", "vhosts")
+    assert (answer.status, answer.json) == (500, {"error": "internal_error", "reason": "unexpected KeyError"})
+    assert api("GET", "vhosts").status == 200
+    assert api.core.frontend.context.faults.counts == {"connection": 0, "link": 0, "request": 1, "node": 0}
+
+
+def test_alarm_names_the_place_and_ends_by_itself(watched, monkeypatch):
+    monkeypatch.setattr(alarms, "FAULT_MS", 2_000)
+
+    def broken(runner):
+        yield from runner.sleep(100)
+        raise KeyError("a user's secret")
+
+    watched.cluster.cores[1].frontend.context.requests.run(broken)
+    with watched.advice_of("internal_error") as text:
+        assert "(KeyError in " in text and ".broken, line " in text
+        assert "secret" not in text
