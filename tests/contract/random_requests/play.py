@@ -1,0 +1,122 @@
+"""Plays one seed: a few clients and an operator act at random, and then all must be answered and freed."""
+
+from collections.abc import Callable
+from importlib import import_module
+from random import Random
+from typing import Any
+
+from node.core import NodeCore
+from node.session.interfaces import Fault
+from tests.contract.random_requests.client import RandomClient
+from tests.contract.random_requests.cluster import LateCluster
+from tests.contract.random_requests.troubles import Operator
+from tests.sim.checks.history import Violation
+from tests.sim.checks.queues import audit
+
+ACTS = 16
+PATIENCE_MS = 9_000
+"""Queues that move, and measurements of memory, take seconds. Channels and connections close by force after ten."""
+
+
+def play(
+    protocol: str, seed: int, *, faults: list[Fault] | None = None, log: list[str] | None = None
+) -> None:
+    """The same arguments give the same run. Raises Violation, or whatever has escaped from a node.
+
+    Args:
+        protocol: the name of its package in node/protocols/.
+        faults: gets the bugs that nodes contain, which then do not fail the seed. All must still be freed.
+        log: gets a line for all that clients send and receive.
+    """
+    new_client: type[RandomClient] = import_module(f"{__package__}.{protocol}").CLIENT
+    rng = Random(f"{protocol} {seed}")
+    nodes = 2 if rng.random() < 0.1 else 1
+    cluster = LateCluster(seed, nodes, has_short_timeout=rng.random() < 0.2, faults=faults)
+    operator = Operator(cluster, rng)
+    clients = [new_client(cluster, rng, log) for _ in range(rng.choice((2, 3)))]
+    everyone = list(clients)
+    cluster.wait(rng.choice((0, 30, 30)))
+    for _ in range(ACTS):
+        operator.act()
+        place = rng.randrange(len(clients))
+        if clients[place].is_leaving or not clients[place].is_open:
+            clients[place] = new_client(cluster, rng, log)
+            everyone.append(clients[place])
+        _act(clients[place], rng)
+        cluster.wait(rng.choice((0, 1, 3, 10, 25)))
+    operator.repair_all()
+    _await_answers(cluster, everyone)
+    for client in clients:
+        if client.is_open and not client.is_leaving:
+            client.act()
+            client.leave()
+    _await_answers(cluster, everyone)
+    for client in everyone:
+        client.has_hung_up = True
+        client.drop()
+    _await_none(cluster, "something is left", lambda: _leftovers(cluster))
+    for node, core in cluster.cores.items():
+        for machine in core.queues.values():
+            audit(f"n{node}", machine)
+
+
+def _act(client: RandomClient, rng: Random) -> None:
+    client.act()
+    if rng.random() < 0.05:
+        client.leave()
+    else:
+        client.flush()
+    if rng.random() < (0.03 if client.is_writable else 0.5):
+        client.set_writable(is_writable=not client.is_writable)
+
+
+def _await_answers(cluster: LateCluster, clients: list[RandomClient]) -> None:
+    def unanswered() -> dict[str, Any]:
+        waiting = [client for client in clients if client.is_open and not client.has_hung_up]
+        for client in waiting:
+            client.wind_up()
+            client.flush()
+        return {f"client {client.conn}": owed for client in waiting if (owed := client.unanswered())}
+
+    for client in clients:
+        if not client.is_writable:
+            client.set_writable(is_writable=True)
+    _await_none(cluster, "no answer", unanswered)
+
+
+def _await_none(cluster: LateCluster, name: str, find: Callable[[], dict[str, Any]]) -> None:
+    waited_ms, step_ms = 0, 10
+    while (found := find()) or cluster.is_holding or not waited_ms:
+        if waited_ms > PATIENCE_MS:
+            raise Violation(name, str(found))
+        cluster.wait(step_ms)
+        waited_ms += step_ms
+        step_ms = min(2 * step_ms, 200)
+
+
+def _leftovers(cluster: LateCluster) -> dict[str, Any]:
+    cores = cluster.cores.items()
+    return {f"{what} of n{node}": held for node, core in cores for what, held in _held(core).items() if held}
+
+
+def _held(core: NodeCore) -> dict[str, Any]:
+    """What a node keeps only for clients that are connected."""
+    frontend, context = core.frontend, core.frontend.context
+    return {
+        "connections": frontend.connection_count,
+        "channels": frontend.channel_count,
+        "consumers": frontend.consumer_count,
+        "consumers in queues": [
+            key
+            for machine in core.queues.values()
+            for key in machine._engine.consumers.by_key
+            if key[0]  # a link's has no node, and outlasts its connections
+        ],
+        "exclusive queues": list(core.queues[core.host.transients.own.id].queue_uids()),
+        "open requests and waits": frontend.open_requests,
+        "pauses": list(context.pressure.paused),
+        "pending bytes": frontend.pending_bytes,
+        "bytes of transactions": context.transactions.size_bytes,
+        "bytes of unfinished messages": frontend.partial_bytes,
+        "unread bytes": frontend.unread_bytes,
+    }

@@ -1,0 +1,28 @@
+"""Random valid requests are all answered, break no node, and leave nothing behind: see random_requests/."""
+
+import pytest
+
+from node.runtime.protocols import PROTOCOLS
+from tests.contract.random_requests.play import play
+from tests.sweeps import IS_WHOLE
+
+BATCHES = [range(first, first + 100) for first in range(0, 2_000, 100)] if IS_WHOLE else [range(15)]
+
+
+@pytest.mark.parametrize("seeds", BATCHES, ids=lambda seeds: f"{seeds[0]}-{seeds[-1]}")
+@pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if each != "stream"])
+def test_random_requests_are_answered_and_leave_nothing(protocol: str, seeds: range) -> None:
+    for seed in seeds:
+        try:
+            play(protocol, seed)
+        except Exception as error:
+            error.add_note(f"python -m tests.contract.random_requests {protocol} {seed} --trace")
+            raise
+
+
+@pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if each != "stream"])
+def test_same_seed_gives_the_same_run(protocol: str) -> None:
+    logs: list[list[str]] = [[], []]
+    for log in logs:
+        play(protocol, 0, log=log)
+    assert logs[0] == logs[1] != []
