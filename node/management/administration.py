@@ -319,6 +319,32 @@ class Administration:
             count=count,
         )
 
+    async def submit_to_queues(
+        self,
+        caller: Caller,
+        detail: Detail,
+        uids: Sequence[int],
+        command: Callable[..., commands.Parts],
+        *,
+        at_once: int,
+    ) -> list[object]:
+        """Commit `command(request_id, uid)` for each queue that still exists, and return the replies.
+
+        One audit record stands for all. It comes first, because the request may fail halfway.
+        """
+        await self._confirm_rights(caller)
+        await self.record(caller, detail)
+        replies: list[object] = []
+        for start in range(0, len(uids), at_once):
+            batch = uids[start : start + at_once]
+            await self.await_moves(batch)
+            records = filter(None, map(self._core.metadata.topology.queue_by_uid, batch))
+            replies += await asyncio.gather(
+                *[self._request(each.group, partial(command, uid=each.uid), caller.name) for each in records]
+            )
+            self.check_service(caller)
+        return replies
+
     async def read(self, group: int, command: Command) -> object:
         """Like `submit`, for a command that changes nothing, and so is not audited."""
         return await self._request(group, command)

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from node.broker.argument_tables import encode_table
 from node.broker.queues import commands
 from node.broker.queues.commands import MessageOptions, Parts, QueueConfig
+from node.broker.queues.commands.forgetting import Remembered, forget
 from node.broker.queues.commands.publishing import PublishingIds
 from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams.commands import Seek, Whence
@@ -42,6 +43,7 @@ def make_stream_commands(rng: random.Random, ts: int, index: int) -> Parts:
         streams.truncate(1, uid, _seek(rng, ts)),
         streams.store_offset(1, uid, rng.choice((b"a", b"b", b"b")), _seek(rng, ts)),
         streams.delete_offset(1, uid, rng.choice((b"a", b"b"))),
+        forget(1, uid, rng.choice(list(Remembered)), ts + 1),
     ]
     return made + tuple(part for step in rng.sample(steps, 8) for part in step)
 
@@ -60,6 +62,7 @@ def _with_names(rng: random.Random, ts: int, uid: int) -> Parts:
     made += streams.store_last_offset(1, uid, b"g", rng.randrange(9)) + commands.detach(
         1, rng.randint(uid, uid + 2)
     )
+    made += forget(1, uid, rng.choice(list(Remembered)), ts + rng.randint(0, 1))
     return made + streams.query_stream(1, uid, rng.choice((b"g", b"p")), _seek(rng, ts))
 
 

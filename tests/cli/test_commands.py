@@ -422,13 +422,26 @@ def test_echo_of_a_uri_has_no_password(typed: str, echoed: str) -> None:
             'truncate {"before_offset": "next"}',
             "1 message deleted",
         ),
+        (
+            "streams forget-offsets s --before 1970-01-01T00:01Z",
+            "stored-offsets/%2F/s?before_ms=60000",
+            "2 stored",
+        ),
+        (
+            "streams forget-publishers --all --before now",
+            "api/publisher-names?before_ms=",
+            "2 names forgotten",
+        ),
+        ("queues forget-ids --all --vhost v", "api/dedup-ids/v", "2 ids forgotten"),
         ("browse s --offset 0", "messages?offset=0&", "no messages"),
     ],
 )
 def test_place_in_a_stream_reaches_the_node(
     peer: type[Peer], capsys: pytest.CaptureFixture[str], line: str, sent: str, printed: str
 ) -> None:
-    peer.responses = [(200, '{"offset": 4, "deleted": 1, "messages": [], "next": null, "unreadable": 0}')]
+    peer.responses = [
+        (200, '{"offset": 4, "deleted": 1, "forgotten": 2, "messages": [], "next": null, "unreadable": 0}')
+    ]
     assert main(line.split()) == 0
     assert sent in peer.requests[0]
     assert printed in capsys.readouterr().out

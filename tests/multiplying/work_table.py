@@ -24,6 +24,7 @@ from node.broker.queues.commands import (
     internal,
     links,
 )
+from node.broker.queues.commands.forgetting import Remembered, forget
 from node.broker.queues.commands.internal import query_pending
 from node.broker.queues.commands.publishing import PublishingIds
 from node.broker.queues.moves import commands as moves
@@ -152,6 +153,7 @@ _JOIN = streams.attach_reader(attach(NEW), Seek(), b"new", is_dated=True, partit
 _IMPORT = moves.import_queue(1, 9, 1, export_queue(Queue(9, QueueConfig())))
 
 _PUBLISH = dict.fromkeys(("readers", "named readers", "standbys"), SCAN)  # it wakes those that wait
+_FORGET = {"named readers": SCAN}
 _RELEASE = {"unacked": EACH}
 _FIND_LINK = {"consumers": SCAN}
 _DROP = {"backlog": BLOCKS, "deliveries": SCAN}
@@ -230,6 +232,10 @@ SHARD_ROWS = (
     Row(K.TRUNCATE, lambda _: streams.truncate(1, Q, Seek(Whence.LAST)), {"stream": BLOCKS}),
     Row(K.STORE_OFFSET, lambda _: streams.store_offset(1, Q, b"new", Seek(Whence.AGE, 5))),
     Row(K.DELETE_OFFSET, lambda _: streams.delete_offset(1, Q, b"new")),
+    *[
+        Row(K.FORGET, lambda _, what=what: forget(1, Q, what, 1 << 60), _FORGET, what.name.lower())
+        for what in Remembered
+    ],
     Row(K.DECLARE_PUBLISHER, lambda _: _DECLARE),
     Row(
         K.ENQUEUE_NAMED,

@@ -167,7 +167,7 @@ class QueueMachine:
             engine.recall_read_ahead()
         if engine.retimed:
             engine.rearm()
-        if engine.unsaved_runs >= UNSAVED_RUNS_MAX:
+        if engine.unsaved_runs >= UNSAVED_RUNS_MAX or engine.dirty.is_save_due:
             self.is_save_due = True
         self.is_counting = engine.refcounts.is_counting
         self.has_leader_tasks = bool(

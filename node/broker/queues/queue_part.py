@@ -43,6 +43,7 @@ HANDLERS: Mapping[int, Callable[[Engine, Meta, bytes, int, int], None]] = {
     CommandKind.BACKFILL: admin.backfill,
     CommandKind.DELETE_QUEUE: admin.delete_queue,
     CommandKind.PURGE: admin.purge,
+    CommandKind.FORGET: admin.forget,
     CommandKind.PAUSE: admin.pause,
     CommandKind.MESSAGE_OP: admin.message_op,
     CommandKind.TICK: internal.tick,

@@ -14,6 +14,7 @@ from node.cli.arguments import (
     offset,
 )
 from node.cli.changes import plain_change
+from node.cli.commands.forgetting import add_forget_names
 from node.cli.listing import chosen_columns, show
 from node.cli.output import Item, counted, print_line
 from node.cli.times import MOMENT_HELP, format_moment, moment_ms
@@ -63,6 +64,8 @@ def add_streams(commands: Commands) -> None:
     place = seek.add_mutually_exclusive_group(required=True)
     place.add_argument("--offset", type=_place, help="a number, first, last or next")
     place.add_argument("--since", type=moment_ms, metavar="TIME", help=MOMENT_HELP)
+
+    add_forget_names(group)
 
     truncate = _add(group, "truncate", _truncate, "delete the oldest messages of a stream", "--before 7d")
     before = truncate.add_mutually_exclusive_group(required=True)

@@ -4,8 +4,10 @@ import pytest
 
 from node.broker.effects import Overflowed, Rejection
 from node.broker.queues import commands
+from node.broker.queues.checkpoint.machine_rows import GONE_ROWS_MAX
 from node.broker.queues.commands import TimeColumns, hollow
 from node.broker.queues.commands.due_time import due_ms
+from node.broker.queues.commands.forgetting import Remembered, forget
 from node.broker.queues.commands.publishing import PublishingIds
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.history import History
@@ -14,7 +16,7 @@ from node.broker.queues.streams import publishers, readers
 from node.broker.queues.streams.commands import Seek, StreamFacts, Whence
 from node.broker.queues.streams.stream import Stream
 from node.broker.version import Behaviour
-from tests.broker.queues.driver import enqueue_with
+from tests.broker.queues.driver import Driver, config, enqueue_with, replies
 from tests.broker.queues.test_streams import FIRST, UID, Scene
 from tests.broker.queues.whole_state import state_bytes
 
@@ -151,3 +153,38 @@ def test_a_group_of_the_last_release_ignores_all_of_it(monkeypatch):
         *streams.attach_reader(attach, FIRST, b"g", partition=-1),
     )
     assert (scene.submit(new), state_bytes(scene.machine)) == ([], before)
+
+
+def with_saved_names(count):
+    driver = Driver()
+    driver.queue(UID, config(x_queue_type="stream"))
+    driver.run(*[streams.declare_publisher(9, UID, b"%0200d" % number) for number in range(count)])
+    driver.checkpoint()
+    assert not driver.machine.is_save_due
+    return driver
+
+
+def test_forgotten_names_free_their_memory_with_a_checkpoint_that_comes_at_once():
+    driver = with_saved_names(100)
+    assert replies(driver.run(forget(9, UID, Remembered.PUBLISHER_NAMES, 1 << 50))) == [100]
+    assert driver.machine.is_save_due
+    driver.checkpoint()
+    assert driver.machine.stream(UID).marks_bytes == Stream(History()).marks_bytes
+    assert state_bytes(driver.restored()) == state_bytes(driver.machine)
+
+
+def test_a_deleted_stream_with_many_names_makes_a_checkpoint_due():
+    driver = with_saved_names(GONE_ROWS_MAX)
+    driver.run(commands.delete_queue(9, UID, if_unused=False, if_empty=False))
+    assert driver.machine.is_save_due
+
+
+def test_a_publisher_whose_name_is_forgotten_is_refused_and_the_table_still_evicts(monkeypatch):
+    monkeypatch.setattr(publishers, "MARKS_MAX", 1)
+    scene = declared(b"p")
+    assert scene.do(streams.declare_publisher(9, UID, b"q")) is Rejection.TOO_MANY_PUBLISHERS
+    scene.do(forget(9, UID, Remembered.PUBLISHER_NAMES, 1 << 50))
+    assert scene.do(named([1])) == Overflowed(((0, 0),))
+    assert scene.do(streams.declare_publisher(9, UID, b"q")) is None
+    scene.wait(8 * DAY_MS)
+    assert scene.do(streams.declare_publisher(9, UID, b"r")) is None

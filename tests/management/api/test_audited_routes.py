@@ -11,6 +11,7 @@ SHOVEL = {"value": {"src-uri": "amqp://", "src-queue": "a", "dest-uri": "amqp://
 POLICY = {"pattern": "^p", "definition": {"max-length": 1}}
 RIGHTS = {"configure": "", "write": "", "read": ""}
 Q, S = "queues/%2F/q", "queues/%2F/s"
+SCOPES = ("", "/%2F", "/%2F/s")
 
 STEPS: tuple[tuple[str, Any, str], ...] = (
     ("PUT vhosts/v", None, "vhost created"),
@@ -72,6 +73,9 @@ STEPS: tuple[tuple[str, Any, str], ...] = (
     (f"DELETE {Q}", None, "queue deleted"),
     (f"PUT {S}/readers/r", {"offset": 1}, "queue reader_changed"),
     (f"DELETE {S}/readers/r", None, "queue reader_changed"),
+    *[(f"DELETE dedup-ids{of}", None, "queue dedup_ids_forgotten") for of in SCOPES],
+    *[(f"DELETE stored-offsets{of}?before_ms=1", None, "queue stored_offsets_forgotten") for of in SCOPES],
+    *[(f"DELETE publisher-names{of}?before_ms=1", None, "queue publisher_names_forgotten") for of in SCOPES],
     (f"POST {S}/truncate", {"before_offset": 1}, "queue truncated"),
     ("PUT stream/super-streams/%2F/o", {"partitions": 1}, "exchange created"),
     ("DELETE connections/client%200", None, "connection closed"),
@@ -114,13 +118,13 @@ WITHOUT_A_STEP = {
     ),
 }
 
-QUEUE_COMMANDS_MAX = 73
+QUEUE_COMMANDS_MAX = 74
 """The highest kind so far. If a client can send a new one to change or drop what others rely on, it needs a record."""
 
 
 def route_of(request: str) -> tuple[str, str]:
     method, path = request.split()
-    found = find(path.split("/"))
+    found = find(path.partition("?")[0].split("/"))
     assert found is not None, request
     return method, "/".join(found[0].parts)
 

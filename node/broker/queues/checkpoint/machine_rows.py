@@ -19,15 +19,22 @@ from node.broker.queues.state.lane import SavedLane
 from node.broker.queues.state.queue import Queue
 from node.broker.version import Behaviour
 
+GONE_ROWS_MAX = 4096
+
 
 class DirtyQueues:
-    """Tracks which queues have changed since the last checkpoint. Each queue tracks what has changed in it."""
+    """Tracks which queues have changed since the last checkpoint. Each queue tracks what has changed in it.
+
+    Attributes:
+        is_save_due: the keys of many deleted rows wait in memory. During an alarm, no traffic brings a checkpoint.
+    """
 
     def __init__(self, *, is_started: bool = False) -> None:
         self._is_started = is_started  # the store has the row of the version
         self.touched: dict[int, None] = {}
         self._expired: dict[int, None] = {}
         self._gone: dict[bytes, None] = {}
+        self.is_save_due = False
 
     def touch(self, uid: int) -> None:
         self.touched[uid] = None
@@ -40,6 +47,7 @@ class DirtyQueues:
         """Delete all rows of a queue at the next checkpoint."""
         self._gone.update(dict.fromkeys(_saved_keys(queue)))
         self.touched.pop(queue.uid, None)
+        self.is_save_due |= len(self._gone) >= GONE_ROWS_MAX
 
     def changed_rows(
         self, queues: Mapping[int, Queue], expired: Mapping[int, object], version: int
@@ -75,7 +83,7 @@ class DirtyQueues:
         return rows
 
     def _reset(self) -> None:
-        self._is_started = True
+        self._is_started, self.is_save_due = True, False
         self.touched, self._expired, self._gone = {}, {}, {}
 
 

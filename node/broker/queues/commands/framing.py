@@ -100,6 +100,7 @@ class CommandKind(IntEnum):
     QUERY_STREAM = 71
     ANSWER_TURN = 72
     DROP = 73
+    FORGET = 74
 
 
 # Read for each command. A constant is faster than an attribute of an enum.

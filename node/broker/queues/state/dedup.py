@@ -141,8 +141,9 @@ class DedupWindow:
     def clear(self) -> int:
         """Forget all ids, and return their number."""
         count = len(self._firsts)
-        self._begin()
-        self.saved_tail = -1
+        if count:
+            self._begin()
+            self.saved_tail = -1
         return count
 
     def chunk_range(self) -> tuple[int, int]:

@@ -1,12 +1,13 @@
 """The table in which a stream keeps something for each name that clients choose."""
 
+from collections.abc import Container
 from sys import getsizeof
 from typing import Final, TypeVar
 
 _NAME_BYTES: Final = 48
 """What the object of a name takes beside its characters."""
 _VALUE_BYTES: Final = 128
-"""A tuple of two numbers."""
+"""A tuple of a number and the time of its last use."""
 
 _Value = TypeVar("_Value", bound=tuple[int, int])
 
@@ -54,6 +55,16 @@ class NameTable(dict[bytes, _Value]):
         if not self:
             self.clear()  # a dict does not shrink by itself
         return True
+
+    def forget_unused(self, before_ms: int, in_use: Container[bytes] = ()) -> int:
+        """Forget the names whose time is earlier, and return their number."""
+        unused = [name for name, (_, ts) in self.items() if ts < before_ms and name not in in_use]
+        for name in unused:
+            self.forget(name)
+        kept = dict(self.items())
+        self.clear()
+        self.update(kept)
+        return len(unused)
 
     def take_dirty(self) -> dict[bytes, None]:
         dirty, self.dirty, self._dirty_characters = self.dirty, {}, 0

@@ -34,6 +34,12 @@ def declare(stream: Stream, name: bytes, now: int) -> bool:
     return True
 
 
+def forget_unused(stream: Stream, before_ms: int) -> int:
+    """Returns their number. A publisher that still has such a name is refused until it declares it again."""
+    stream.marks_by_age, stream.sorted_ts = [], None
+    return stream.marks.forget_unused(before_ms)
+
+
 def _take_unused(stream: Stream, now: int) -> bytes | None:
     """The name that has been unused for longest, if that is `UNUSED_DAYS`. The marks are sorted once in that time.
 

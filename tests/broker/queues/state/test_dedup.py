@@ -10,11 +10,12 @@ from node.broker.queues import commands
 from node.broker.queues.checkpoint.export import export_queue
 from node.broker.queues.checkpoint.layout import DEDUP
 from node.broker.queues.commands import QueueConfig
+from node.broker.queues.commands.forgetting import Remembered, forget
 from node.broker.queues.moves import commands as moves
 from node.broker.queues.state.dedup import IDS_MAX, DedupWindow, digests_of
 from node.broker.queues.state.queue import Queue
 from node.broker.version import Behaviour
-from tests.broker.queues.driver import Driver, enqueue_with
+from tests.broker.queues.driver import Driver, enqueue_with, replies
 from tests.broker.queues.whole_state import state_bytes
 
 
@@ -116,4 +117,19 @@ def test_ids_move_between_shards_at_different_versions(source: int, target: int)
     driver.machines[1] = driver.restored()
     assert stored(at_version(driver, target), [*ids, b"new"]) == 1
     assert (b"new" in saved_rows(driver)[0]) == (source == target == Behaviour.RELEASE_1_0)
+    assert state_bytes(driver.machine) == state_bytes(driver.machines[2])
+
+
+@pytest.mark.parametrize("later", [0, 5, 300])
+def test_forgotten_ids_leave_the_store_also_if_as_many_follow(later: int) -> None:
+    driver, ids = Driver(), uuids(300)
+    driver.queue()
+    stored(driver, ids)
+    driver.checkpoint()
+    assert replies(driver.run(forget(1, 7, Remembered.DEDUP_IDS))) == [300]
+    if later:
+        stored(driver, uuids(later, seed=1))
+    assert sum([len(row) // 12 for row in saved_rows(driver)]) == later
+    driver.machines[1] = driver.restored()
+    assert stored(driver, ids) == 300
     assert state_bytes(driver.machine) == state_bytes(driver.machines[2])

@@ -1,0 +1,44 @@
+"""`warren queues forget-ids`, `warren streams forget-offsets` and `forget-publishers`, which free memory."""
+
+import argparse
+from functools import partial
+
+from node.cli.api_client import ApiClient
+from node.cli.arguments import Commands, add_command, complete
+from node.cli.output import counted, print_line
+from node.cli.times import MOMENT_HELP, moment_ms
+
+
+def add_forget_ids(queues: Commands) -> None:
+    text, example = "forget the x-dedup-ids that queues remember", "warren queues forget-ids orders"
+    run = partial(_forget, "dedup-ids", "id")
+    _add_scope(add_command(queues, "forget-ids", run, text, example, has_vhost=True), "queue")
+
+
+def add_forget_names(streams: Commands) -> None:
+    for word, resource, noun, text in (
+        ("forget-offsets", "stored-offsets", "stored offset", "forget the offsets of readers that have left"),
+        ("forget-publishers", "publisher-names", "name", "forget the names of publishers that have left"),
+    ):
+        example = f"warren streams {word} --all --before 7d"
+        parser = add_command(streams, word, partial(_forget, resource, noun), text, example, has_vhost=True)
+        _add_scope(parser, "stream")
+        parser.add_argument(
+            "--before",
+            type=moment_ms,
+            required=True,
+            metavar="TIME",
+            help=f"only those last used before this: now, {MOMENT_HELP}",
+        )
+
+
+def _add_scope(parser: argparse.ArgumentParser, kind: str) -> None:
+    scope = parser.add_mutually_exclusive_group(required=True)
+    complete(scope.add_argument("name", nargs="?", metavar=kind, help=f"name of the {kind}"), "queues")
+    scope.add_argument("--all", action="store_true", help=f"all {kind}s of the cluster, or of --vhost")
+
+
+def _forget(resource: str, noun: str, api: ApiClient, options: argparse.Namespace) -> None:
+    path = [options.vhost or "/", options.name] if not options.all else [options.vhost] * bool(options.vhost)
+    query = {"before_ms": str(options.before)} if "before" in options else {}
+    print_line(f"{counted(api.delete(resource, *path, **query)['forgotten'], noun)} forgotten")
