@@ -1,5 +1,6 @@
 """`/api/trace` says where a message waits, or when and why it left, and what it cannot know."""
 
+import re
 from typing import Any
 from unittest.mock import patch
 
@@ -214,6 +215,41 @@ def test_only_who_may_read_sees_the_notes(scene: Scene) -> None:
     losses = scene.api("GET", "trace/losses", user="anna").json["events"]
     assert [each["event"] for each in losses] == ["unroutable", "maxlen"]
     assert scene.api("PUT", "trace/rules/%2F/r", {}, user="anna").status == 401
+
+
+def test_default_exchange_shows_only_the_messages_for_queues_that_the_caller_may_read(scene: Scene) -> None:
+    scene.add_user("anna", "^(hers|amq.default)$")
+    for name in ("hers", "payroll"):
+        scene.declare(name)
+    for key in ("hers", "payroll", "payroll.missing"):
+        scene.publish(key, "x", headers=MARKED)
+    assert scene.events("x", "anna") == [(None, "published"), ("hers", "arrived")]
+    assert "payroll" in str(scene.trace("x")) and "payroll" not in str(scene.trace("x", "anna"))
+    assert scene.api("GET", "trace/losses", user="anna").json["events"] == []
+
+
+@pytest.mark.parametrize(
+    ("readable", "hidden"), [("payroll", "graveyard"), ("graveyard", "payroll"), ("copies", "payroll|grave")]
+)
+@pytest.mark.parametrize("exchange", ["", "amq.fanout"])
+def test_timeline_names_no_other_queue_of_its_message(
+    scene: Scene, readable: str, hidden: str, exchange: str
+) -> None:
+    """The message is copied to two queues, and one passes it on as a dead letter with its first key."""
+    scene.add_user("anna", f"^({readable}|amq\\..*)$")
+    scene.declare("payroll", {"x-message-ttl": 10, "x-dead-letter-exchange": "amq.direct"})
+    scene.declare("copies")
+    scene.declare("graveyard")
+    scene.core.submit(0, changes.bind_queue(0, "/", "graveyard", "amq.direct", "payroll", {}, 0))
+    for name in ("payroll", "copies"):
+        scene.core.submit(0, changes.bind_queue(0, "/", name, "amq.fanout", "", {}, 0))
+    scene.run()
+    scene.publish("payroll", "x", exchange=exchange, headers=MARKED | {"CC": ["copies"]})
+    scene.run(1_500)
+    assert {each["queue"] for each in scene.trace("x")["events"]} == {None, "payroll", "copies", "graveyard"}
+    answer, losses = scene.trace("x", "anna"), scene.api("GET", "trace/losses", user="anna").json
+    assert (readable, "arrived") in scene.events("x", "anna")
+    assert not re.search(hidden, f"{answer} {losses}")
 
 
 def test_new_vhost_shows_nothing_of_a_deleted_one(scene: Scene) -> None:

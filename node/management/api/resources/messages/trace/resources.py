@@ -124,6 +124,8 @@ async def _ask(request: ApiRequest, query: Query) -> tuple[dict[str, list[Any]],
 class _Sight:
     """What one caller may see: the notes of queues that it may read, and those of exchanges that it could bind to.
 
+    Nobody can bind to the default exchange. A note there belongs to the queue that its routing key names, too.
+
     Attributes:
         is_remote: a server decides its permissions, and is asked only about what would be shown.
     """
@@ -169,13 +171,14 @@ class _Sight:
                     "queue": record.name,
                     "text": wording.waiting_text(place),
                 }
-                found[uid, place["browse_id"]] = shown_place | place | _show_ids(read_row(MessageIds, ids))
+                shown_ids = await self._show_ids(record.vhost, read_row(MessageIds, ids))
+                found[uid, place["browse_id"]] = shown_place | place | shown_ids
             await yield_if_due()
         return list(found.values())
 
     async def events(self, rows: list[Any]) -> list[Row]:
         return [
-            self._show(node, note)
+            self._show(node, note) | await self._show_ids(note.vhost, note.ids)
             for node, note in _in_order(await map_cooperatively(_unpack, rows))
             if await self._may_read(Source(note.vhost, note.queue, note.ids.exchange), note.ids.routing_key)
         ]
@@ -210,8 +213,25 @@ class _Sight:
         kind, name = ("queue", queue) if queue else ("exchange", exchange)
         if access_error(core, identity, vhost, "read", kind=kind, name=name) is not None:
             return False
+        if queue or routing_key is None:
+            return True
+        if not exchange:
+            return access_error(core, identity, vhost, "read", kind="queue", name=routing_key) is None
         reader = TopicReader(core, identity.user, identity.grant, vhost)
-        return bool(queue) or routing_key is None or not topic_error(reader, "read", exchange, [routing_key])
+        return not topic_error(reader, "read", exchange, [routing_key])
+
+    async def _show_ids(self, vhost: str, ids: MessageIds) -> Row:
+        """A key may name a queue, as a dead letter's often names its source. It is then left out for strangers."""
+        key = ids.routing_key
+        is_name = key and (not ids.exchange or self._request.metadata.topology.queue(vhost, key) is not None)
+        is_hidden = is_name and not await self._may_read(Source(vhost, key))
+        return {
+            "exchange": shown_text(ids.exchange),
+            "routing_key": "" if is_hidden else shown_text(key),
+            "message_id": shown_text(ids.message_id) or None,
+            "correlation_id": shown_text(ids.correlation_id) or None,
+            "trace_id": ids.trace_id or None,
+        }
 
     def _show(self, node: str, note: Note) -> Row:
         details = shown(dict(note.details))
@@ -232,7 +252,6 @@ class _Sight:
             "queue": note.queue or None,
             "details": details,
             "text": wording.event_text(note.event, details),
-            **_show_ids(note.ids),
         }
 
 
@@ -259,13 +278,3 @@ def _in_order(notes: list[tuple[str, Note]]) -> list[tuple[str, Note]]:
         )
         ordered.append((node, note._replace(at_ms=at_ms)))
     return sorted(ordered, key=lambda fact: fact[1].at_ms)
-
-
-def _show_ids(ids: MessageIds) -> Row:
-    return {
-        "exchange": shown_text(ids.exchange),
-        "routing_key": shown_text(ids.routing_key),
-        "message_id": shown_text(ids.message_id) or None,
-        "correlation_id": shown_text(ids.correlation_id) or None,
-        "trace_id": ids.trace_id or None,
-    }
