@@ -126,7 +126,7 @@ class NodeCore:
         self._followed_changes: object = None  # `MetadataMachine.change_count`, as the services know it
         self.frontend = Frontend(sessions, self)
         self._faults = self.frontend.context.faults
-        self.auditor = Auditor(self.frontend.context)
+        self.auditor = Auditor(self.frontend.context, self.shards)
         self.frontend.watch_leases(self.host.health.leases.lapsed)
         self.relay = RelayEndpoint(
             self.host.messenger,

@@ -342,7 +342,7 @@ class Config(BaseSettings):
         AUDIT_BYTES_MAX,
         ge=1 << 20,
         le=1 << 30,
-        description="size of the audit trail, compressed; half of it is for declarations and temporary queues",
+        description="size of the audit trail, compressed; one user's records take at most five eighths of it",
     )
     audit_age_s_max: int = Field(
         AUDIT_AGE_S_MAX, ge=60, le=10**9, description="how long the audit trail keeps a change"

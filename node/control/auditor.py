@@ -1,37 +1,27 @@
-"""A node's part in the audit trail: it names the actor of each change, and moves records into their streams."""
+"""A node's part in the audit trail: it names the actor of each change, and logs the records."""
 
-import struct
-import zlib
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Final
 
 from cluster.roster import Roster
 from cluster.types import METADATA_GROUP
-from node.broker.argument_tables import encode_table
 from node.broker.metadata.audit import commands as audit
-from node.broker.metadata.audit.commands import PREFIXES, Actor, Detail
+from node.broker.metadata.audit.commands import ADMINISTRATOR, PREFIXES, Actor, Detail
 from node.broker.metadata.audit.facts import Fact
-from node.broker.metadata.audit.trail import STREAMS, Audited, Record, stored_fields
+from node.broker.metadata.audit.trail import Audited, Record, stored_fields
 from node.broker.metadata.audit.wording import log_line
 from node.broker.metadata.changes import ChangeKind, Parts, clear_parameter, decode_commands, request_id_of
 from node.broker.metadata.founding import FOUNDING
-from node.broker.queues import commands
-from node.broker.queues.commands.special_ids import AUDIT_STREAMS
+from node.broker.queues.machine import QueueMachine
 from node.broker.version import Behaviour
-from node.message.properties import BasicProperties
-from node.message.records import pack_record
+from node.control.audit_archiver import Archiver
+from node.session.access.access_control import has_tag
 from node.session.clients.client import ClientSession
 from node.session.context import SessionContext
 from node.session.interfaces import LINK
 from node.session.pending_requests import NoReply, Runner, Script
 
-AUDIT_SHARD: Final = 1
-PAGE_BYTES: Final = 128 << 10
-PAGE_MS: Final = 3_600_000
-"""Records go into their stream as a page, one compressed message, when they have this size or the oldest this age."""
-PAGE_HEAD: Final = struct.Struct(">QQ")
-"""The lowest id in a page, and when its last record was made. A line of JSON for each record follows, in zlib."""
 RETRY_MS: Final = 1_000
 UNAUDITED: Final = frozenset(
     (
@@ -44,6 +34,7 @@ UNAUDITED: Final = frozenset(
         ),
         *(ChangeKind.BEGIN_MOVE, ChangeKind.SWITCH_MOVE, ChangeKind.END_MOVE),
         *(ChangeKind.SKIP_UIDS, ChangeKind.DROP_TOMBSTONES, ChangeKind.DROP_ARCHIVED),
+        *(ChangeKind.NOTE_DISPLACED, ChangeKind.DROP_SECTIONS),
     )
 )
 """The nodes' own bookkeeping. Any other command of the metadata is audited."""
@@ -52,11 +43,10 @@ UNAUDITED: Final = frozenset(
 class Auditor:
     """Attributes: write: takes each line for the log, and whether it is about a temporary thing without messages."""
 
-    def __init__(self, context: SessionContext) -> None:
+    def __init__(self, context: SessionContext, shards: Mapping[int, QueueMachine]) -> None:
         self._node = context.node
         self._requests = context.requests
-        self._options = context.options
-        self._is_archiving = False
+        self._archiver = Archiver(context, shards, lambda line: self.write(line, False))
         self._roster: Roster | None = None
         self.write: Callable[[str, bool], None] = lambda _line, _is_minor: None
 
@@ -84,6 +74,7 @@ class Auditor:
             session.peer.removesuffix(":0") if session.is_internal else session.peer,
             "link" if session.kind is LINK else session.protocol,
             name if isinstance(name, str) else "",
+            ADMINISTRATOR if has_tag(session, ADMINISTRATOR) else "",
         )
 
     def _only_log(self, parts: Parts) -> Parts:
@@ -119,16 +110,15 @@ class Auditor:
             yield from runner.sleep(RETRY_MS)
 
     def start_pass(self, roster: Roster) -> None:
-        """Call this about once a second. Only the leader of the metadata acts."""
+        """Call this about once a second. Only leaders act."""
         before, self._roster = self._roster, roster
+        if self.is_recording:
+            self._archiver.start_pass()
         if not (self._node.leads(METADATA_GROUP) and self.is_recording):
             return
         self._note_founding()
         if before is not None and before.revision != roster.revision:
             self._note_members(before, roster)
-        if not self._is_archiving and self._due_stream() is not None:
-            self._is_archiving = True
-            self._requests.run(self._archive)
 
     def _note_founding(self) -> None:
         """Each pass tries it until the row is gone. A repetition changes no row, and so leaves no record."""
@@ -149,63 +139,3 @@ class Auditor:
         for name in roster.node_names:
             if name not in before.node_names:
                 self.note_eventually(actor, Detail("node", "added", name=name))
-
-    # -- from the outboxes to the streams
-
-    def _due_stream(self) -> int | None:
-        node, trail = self._node, self._node.metadata.audit
-        if not (any(trail.outboxes) or trail.has_summary_due(node.cluster_ms())):
-            return None
-        if not (node.has_group(AUDIT_SHARD) and node.has_version(AUDIT_SHARD, Behaviour.RELEASE_1_0)):
-            return None
-        due_ms = node.cluster_ms() - min(PAGE_MS, self._options.audit_age_s_max * 1000)
-        for stream in STREAMS:
-            oldest = next(iter(trail.outboxes[stream].values()), None)
-            if oldest is not None and (oldest.at_ms <= due_ms or trail.outbox_bytes[stream] >= PAGE_BYTES):
-                return stream
-        return STREAMS[0] if trail.has_summary_due(node.cluster_ms()) else None
-
-    def _archive(self, runner: Runner) -> Script:
-        """Invariant: a record leaves its outbox only when its stream has it."""
-        try:
-            while self._node.leads(METADATA_GROUP) and (stream := self._due_stream()) is not None:
-                last_id, page = self._page(stream)
-                if page and (yield from runner.ask(AUDIT_SHARD, self._append, stream, last_id, page)) != 0:
-                    return
-                yield from runner.ask(METADATA_GROUP, audit.drop_archived, stream, last_id)
-                yield from runner.sleep(0)
-        finally:
-            self._is_archiving = False
-
-    def _page(self, stream: int) -> tuple[int, bytes]:
-        """The oldest records of an outbox, and the id of the last."""
-        ids, lines, size_bytes = [], [], 0
-        for uid, row in self._node.metadata.audit.outboxes[stream].items():
-            ids.append(uid)
-            lines.append(row.text)
-            if (size_bytes := size_bytes + len(row.text)) >= PAGE_BYTES:
-                break
-        if not ids:
-            return 0, b""
-        return ids[-1], PAGE_HEAD.pack(ids[0], row.at_ms) + zlib.compress("\n".join(lines).encode())
-
-    def _append(self, request_id: int, stream: int, last_id: int, page: bytes) -> commands.Parts:
-        """Any node may do this at any time: the stream has a fixed uid, and takes only a page that ends later than all.
-
-        So pages may overlap, but they leave no gap.
-        """
-        uid, options = AUDIT_STREAMS[stream], self._options
-        arguments = encode_table(
-            {
-                "x-queue-type": "stream",
-                "x-max-length-bytes": options.audit_bytes_max // len(STREAMS),
-                "x-max-age": f"{options.audit_age_s_max}s",
-            }
-        )
-        numbers = commands.MessageOptions(source_uid=uid, source_low=last_id, source_seq=last_id)
-        packed = pack_record("", "", BasicProperties(), page)
-        return (
-            *commands.create_queue(0, uid, commands.QueueConfig(arguments=arguments).encode()),
-            *commands.change_queue(0, uid, last_id, arguments),
-            *commands.enqueue_with(request_id, commands.targets([uid]), 1, (packed,), numbers),
-        )

@@ -15,7 +15,7 @@ from cluster.types import METADATA_GROUP, owner_of
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues import commands
-from node.broker.queues.commands.special_ids import AUDIT_STREAMS
+from node.broker.queues.commands.special_ids import AUDIT_UIDS
 from node.broker.queues.machine import QueueMachine
 
 TOMBSTONES_MAX = 8192
@@ -121,4 +121,4 @@ class EndedQueues:
     def _is_deleted(self, uid: int) -> bool:
         """Until this node has applied the creation of a queue, its absence proves nothing."""
         is_absent = uid <= self._metadata.revision and self._metadata.topology.queue_by_uid(uid) is None
-        return is_absent and uid not in AUDIT_STREAMS
+        return is_absent and uid not in AUDIT_UIDS

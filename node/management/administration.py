@@ -18,7 +18,7 @@ from node.broker.effects import Rejection
 from node.broker.events import INTERNAL_USER
 from node.broker.metadata import changes
 from node.broker.metadata.audit import commands as audit
-from node.broker.metadata.audit.commands import NO_SESSION, TEXT_SIZE_MAX, Actor, Detail
+from node.broker.metadata.audit.commands import ADMINISTRATOR, NO_SESSION, TEXT_SIZE_MAX, Actor, Detail
 from node.broker.metadata.effects import PolicyChanged
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import QueueRecord
@@ -288,7 +288,8 @@ class Administration:
         self._wake()
 
     def _actor(self, caller: Caller) -> Actor:
-        return Actor(self._core.node_name, caller.name, caller.address, "HTTP API" if caller.address else "")
+        protocol, tag = "HTTP API" if caller.address else "", ADMINISTRATOR * (ADMINISTRATOR in caller.tags)
+        return Actor(self._core.node_name, caller.name, caller.address, protocol, tag=tag)
 
     def _request_as(self, caller: Caller, detail: Detail, command: Command) -> asyncio.Future[object]:
         prefix = audit.by(self._actor(caller)) + audit.detailed(detail)

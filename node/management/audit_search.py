@@ -1,5 +1,6 @@
 """Searches the audit trail, newest first: the outboxes in this node's metadata, and the streams in a replica."""
 
+import heapq
 import json
 import zlib
 from collections.abc import AsyncIterator, Iterable
@@ -7,10 +8,11 @@ from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
 from cluster.interfaces import LostEntry, ReadPending, RepairPending
-from node.broker.metadata.audit.trail import STREAMS, Record
+from node.broker.metadata.audit.sections import MIXED_STREAMS, OTHER_USERS
+from node.broker.metadata.audit.trail import Record
 from node.broker.queues import commands
 from node.broker.queues.commands.special_ids import AUDIT_STREAMS
-from node.control.auditor import AUDIT_SHARD, PAGE_HEAD
+from node.control.audit_archiver import AUDIT_SHARD, MIXED_PAGE_HEAD, PAGE_HEAD
 from node.core import NodeCore
 from node.management.administration import Administration
 from node.management.awaiting import await_readable
@@ -20,8 +22,9 @@ from node.management.stats.shard_queries import ShardQuery
 from node.message.records import read_record
 from node.system.cooperative import yield_if_due
 
-PAGES_MAX: Final = 64
-"""Pages of each stream that one search unpacks."""
+SEARCHED_BYTES_MAX: Final = 16 << 20
+"""What one search unpacks. A page counts as at least `PAGE_BYTES_MIN`."""
+PAGE_BYTES_MIN: Final = 8 << 10
 NO_ID: Final = 1 << 64
 """Above all ids."""
 
@@ -73,7 +76,11 @@ class Found(NamedTuple):
 
 
 class AuditPages(ShardQuery, about="audit"):
-    """A `Found` for each stream. `befores`: for each, the id below which it is searched."""
+    """One `Found`, or from release 1.0 one for each stream.
+
+    Args:
+        befores: the id below which each mixed stream is searched, and then that for the sections.
+    """
 
     filter: list[Any]
     befores: list[int]
@@ -83,18 +90,34 @@ class AuditPages(ShardQuery, about="audit"):
 async def search(stats: ClusterStats, wanted: AuditFilter, before: int, count: int) -> Found:
     """The outboxes are read first: what has left them by then is in the streams."""
     trail = stats.local.core.metadata.audit
+    outboxes = trail.outboxes.by_stream
     records = [each for each in trail.summaries() if each["id"] < before and wanted.matches(each)]
-    befores = [min(before, next(iter(outbox), NO_ID)) for outbox in trail.outboxes]
-    for rows in [list(outbox.values()) for outbox in trail.outboxes]:
-        records += await wanted.select((row.text for row in reversed(rows)), before, count + 1)
-    query = AuditPages([AUDIT_SHARD], list(wanted), befores, count + 1)
-    rows, unreachable = await stats.query_shards(query.shards, lambda _: query)
-    parts = [read_row(Found, row) for row in rows]
+    befores = [min(before, next(iter(outboxes.get(stream, ())), NO_ID)) for stream in MIXED_STREAMS]
+    rows = heapq.merge(*[list(reversed(outbox.items())) for outbox in outboxes.values()], reverse=True)
+    records += await wanted.select((row.text for uid, row in rows if uid < before), before, count + 1)
+    query = AuditPages([AUDIT_SHARD], list(wanted), [*befores, before], count + 1)
+    answers, unreachable = await stats.query_shards(query.shards, lambda _: query)
+    parts = [read_row(Found, row) for row in answers]
     next_id = max([part.next_id for part in parts], default=0)
-    records += [record for part in parts for record in part.records]
-    records = sorted([each for each in records if each["id"] >= next_id], key=lambda each: -each["id"])
+    records = _newest(records + [record for part in parts for record in part.records], next_id)
     is_complete = not unreachable and all(part.is_complete for part in parts)
     return Found(records[:count], records[count - 1]["id"] if len(records) > count else next_id, is_complete)
+
+
+def displaced(core: NodeCore, wanted: AuditFilter) -> dict[str, int]:
+    """The users whose displaced records might have matched, each with the time of the last. "" is the broker."""
+    user, found = wanted.exact.get("user"), dict[str, int]()
+    for section in core.metadata.audit.outboxes.sections.values():
+        is_wanted = user is None or section.user in (user, OTHER_USERS)
+        if is_wanted and section.displaced_ms >= max(wanted.since_ms, 1):
+            found[section.user] = max(found.get(section.user, 0), section.displaced_ms)
+    return found
+
+
+def _newest(records: list[Record], lowest_id: int = 0) -> list[Record]:
+    """Each once, because pages may overlap each other and the outboxes."""
+    by_id = {each["id"]: each for each in records if each["id"] >= lowest_id}
+    return [by_id[uid] for uid in sorted(by_id, reverse=True)]
 
 
 async def answer_pages(
@@ -105,51 +128,96 @@ async def answer_pages(
         yield [[]]
         return
     yield [[AUDIT_SHARD]]
-    wanted = read_row(AuditFilter, query.filter)
-    for stream in STREAMS:
-        found = await _search_stream(core, AUDIT_STREAMS[stream], wanted, query.befores[stream], query.count)
-        yield [found._replace(is_complete=found.is_complete and is_current)]
+    found = await _StreamSearch(core, read_row(AuditFilter, query.filter)).run(query.befores, query.count)
+    yield [found._replace(is_complete=found.is_complete and is_current)]
 
 
-async def _search_stream(core: NodeCore, uid: int, wanted: AuditFilter, before: int, count: int) -> Found:
-    records: list[Record] = []
-    pages_left, is_complete = PAGES_MAX, True
-    async for page in _pages(core, uid):
-        if page is None:
-            is_complete = False
-            continue
-        lowest_id, made_ms = PAGE_HEAD.unpack_from(page)
-        if made_ms < wanted.since_ms:
-            break
-        if lowest_id < before:
-            if not pages_left:
-                return Found(records, before, is_complete)
-            lines = zlib.decompress(page[PAGE_HEAD.size :]).decode().split("\n")
-            records += await wanted.select(reversed(lines), before, count - len(records))
-            pages_left, before = pages_left - 1, lowest_id  # an older page may overlap this one
-        if len(records) >= count:
-            break
-    return Found(records, 0, is_complete)
+class _Page(NamedTuple):
+    """Pages sort by `rank`: the negative of an id that is above all that are wanted of this one."""
+
+    rank: int
+    stream: int
+    offset: int
+    lowest_id: int
 
 
-async def _pages(core: NodeCore, uid: int) -> AsyncIterator[bytes | None]:
-    """The messages of a stream, newest first. None: one that cannot be read. A merge may move them meanwhile."""
-    machine, end = core.shards.get(AUDIT_SHARD), NO_ID
-    while machine is not None and core.shards.get(AUDIT_SHARD) is machine:
-        history = machine.history(uid)
-        if history is None or (offset := min(end, history.end) - 1) < history.start:
-            return
-        extent, page = next(history.extents(offset)), None
-        index, command_offset, first = extent.run[:3]
-        with suppress(RepairPending, LostEntry, KeyError):
-            try:
-                data = core.host.repair.entry(AUDIT_SHARD, index).data
-            except ReadPending:
-                await await_readable(core)
+class _StreamSearch:
+    """Reads the pages of all streams in this node's replica, those with the highest ids first."""
+
+    def __init__(self, core: NodeCore, wanted: AuditFilter) -> None:
+        self._core = core
+        self._machine = core.shards[AUDIT_SHARD]
+        self._wanted = wanted
+        self._next: list[_Page] = []  # a heap, with one page of each stream
+        self._is_complete = True
+
+    async def run(self, befores: list[int], count: int) -> Found:
+        for stream, uid in enumerate(AUDIT_STREAMS):
+            if self._machine.has_queue(uid):
+                before = befores[min(stream, len(befores) - 1)]
+                await self._add_next(stream, await self._end_of(stream, before), before)
+        records: list[Record] = []
+        left_bytes, first_rank = SEARCHED_BYTES_MAX, self._next[0].rank if self._next else 0
+        while self._next and (len(records) < count or -self._next[0].rank > records[-1]["id"]):
+            page = heapq.heappop(self._next)
+            if left_bytes <= 0 and page.rank > first_rank:  # so the cursor has moved
+                return Found(records, -page.rank, self._is_complete)
+            body = await self._read(page.stream, page.offset)
+            head = MIXED_PAGE_HEAD if page.stream in MIXED_STREAMS else PAGE_HEAD
+            text = zlib.decompress(body[head.size :]).decode() if body else ""
+            left_bytes -= max(len(text), PAGE_BYTES_MIN)
+            if found := await self._wanted.select(reversed(text.splitlines()), -page.rank, count):
+                records = _newest(records + found)[:count]
+            await self._add_next(page.stream, page.offset, page.lowest_id)
+        return Found(records, 0, self._is_complete)
+
+    async def _end_of(self, stream: int, before: int) -> int:
+        """An offset from which on no page has a lower id. The lowest ids of a stream's pages never fall."""
+        history = self._machine.history(AUDIT_STREAMS[stream])
+        low, high = (history.start, history.end) if history is not None else (0, 0)
+        offset = high - 1  # most searches begin there
+        while low < high:
+            body = await self._read(stream, offset)
+            if body and MIXED_PAGE_HEAD.unpack_from(body)[0] >= before:
+                high = offset
+            else:
+                low = offset + 1
+            offset = (low + high) // 2
+        return high
+
+    async def _add_next(self, stream: int, end: int, before: int) -> None:
+        """Find the last page before an offset that has a lower id than `before`."""
+        history = self._machine.history(AUDIT_STREAMS[stream])
+        while history is not None and (end := end - 1) >= history.start:
+            if not (body := await self._read(stream, end)):
                 continue
-            found = commands.find(data, command_offset, first + offset - extent.start, 1)
-            page = read_record(found.data, found.offset)[0].body if found.data else None
-        end = offset
-        yield page
+            lowest_id, made_ms = MIXED_PAGE_HEAD.unpack_from(body)
+            if made_ms < self._wanted.since_ms:
+                return
+            if lowest_id < before:
+                above = before if stream in MIXED_STREAMS else PAGE_HEAD.unpack_from(body)[2] + 1
+                heapq.heappush(self._next, _Page(-min(above, before), stream, end, lowest_id))
+                return
+
+    async def _read(self, stream: int, offset: int) -> bytes:
+        """Empty: the stream has dropped the page, or it cannot be read. A merge may move it meanwhile."""
+        core = self._core
         await yield_if_due()
-    yield None  # the replica has left this node
+        while core.shards.get(AUDIT_SHARD) is self._machine:
+            history = self._machine.history(AUDIT_STREAMS[stream])
+            if history is None or not history.start <= offset < history.end:
+                return b""
+            extent = next(history.extents(offset))
+            index, command_offset, first = extent.run[:3]
+            with suppress(RepairPending, LostEntry, KeyError):
+                try:
+                    data = core.host.repair.entry(AUDIT_SHARD, index).data
+                except ReadPending:
+                    await await_readable(core)
+                    continue
+                found = commands.find(data, command_offset, first + offset - extent.start, 1)
+                if found.data:
+                    return read_record(found.data, found.offset)[0].body
+            break
+        self._is_complete = False
+        return b""

@@ -9,6 +9,7 @@ from node.broker.argument_tables import encode_table
 from node.broker.events import EVENT_EXCHANGE, TRACE_EXCHANGE
 from node.broker.metadata import changes
 from node.broker.metadata.audit import commands as audit
+from node.broker.metadata.audit.sections import Tier, UserClass, streams_of
 from node.broker.metadata.mqtt import changes as mqtt_changes
 from node.broker.metadata.records import (
     LinkAction,
@@ -381,6 +382,10 @@ def _set_policy(rng: random.Random) -> Parts:
     return changes.set_policy(1, "/", _name(rng), definition=definition, **values)
 
 
+def _audit_stream(rng: random.Random) -> int:
+    return rng.choice((0, 1, *streams_of(UserClass.EXTERNAL, rng.choice(list(Tier)))[:4]))
+
+
 def _move_queues(rng: random.Random) -> Parts:
     """Many uids, because nobody knows here which are queues."""
     first, made = rng.randint(1, 130), list[bytes]()
@@ -487,7 +492,9 @@ CHANGES: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (1, lambda _: changes.skip_uids()),
     (1, _move_queues),
     (2, lambda rng: audit.note(1, audit.Detail("queue", "purged", "/", _name(rng), messages=3))),
-    (1, lambda rng: audit.drop_archived(1, rng.randint(0, 2), rng.randint(1, 200) << 16)),
+    (1, lambda rng: audit.drop_archived(1, _audit_stream(rng), rng.randint(1, 200) << 16)),
+    (1, lambda rng: audit.note_displaced(1, _audit_stream(rng), rng.randint(1, 200))),
+    (1, lambda rng: audit.drop_sections(1, rng.choice((0, 1 << 60)))),
     (
         1,
         lambda rng: changes.set_parameter(

@@ -25,6 +25,7 @@ DELETED = {
 def test_search_goes_on_behind_an_empty_page(capsys: pytest.CaptureFixture[str]) -> None:
     page = {"items": [], "next": "7", "is_recording": True, "is_complete": False}
     last = page | {"items": [DELETED], "next": None, "is_complete": True}
+    last["displaced"] = [{"user": f"app{number}", "until_ms": 0} for number in range(7)]
     Peer.responses = [(200, json.dumps(page)), (200, json.dumps(last))]
     assert main(["audit", "orders", "--no-temporary"]) == 0
     assert Peer.requests[1] == "GET /api/audit?name=orders&temporary=false&count=100&cursor=7"
@@ -38,3 +39,4 @@ def test_search_goes_on_behind_an_empty_page(capsys: pytest.CaptureFixture[str])
         "type=quorum, durable=yes",
     ]
     assert "older changes are out of reach" in err
+    assert "some records of 'app4' up to 1970-" in err and "of 2 more users" in err

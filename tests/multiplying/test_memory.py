@@ -47,11 +47,13 @@ WITHOUT_A_ROW = {
     "it has an entry for a thing that has a row, and is measured with that": {
         *("channel_counts", "consumers", "counters", "lag_control", "router"),
         *("metadata_sync", "queue_creator", "queue_watchers", "readers"),
-        *("stalled", "successions", "tickets", "timers"),
+        *("stalled", "successions", "tickets", "timers", RowKind.AUDIT_MAKER),
     },
     "it is what stays of a connection or a queue, which was charged more": {"closes", RowKind.TOMBSTONE},
     "it lasts for a request, which back-pressure counts": {"dirty", "outputs", "requests"},
-    "the audit trail bounds its outboxes and its tallies": {RowKind.AUDIT_RECORD, RowKind.AUDIT_TALLY},
+    "the audit trail bounds its outboxes and its tallies": {
+        *(RowKind.AUDIT_SECTION, RowKind.AUDIT_RECORD, RowKind.AUDIT_TALLY, RowKind.AUDIT_MIXED_TALLY),
+    },
     "it is a cache or a backlog with a bound of its own": {
         "events",
         "firehose",

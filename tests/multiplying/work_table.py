@@ -381,6 +381,8 @@ METADATA_ROWS = (
     Row(
         C.DROP_ARCHIVED, lambda _: _BY_ANN + changes.add_vhost(1, "new") + audit.drop_archived(1, 0, 1 << 60)
     ),
+    Row(C.NOTE_DISPLACED, lambda _: audit.note_displaced(1, 2, 1)),
+    Row(C.DROP_SECTIONS, lambda _: audit.drop_sections(1, 1 << 60)),
     Row(None, Replica.end_node, {"exclusive queues": EACH, "connections": EACH}, "a node dies"),
     Row(None, Replica.save, {}, "a checkpoint"),
     Row(None, Replica.start, {"records": LOAD, "policies": LOAD}, "a start"),

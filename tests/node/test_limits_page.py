@@ -99,9 +99,13 @@ CONSTANTS = {
         "trace rules per virtual host": "management.api.resources.messages.trace.rules.RULES_MAX",
         "live views per cluster": "session.monitoring.taps.TAPS_MAX",
         "size of the audit trail (`audit_bytes_max`)": "limits.AUDIT_BYTES_MAX",
+        "audit records that wait for shard 1": "broker.metadata.audit.outboxes.OUTBOXES_BYTES_MAX",
+        "users with their own room in the audit trail, for each group and kind of record": (
+            "broker.metadata.audit.sections.SECTIONS_MAX"
+        ),
         "age of an audit record (`audit_age_s_max`)": "limits.AUDIT_AGE_S_MAX",
         "changes of temporary queues and their bindings": "broker.metadata.audit.trail.TEMPORARY_MAX",
-        "declarations, or purges": "broker.metadata.audit.trail.DECLARED_MAX",
+        "declarations": "broker.metadata.audit.trail.DECLARED_MAX",
         "other changes": "broker.metadata.audit.trail.OTHERS_MAX",
     },
 }

@@ -348,4 +348,4 @@ def _no_messages(machine: QueueMachine | MetadataMachine) -> int:
         each for queue in queues if queue.settings.is_stream for each in queue.consumers.by_key.values()
     ]
     held = sum(run[3] for each in readers for chunk in each.chunks.values() for _, run in chunk if run[0])
-    return held + sum(machine.counts(uid)[0] for uid in AUDIT_STREAMS)
+    return held + sum(machine.counts(uid)[0] for uid in AUDIT_STREAMS if machine.has_queue(uid))

@@ -82,6 +82,8 @@ class ChangeKind(IntEnum):
     ACTOR = 56
     DETAIL = 57
     DROP_ARCHIVED = 58
+    NOTE_DISPLACED = 59
+    DROP_SECTIONS = 60
     RETIRE = 64
     CLEAR_RETIREMENT = 65
     SET_STANDBY = 66
@@ -134,6 +136,8 @@ FIELDS: dict[int, str] = {
     ChangeKind.ACTOR: "Qs",
     ChangeKind.DETAIL: "QsQ",
     ChangeKind.DROP_ARCHIVED: "QQQ",
+    ChangeKind.NOTE_DISPLACED: "QQQ",
+    ChangeKind.DROP_SECTIONS: "QQ",
     ChangeKind.RETIRE: "QsBBs",
     ChangeKind.CLEAR_RETIREMENT: "Q",
     ChangeKind.SET_STANDBY: "QsQQ",

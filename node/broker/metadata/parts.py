@@ -38,7 +38,7 @@ class MetadataParts:
         self.subscribers = Subscribers(context, self.topology)
         self.moves = Moves(context, self.topology, is_bound=self.subscribers.is_session_queue)
         self.standbys = Standbys(context)
-        self.audit = AuditTrail(context, self.topology)
+        self.audit = AuditTrail(context, self.topology, self.accounts)
         self._parts: tuple[MetadataPart, ...] = (
             self.vhosts,
             self.topology,

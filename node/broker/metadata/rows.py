@@ -56,8 +56,11 @@ class RowKind(IntEnum):
     SUBSCRIPTION = 43
     LINK = 48
     LINK_PROGRESS = 49
+    AUDIT_SECTION = 55
     AUDIT_RECORD = 56
-    AUDIT_TALLY = 57
+    AUDIT_MIXED_TALLY = 57
+    AUDIT_TALLY = 58
+    AUDIT_MAKER = 59
     RETIREMENT = 64
     CLEARED_RETIREMENT = 65
     STANDBY = 66
@@ -73,8 +76,11 @@ BOOKKEEPING = frozenset(
         RowKind.MOVE,
         RowKind.TOMBSTONE,
         RowKind.LINK_PROGRESS,
+        RowKind.AUDIT_SECTION,
         RowKind.AUDIT_RECORD,
+        RowKind.AUDIT_MIXED_TALLY,
         RowKind.AUDIT_TALLY,
+        RowKind.AUDIT_MAKER,
     )
 )
 """No node routes or checks a right by these rows."""
@@ -167,8 +173,11 @@ FIELDS: dict[int, str] = {
     RowKind.SUBSCRIPTION: "QsQ",
     RowKind.LINK: "sssQsQQBBBQQ",
     RowKind.LINK_PROGRESS: "ssssQQQQs",
+    RowKind.AUDIT_SECTION: "QsQQ",
     RowKind.AUDIT_RECORD: "QQs",
-    RowKind.AUDIT_TALLY: "sssBQQQQQQQsss",
+    RowKind.AUDIT_MIXED_TALLY: "sssBQQQQQQQsss",
+    RowKind.AUDIT_TALLY: "sssBQQQQQQQsssQB",
+    RowKind.AUDIT_MAKER: "QQQQs",
     RowKind.RETIREMENT: "QsQBBs",
     RowKind.CLEARED_RETIREMENT: "Q",
     RowKind.STANDBY: "QsQQ",
@@ -231,6 +240,8 @@ _VALUES: dict[int, Callable[[Any], tuple[Any, ...]]] = {
     RowKind.TRACING: lambda vhost: (vhost,),
     RowKind.POLICY: _policy,
     RowKind.PARAMETER: lambda parameter: parameter[1:],
+    RowKind.AUDIT_MIXED_TALLY: lambda tally: tally[:-2],
+    RowKind.AUDIT_MAKER: lambda made: made[1:],
 }
 """Any other entity is the tuple of its fields."""
 

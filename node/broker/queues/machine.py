@@ -27,7 +27,7 @@ from node.broker.queues.browse import (
 )
 from node.broker.queues.checkpoint.export import import_queue
 from node.broker.queues.commands import CommandKind, MalformedCommand, Marks, framing
-from node.broker.queues.commands.special_ids import AUDIT_STREAMS
+from node.broker.queues.commands.special_ids import AUDIT_UIDS
 from node.broker.queues.consumer_summary import ConsumerSummary, summarize
 from node.broker.queues.effect_buffer import EffectBuffer, new_counts
 from node.broker.queues.engine import Engine
@@ -235,7 +235,7 @@ class QueueMachine:
         if after:  # the sum of its uses means nothing, so no queue is looked at
             return LiveSnapshot(self._engine.refcounts, after=after)
         being_read = sum([reference_count(each) for each in self._queues.values() if stream_of(each)])
-        audit_pages = sum([self.counts(uid)[0] for uid in AUDIT_STREAMS])
+        audit_pages = sum([self.counts(uid)[0] for uid in self._queues if uid in AUDIT_UIDS])
         return LiveSnapshot(self._engine.refcounts, being_read + audit_pages)
 
     def census(self, uses: Mapping[int, int]) -> Census:
@@ -308,7 +308,7 @@ class QueueMachine:
     def queue_uids(self) -> AbstractSet[int]:
         """Return the uids of the clients' queues but the expired ones, in no order. Do not keep them."""
         uids = self._queues.keys()
-        return uids if uids.isdisjoint(AUDIT_STREAMS) else uids - AUDIT_STREAMS
+        return uids if uids.isdisjoint(AUDIT_UIDS) else uids - AUDIT_UIDS
 
     def messages_at_expiry(self, uid: int) -> int | None:
         """How many messages went with a queue that has ended by itself. None: this replica was loaded since."""

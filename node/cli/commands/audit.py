@@ -9,6 +9,7 @@ from node.cli.output import Item, cell, print_note
 from node.cli.times import MOMENT_HELP, format_moment, moment_ms
 
 PAGE_MAX = 1000
+DISPLACED_MAX = 5
 _COLUMNS = {
     "TIME": "time",
     "USER": "actor",
@@ -63,6 +64,11 @@ def _list(api: ApiClient, options: argparse.Namespace) -> None:
         print_note("there may be older changes: raise --count, or use --until")
     if not is_complete:
         print_note("older changes are out of reach, because their shard does not answer: see `warren status`")
+    for each in page.get("displaced", ())[:DISPLACED_MAX]:
+        whose, until = repr(each["user"]) if each["user"] else "the broker", format_moment(each["until_ms"])
+        print_note(f"some records of {whose} up to {until} have made room for newer ones: search the log")
+    if (more := len(page.get("displaced", ())) - DISPLACED_MAX) > 0:
+        print_note(f"so have some records of {more} more users: ask for one with --user")
     if not page["is_recording"]:
         print_note("changes are recorded once all nodes run the newest release: until then, search the log")
 

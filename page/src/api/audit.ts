@@ -39,6 +39,8 @@ export interface AuditPage {
   is_recording: boolean;
   /** false: older records are out of reach. */
   is_complete: boolean;
+  /** Whose records up to that time have made room. null: the broker's. A node of release 1.0 leaves it out. */
+  displaced?: { user: string | null; until_ms: number }[];
 }
 
 /** `page` is the `next` of the page before. */

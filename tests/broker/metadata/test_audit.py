@@ -9,14 +9,18 @@ import pytest
 from cluster.replication.state_machine import Meta
 from node.broker.metadata import changes
 from node.broker.metadata.audit import commands as audit
-from node.broker.metadata.audit import trail
+from node.broker.metadata.audit import outboxes, trail
 from node.broker.metadata.audit.redaction import HIDDEN, VALUE_SIZE_MAX, VALUES_MAX, redacted
-from node.broker.metadata.audit.trail import LASTING, ROUTINE, STREAMS, WINDOW_MS
+from node.broker.metadata.audit.sections import OTHER_USERS, SECTIONS_MAX, Tier
+from node.broker.metadata.audit.trail import WINDOW_MS
 from node.broker.metadata.audit.wording import sentence
 from node.broker.metadata.records import Scope, VhostMetadata
+from node.broker.metadata.rows import RowKind
 from node.broker.version import Behaviour
 from tests.broker.golden_commands import make_change
 from tests.broker.metadata.driver import NODE, SESSION, MetadataDriver, exchange, queue
+
+ROUTINE, LASTING, FOREIGN = Tier
 
 
 class Audited(MetadataDriver):
@@ -27,15 +31,38 @@ class Audited(MetadataDriver):
     def do(self, *commands: changes.Parts, user: str = "ann") -> None:
         self.run(*[audit.by(audit.Actor("n1", user)) + command for command in commands])
 
-    def delete(self, name: str) -> None:
-        self.do(changes.delete_queue(1, self.machine.topology.queue("/", name).uid))
+    def delete(self, name: str, user: str = "ann", messages: int = 0) -> None:
+        command = changes.delete_queue(1, self.machine.topology.queue("/", name).uid)
+        self.do(audit.detailed(audit.Detail(messages=messages)) + command, user=user)
 
-    def records(self, *streams: int) -> list[dict[str, Any]]:
-        rows = [row for stream in streams or STREAMS for row in self.machine.audit.outboxes[stream].items()]
+    def records(self, tier: Tier | None = None, owner: str | None = None) -> list[dict[str, Any]]:
+        held = self.machine.audit.outboxes
+        rows = [
+            row
+            for stream, outbox in held.by_stream.items()
+            if (tier is None or held.sections[stream].tier == tier)
+            and (owner is None or held.sections[stream].user == owner)
+            for row in outbox.items()
+        ]
         return [json.loads(row.text) for _, row in sorted(rows)]
 
-    def sentences(self, *streams: int) -> list[str]:
-        return list(map(sentence, self.records(*streams)))
+    def sentences(self, tier: Tier | None = None, owner: str | None = None) -> list[str]:
+        return list(map(sentence, self.records(tier, owner)))
+
+    def displaced(self) -> set[str]:
+        return {each.user for each in self.machine.audit.outboxes.sections.values() if each.displaced_ms}
+
+
+def bind(name: str, key: str = "", source: str = "amq.direct") -> changes.Parts:
+    return changes.bind_queue(1, "/", name, source, key, {}, SESSION)
+
+
+def unbind(name: str, key: str = "") -> changes.Parts:
+    return changes.unbind_queue(1, "/", name, "amq.direct", key, {}, SESSION)
+
+
+def purge(name: str) -> changes.Parts:
+    return audit.note(1, audit.Detail("queue", "purged", "/", name, messages=1))
 
 
 def test_repeated_change_leaves_nothing() -> None:
@@ -70,7 +97,7 @@ def test_deletion_names_what_went_with_it_and_how_all_was_before() -> None:
     driver.run(changes.change_queue(1, "/", "q", {"x-max-length": 5}))
     driver.delete("q")
     assert driver.sentences() == [
-        "queue 'q' in vhost '/': deleted",
+        "queue 'q' in vhost '/': deleted, with 0 messages",
         "exchange 'x' in vhost '/': deleted (auto-delete)",
         "binding from exchange 'x' to queue 'q' with the key 'k' in vhost '/': deleted (its queue was deleted)",
     ]
@@ -83,7 +110,7 @@ def test_queues_of_a_deleted_vhost_share_a_few_records_that_name_them_all() -> N
     driver.run(changes.add_vhost(1, "v"), *[queue(name, vhost="v") for name in names])
     driver.run(*[changes.bind_queue(1, "v", name, "amq.direct", "", {}, SESSION) for name in names])
     driver.do(changes.delete_vhost(1, "v"))
-    records = driver.records(LASTING)
+    records = driver.records()
     assert [(each["kind"], each.get("count")) for each in records] == [
         *(("vhost", None), ("queue", 200), ("queue", 200), ("queue", 50), ("binding", 450))
     ]
@@ -145,23 +172,25 @@ def test_no_record_has_a_secret_before_or_after_a_change() -> None:
     assert records[3]["after"]["is_password_set_anew"] and "geheim" not in json.dumps(records)
 
 
-def test_loop_is_summarised_and_hides_no_other_deletion(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(trail, "DECLARED_MAX", 5)
-    monkeypatch.setattr(trail, "TEMPORARY_MAX", 3)
+@pytest.fixture
+def small_allowances(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name, count in (("DECLARED_MAX", 5), ("TEMPORARY_MAX", 3), ("OTHERS_MAX", 7)):
+        monkeypatch.setattr(trail, name, count)
+
+
+@pytest.mark.usefixtures("small_allowances")
+def test_loop_is_summarised() -> None:
     driver = Audited()
-    driver.queue("orders")
+    driver.queue("q")
     for number in range(20):
-        driver.do(queue(f"d{number}"), queue(f"t{number}", auto_delete=True))
-        driver.delete(f"d{number}")
-    driver.delete("orders")
+        driver.do(bind("q", f"{number}"), queue(f"t{number}", auto_delete=True), unbind("q", f"{number}"))
     driver.do(queue("of bob"), user="bob")
-    assert driver.sentences(LASTING) == ["queue 'orders' in vhost '/': deleted"]
-    assert len(driver.records(ROUTINE)) == 5 + 3 + 5 + 1
+    assert len(driver.records(ROUTINE)) == len(driver.records()) == 5 + 3 + 5 + 1
     summaries = list(map(sentence, driver.machine.audit.summaries()))
     assert summaries == [
-        "queue: created 15 more times, too often for a record of each; the last is 'd19' in vhost '/'",
+        "binding: created 15 more times, too often for a record of each; the last is 'q' in vhost '/'",
         "temporary queue: created 17 more times, too often for a record of each; the last is 't19' in vhost '/'",
-        "queue: deleted 15 more times, too often for a record of each; the last is 'd19' in vhost '/'",
+        "binding: deleted 15 more times, too often for a record of each; the last is 'q' in vhost '/'",
     ]
     driver.now_ms += WINDOW_MS
     driver.do(queue("later"))
@@ -169,16 +198,143 @@ def test_loop_is_summarised_and_hides_no_other_deletion(monkeypatch: pytest.Monk
     assert driver.machine.audit.summaries() == []
 
 
-def test_state_stays_bounded_with_many_users_and_no_stream(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(trail, "TALLIES_MAX", 3)
-    monkeypatch.setattr(trail, "OUTBOX_BYTES_MAX", 200)
+@pytest.mark.usefixtures("small_allowances")
+@pytest.mark.parametrize("is_temporary", [False, True])
+def test_no_allowance_hides_the_end_of_messages_or_of_what_another_has_made(is_temporary: bool) -> None:
     driver = Audited()
-    for number in range(50):
-        driver.do(changes.add_vhost(1, f"v{number}"), user=f"u{number}")
-        driver.now_ms += WINDOW_MS * (number > 5)
-    summaries = driver.machine.audit.summaries()
-    assert len(driver.records()) == 2 and [each["user"] for each in summaries] == ["u2", trail.OTHER_USERS]
-    assert sum(each["count"] for each in summaries) == 48
+
+    def make(name: str, user: str) -> None:
+        policy = changes.set_policy(1, "/", name, pattern="^$", definition={"max-length": 1})
+        declared = queue(name, auto_delete=is_temporary), exchange(name, "direct", auto_delete=is_temporary)
+        driver.do(*declared, bind(name), policy, user=user)
+
+    def end(name: str) -> list[tuple[str, str]]:
+        count = len(driver.records())
+        driver.do(purge(name), unbind(name), changes.delete_exchange(1, "/", name, if_unused=False))
+        driver.do(changes.clear_policy(1, "/", name))
+        driver.delete(name, messages=2)
+        return [(each["kind"], each["action"]) for each in driver.records()[count:]]
+
+    for number in range(10):
+        make(f"own{number}", "ann")
+        last = end(f"own{number}")
+    assert last == [("queue", "purged"), ("policy", "deleted"), ("queue", "deleted")]
+    for number in range(10):
+        make(f"other{number}", "bob")
+        assert end(f"other{number}") == [
+            ("queue", "purged"),
+            *[(kind, "deleted") for kind in ("binding", "exchange", "policy", "queue")],
+        ]
+    assert {each["name"][:-1] for each in driver.records(FOREIGN)} == {"other"}
+
+
+@pytest.mark.usefixtures("small_allowances")
+def test_bindings_of_others_that_go_with_an_own_exchange_have_a_record() -> None:
+    driver = Audited()
+    driver.do(queue("q"), *[bind("q", f"{number}") for number in range(9)], exchange("x", "direct"))
+    driver.do(*[unbind("q", f"{number}") for number in range(9)])
+    driver.do(*[bind("q", f"{number}", "x") for number in range(30)])
+    driver.do(bind("q", "his", "x"), user="bob")
+    driver.do(changes.delete_exchange(1, "/", "x", if_unused=False))
+    assert [(each["kind"], each["count"]) for each in driver.records(FOREIGN)] == [("binding", 31)]
+
+
+@pytest.mark.usefixtures("small_allowances")
+def test_what_the_broker_deletes_takes_the_room_of_its_maker() -> None:
+    driver = Audited()
+    for user in ["ann"] * 5 + ["bob"]:
+        driver.do(queue("q", auto_delete=True), bind("q"), user=user)
+        driver.run(audit.delete_ended(1, driver.machine.topology.queue("/", "q")))
+    assert driver.records(owner="") == []
+    assert [(each.get("user"), each["kind"]) for each in driver.records(owner="bob")] == [
+        *(("bob", "queue"), ("bob", "binding"), (None, "queue"), (None, "binding"))
+    ]
+    (summary,) = [each for each in driver.machine.audit.summaries() if each["action"] == "deleted"]
+    assert (summary.get("user"), summary["kind"], summary["count"]) == (None, "binding", 2)
+
+
+def test_makers_take_a_row_for_each_change_of_the_user_and_end_with_their_things() -> None:
+    driver = Audited()
+
+    def count_rows() -> int:
+        return sum(key[0] == RowKind.AUDIT_MAKER for key, _ in driver.machine.checkpoint(full=True))
+
+    for number, user in enumerate(("ann", "bob", "ann")):
+        driver.do(*[queue(f"q{number}{each}") for each in range(5)], bind(f"q{number}0"), user=user)
+    assert count_rows() == 3
+    for each in range(5):
+        driver.delete(f"q1{each}")
+    assert count_rows() == 2
+    driver.do(changes.delete_vhost(1, "/"))
+    assert count_rows() == 0
+
+
+def test_flood_without_a_stream_displaces_only_the_least_of_its_own(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(outboxes, "OUTBOXES_BYTES_MAX", 20_000)
+    driver = Audited()
+    driver.do(*[queue(f"q{number}") for number in range(30)], user="bob")
+    driver.delete("q0")
+    before = driver.records()
+    driver.do(queue("own"))
+    for number in range(200):
+        driver.do(purge("own"), bind("own", f"{number}"))
+    driver.do(queue("last"))
+    assert driver.records()[: len(before)] == before and driver.records()[-1]["name"] == "last"
+    assert driver.displaced() == {"ann"} and sum(driver.machine.audit.outboxes.sizes.values()) <= 20_000
+
+
+def test_many_names_stay_within_bounds_and_within_their_class(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(trail, "TALLIES_MAX", 3)
+    monkeypatch.setattr(trail, "DECLARED_MAX", 400)
+    monkeypatch.setattr(outboxes, "OUTBOXES_BYTES_MAX", 20_000)
+    driver, administrator = Audited(), audit.by(audit.Actor("n1", "of LDAP", tag=audit.ADMINISTRATOR))
+    driver.run(changes.add_user(1, "bob", b"", b""))
+    for number in range(500):
+        driver.do(queue(f"q{number}"), user=f"token{number}")
+        if number % 50 == 49:
+            driver.do(queue(f"b{number}"), user="bob")
+            driver.run(administrator + queue(f"a{number}"))
+    held = driver.machine.audit.outboxes
+    assert len(driver.records(owner="bob")) == len(driver.records(owner="of LDAP")) == 10
+    assert sum(held.sizes.values()) <= 20_200 and len(held.sections) < SECTIONS_MAX
+    assert [each["user"] for each in driver.machine.audit.summaries()] == [OTHER_USERS]
+
+
+def test_busy_user_who_comes_last_leaves_the_shared_section() -> None:
+    driver = Audited()
+    for number in range(SECTIONS_MAX):
+        driver.do(queue(f"q{number}"), user=f"u{number}")
+    driver.do(*[queue(f"a{number}") for number in range(50)])
+    assert len(driver.records(owner="ann")) == 50 - trail.BUSY_RECORDS
+
+
+def test_section_is_freed_when_its_records_have_ended() -> None:
+    driver = Audited()
+    driver.do(queue("q"))
+    held = driver.machine.audit.outboxes
+    (stream,), later_ms = held.sections, driver.now_ms + 1_000
+    driver.run(audit.drop_sections(1, later_ms))
+    driver.run(audit.drop_archived(1, stream, 1 << 60), audit.drop_sections(1, WINDOW_MS))
+    assert list(held.sections) == [stream]
+    driver.run(audit.drop_sections(1, later_ms))
+    driver.do(queue("his"), user="bob")
+    assert [(each.stream, each.user) for each in held.sections.values()] == [(stream, "bob")]
+
+
+def test_summary_that_release_1_0_has_begun_ends_in_its_stream(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(trail, "DECLARED_MAX", 1)
+    driver = Audited()
+    driver.machine.version = Behaviour.RELEASE_1_0
+    driver.do(queue("a"), queue("b"))
+    driver.machine.version = Behaviour.RELEASE_1_1
+    driver.delete("b")
+    driver.machine.restore(driver.machine.checkpoint(full=True))
+    driver.now_ms += WINDOW_MS
+    driver.do(queue("c"))
+    assert [(each["action"], each["name"]) for each in driver.records()] == [
+        *(("created", "a"), ("deleted", "b"), ("created", "b"), ("created", "c"))
+    ]
+    assert len(driver.machine.audit.outboxes.by_stream[trail.MIXED_LASTING]) == 1
 
 
 def test_odd_name_of_an_actor_shifts_no_field() -> None:

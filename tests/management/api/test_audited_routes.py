@@ -155,7 +155,7 @@ def test_each_step_leaves_its_record() -> None:
         client.publish(name, b"1", b"2", b"3", b"4")
     faults = []
     for request, body, expected in STEPS:
-        seen = max(uid for outbox in api.core.metadata.audit.outboxes for uid in outbox)
+        seen = max(uid for outbox in api.core.metadata.audit.outboxes.by_stream.values() for uid in outbox)
         answer = api(*request.split(), body)
         items = [each for each in api("GET", "audit?count=5").json["items"] if int(each["id"]) > seen]
         actors = {(each["user"], each["address"], each["protocol"]) for each in items}

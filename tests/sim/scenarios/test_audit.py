@@ -1,13 +1,20 @@
 """The audit trail across the loss of nodes, and beside an older release."""
 
+import random
+from dataclasses import replace
+
 import pytest
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
+from node.broker.metadata.audit import commands as audit
+from node.broker.metadata.audit.sections import BROKER, Tier, streams_of
+from node.broker.metadata.audit.trail import MIXED_LASTING
 from node.broker.queues.commands.special_ids import AUDIT_STREAMS
 from node.broker.version import Behaviour
-from node.control import auditor
-from node.control.auditor import AUDIT_SHARD
+from node.control import audit_archiver
+from node.control.audit_archiver import AUDIT_SHARD
+from node.core import NodeCore
 from node.protocols.amqp091.wire import methods
 from tests.management.api.simulated import apis_of
 from tests.sim.cluster import SimClient, SimCluster
@@ -22,6 +29,10 @@ def audit_at(cluster: SimCluster, node: int, query: str = "") -> list[dict]:
 
 def leader_of(cluster: SimCluster, group: int) -> int:
     return next(node for node in cluster.running() if cluster.cores[node].leads(group))
+
+
+def count_waiting(core: NodeCore) -> int:
+    return sum(map(len, core.metadata.audit.outboxes.by_stream.values()))
 
 
 def await_answer(cluster: SimCluster, client: SimClient, kind: type) -> None:
@@ -54,23 +65,64 @@ def test_page_that_is_stored_twice_by_two_leaders_shows_once_also_without_a_repl
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The first leader dies when the stream has its page, and the outbox still has it too."""
-    monkeypatch.setattr(auditor, "PAGE_BYTES", 1_000)
+    monkeypatch.setattr(audit_archiver, "PAGE_BYTES", 1_000)
     cluster = started(nodes=5, shards=1)
-    first, names = leader_of(cluster, METADATA_GROUP), [f"v{number}" for number in range(40)]
+    first, names = leader_of(cluster, AUDIT_SHARD), [f"v{number}" for number in range(40)]
+    stream = streams_of(BROKER.user_class, Tier.LASTING)[1]
     for name in names:
         cluster.cores[first].submit(METADATA_GROUP, changes.add_vhost(0, name))
     cluster.world.wake(cluster.world.nodes[first])
     replicas, deadline_ms = cluster.replicas(AUDIT_SHARD).values(), cluster.world.now_ms + 3_000
-    while not any(group.machine.has_queue(AUDIT_STREAMS[0]) for group in replicas):
+    while not any(group.machine.has_queue(AUDIT_STREAMS[stream]) for group in replicas):
         assert cluster.world.now_ms < deadline_ms
         cluster.world.run(steps=1)
-    assert all(len(core.metadata.audit.outboxes[0]) in (0, 40) for core in cluster.cores.values())
+    assert all(count_waiting(core) in (0, 40) for core in cluster.cores.values())
     cluster.crash(first)
     wait(cluster, 5_000)
     assert set(cluster.gateways(AUDIT_SHARD)) & set(cluster.running())
     for node in cluster.running():
-        assert len(cluster.cores[node].metadata.audit.outboxes[0]) < 12
+        assert count_waiting(cluster.cores[node]) < 12
         assert [each["name"] for each in audit_at(cluster, node)] == names[::-1]
+
+
+def flood(cluster: SimCluster, user: str, count: int) -> None:
+    """Through all nodes in turn. Each change has a record of about 800 bytes, when it is compressed."""
+    rng, nodes = random.Random(cluster.world.now_ms), list(cluster.running())
+    for number in range(count):
+        node = nodes[number % len(nodes)]
+        command = changes.set_parameter(0, "", "", user, rng.randbytes(400).hex())
+        cluster.cores[node].submit(METADATA_GROUP, audit.by(audit.Actor(f"n{node}", user)) + command)
+        cluster.world.wake(cluster.world.nodes[node])
+    wait(cluster, 3_000)
+
+
+def test_flood_through_all_nodes_spares_what_others_did_before_and_after_an_upgrade(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    options = SimCluster.session_options
+    monkeypatch.setattr(
+        SimCluster, "session_options", lambda self: replace(options(self), audit_bytes_max=64_000)
+    )
+    cluster = SimCluster(1, 3, 1, is_upgraded=True, old_version=Behaviour.RELEASE_1_0)
+    wait(cluster, 1_500)
+    for node in (1, 2, 3):
+        flood(cluster, "anna", 6)
+        cluster.crash(node)
+        cluster.world.start(node)
+        wait(cluster, 3_000)
+    assert cluster.cores[1].has_version(METADATA_GROUP, Behaviour.RELEASE_1_1)
+    flood(cluster, "anna", 6)
+    before = audit_at(cluster, 1, "user=anna")
+    assert len(before) == 24 and cluster.cores[1].shards[AUDIT_SHARD].has_queue(AUDIT_STREAMS[MIXED_LASTING])
+    flood(cluster, "app", 100)
+    cluster.crash(leader_of(cluster, AUDIT_SHARD))
+    flood(cluster, "app", 100)
+    wait(cluster, 3_000)
+    for node in cluster.running():
+        assert (
+            audit_at(cluster, node, "user=anna") == before and len(audit_at(cluster, node, "user=app")) < 60
+        )
+        assert [each["user"] for each in apis_of(cluster)[node]("GET", "audit").json["displaced"]] == ["app"]
 
 
 def test_drain_and_removal_of_a_node_are_recorded() -> None:
@@ -101,5 +153,5 @@ def test_cluster_with_an_older_release_only_logs() -> None:
         "user 'guest' requested a change: queue 'orders' in vhost '/': deleted, with 0 messages"
     )
     entries = cluster.replicas(METADATA_GROUP)[1]
-    assert not any(entries.machine.audit.outboxes)
+    assert not entries.machine.audit.outboxes.by_stream
     assert cluster.cores[1].auditor.attribute(changes.add_vhost(0, "v")) == changes.add_vhost(0, "v")

@@ -15,6 +15,7 @@ NO_SESSION: Final = 0
 """No session has this number, so closing it is a no-op command."""
 PREFIXES: Final = (ChangeKind.ACTOR, ChangeKind.DETAIL)
 SUBSCRIBER_PREFIXES: Final = (SESSION_QUEUE_PREFIX, SHARE_QUEUE_PREFIX)
+ADMINISTRATOR: Final = "administrator"
 ACTORS_MAX: Final = 256
 """So many stay encoded."""
 _SEPARATOR: Final = "\0"
@@ -22,13 +23,18 @@ _SEPARATOR: Final = "\0"
 
 
 class Actor(NamedTuple):
-    """Who makes a change, and from where. Without a user it is the broker itself."""
+    """Who makes a change, and from where. Without a user it is the broker itself.
+
+    Args:
+        tag: "administrator" if the user is one. The metadata cannot tell that of a token's or a server's user.
+    """
 
     node: str = ""
     user: str = ""
     address: str = ""
     protocol: str = ""
     connection: str = ""
+    tag: str = ""
 
 
 class Detail(NamedTuple):
@@ -77,6 +83,16 @@ def note(request_id: int, detail: Detail) -> Parts:
 def drop_archived(request_id: int, stream: int, last_id: int) -> Parts:
     """A stream has the records of its outbox up to this one. Reply: None."""
     return changes.command(ChangeKind.DROP_ARCHIVED, request_id, stream, last_id)
+
+
+def note_displaced(request_id: int, stream: int, until_ms: int) -> Parts:
+    """A section is about to lose its records up to this time (`Behaviour.RELEASE_1_1`). Reply: None."""
+    return changes.command(ChangeKind.NOTE_DISPLACED, request_id, stream, until_ms)
+
+
+def drop_sections(request_id: int, before_ms: int) -> Parts:
+    """Free the sections that have had no record since then (`Behaviour.RELEASE_1_1`). Reply: None."""
+    return changes.command(ChangeKind.DROP_SECTIONS, request_id, before_ms)
 
 
 def delete_ended(request_id: int, record: QueueRecord, messages: int | None = None) -> Parts:

@@ -53,6 +53,7 @@ class Fact(NamedTuple):
     Args:
         uid: of the queue, exchange or binding; else 0.
         cause: empty for what the command aims at.
+        uids: of all the queues, exchanges or bindings that it stands for, if these are many.
     """
 
     kind: str
@@ -66,6 +67,7 @@ class Fact(NamedTuple):
     cause: str = ""
     total: int = 1
     names: Sequence[str] = ()
+    uids: Sequence[int] = ()
 
 
 def facts_of(command: int, changed: Sequence[RowChange], topology: Topology) -> list[Fact]:
@@ -131,12 +133,13 @@ def _together(rows: list[RowChange]) -> Iterator[Fact]:
     """A vhost may have 100,000 queues, and no turn may take long. So these facts have only names, and bindings none."""
     first = _fact(rows[0])._replace(name="", before=None, after=None)
     if rows[0].kind is RowKind.BINDING:
-        yield first._replace(total=len(rows))
+        yield first._replace(total=len(rows), uids=[(row.new or row.old).uid for row in rows])
         return
     for start in range(0, len(rows), NAMES_MAX):
         part = rows[start : start + NAMES_MAX]
         names = [getattr(row.old, "name", None) or _fact(row).name for row in part]
-        yield first._replace(total=len(names), names=names)
+        uids = [row.old.uid for row in part] if first.uid else []
+        yield first._replace(total=len(names), names=names, uids=uids)
 
 
 def _arguments_changed(rows: list[RowChange], topology: Topology) -> Fact:

@@ -1,50 +1,58 @@
-"""`metadata.audit`: the newest audit records, until their stream has them.
+"""`metadata.audit`: makes the audit records, and decides whose room each takes.
 
 A record is made by the `apply` that makes its change, so neither exists without the other. Each user has an allowance
-of records for each kind of change in a window of time. Further changes are counted in a summary.
+of records for each kind of harmless change in a window of time. Further ones are counted in a summary.
 """
 
 # ruff: noqa: ARG002 - every handler takes `meta` and the fields of its command, in order
 
 import json
-from collections import OrderedDict
+from collections import Counter
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
 from cluster.replication.state_machine import Meta
-from node.broker.metadata.audit.commands import Actor, Detail, read_actor, read_detail
+from node.broker.metadata.audit.commands import ADMINISTRATOR, Actor, Detail, read_actor, read_detail
 from node.broker.metadata.audit.facts import Fact, facts_of, is_temporary
+from node.broker.metadata.audit.makers import Made, Makers
+from node.broker.metadata.audit.outboxes import Outboxed, Outboxes
+from node.broker.metadata.audit.sections import (
+    BROKER,
+    MIXED_STREAMS,
+    OTHER_USERS,
+    Owner,
+    Section,
+    Tier,
+    UserClass,
+)
 from node.broker.metadata.changes import NO_COUNT, ChangeKind
 from node.broker.metadata.records import UID_INDEX_SHIFT
 from node.broker.metadata.rows import RowChange, RowKind
+from node.broker.metadata.state.accounts import Accounts
 from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart
 from node.broker.metadata.state.topology import Topology
 from node.broker.version import Behaviour
 
-LASTING, ROUTINE = STREAMS = (0, 1)
-"""What clients do all day has a stream of its own, so that it cannot push out the other records."""
 WINDOW_MS: Final = 600_000
 TEMPORARY_MAX: Final = 100
 DECLARED_MAX: Final = 500
 OTHERS_MAX: Final = 10_000
-"""The allowances: for temporary things; for declarations and purges of durable ones; for all other changes."""
+"""The allowances: for temporary things; for declarations of durable ones; for all other changes that have one."""
 TALLIES_MAX: Final = 1_000
-"""With so many in a window, further users share those of `OTHER_USERS`."""
-OTHER_USERS: Final = "(other users)"
-OUTBOX_BYTES_MAX: Final = 8 << 20
-"""Of each stream. While so much waits for it, its changes are only counted."""
+"""With so many of a class in a window, further users share those of `OTHER_USERS`."""
+BUSY_RECORDS: Final = 10
+"""A user who has so many records of one kind in a window may open a reserved section."""
+TOPOLOGY_KINDS: Final = ("queue", "exchange", "binding")
+
+MIXED: Final = 0
+"""In place of a class, for what release 1.0 records: all users share two streams."""
+MIXED_LASTING, MIXED_ROUTINE = MIXED_STREAMS
+MIXED_BYTES_MAX: Final = 8 << 20
+"""While so much waits for such a stream, its changes are only counted."""
 
 Record = dict[str, Any]
 """As `/api/audit` shows it, without the fields that are empty."""
 _NO_DETAIL: Final = Detail()
-
-
-class Outboxed(NamedTuple):
-    """A record in JSON, and when it came into its outbox."""
-
-    stream: int
-    at_ms: int
-    text: str
 
 
 class Tally(NamedTuple):
@@ -52,7 +60,8 @@ class Tally(NamedTuple):
 
     Args:
         recorded: how many have a record.
-        summary_id: a uid from when the first had none; 0: all have one. The other fields are about those without.
+        summary_id: a uid from when the first had none; 0: all have one. The next fields are about those without.
+        is_by_broker: the broker has made them, to things of that user.
     """
 
     user: str
@@ -69,11 +78,18 @@ class Tally(NamedTuple):
     vhost: str = ""
     name: str = ""
     address: str = ""
+    user_class: int = MIXED
+    is_by_broker: bool = False
+
+    @property
+    def key(self) -> tuple[object, ...]:
+        return self[:4] + self[-2:]
 
     @property
     def summary(self) -> Record:
         fields = {"id": self.summary_id, "count": self.total, **self._asdict()}
-        hidden = ("window", "recorded", "summary_id", "total")
+        hidden = {"window", "recorded", "summary_id", "total", "user_class", "is_by_broker"}
+        hidden |= {"user"} if self.is_by_broker else set()
         return {
             name: value for name, value in fields.items() if name not in hidden and (value or name == "at_ms")
         }
@@ -86,25 +102,36 @@ class Audited(NamedTuple):
     text: str = ""
 
 
+class _Filing(NamedTuple):
+    """Where the record of a fact goes. `is_limited`: beyond an allowance, the fact is only counted."""
+
+    owner: Owner
+    tier: Tier = Tier.ROUTINE
+    is_limited: bool = True
+
+
 class AuditTrail(MetadataPart):
     """Attributes:
     actor: of the next command; None: it is not audited.
     effects: the machine takes them after each command.
-    outboxes: for each stream its records, by rising id. Do not change them.
-    outbox_bytes: their sizes.
     """
 
-    ROW_KINDS = (RowKind.AUDIT_RECORD, RowKind.AUDIT_TALLY)
+    ROW_KINDS = (
+        *(RowKind.AUDIT_SECTION, RowKind.AUDIT_RECORD, RowKind.AUDIT_MAKER),
+        *(RowKind.AUDIT_MIXED_TALLY, RowKind.AUDIT_TALLY),
+    )
 
-    def __init__(self, context: MetadataContext, topology: Topology) -> None:
+    def __init__(self, context: MetadataContext, topology: Topology, accounts: Accounts) -> None:
         self._context = context
         self._topology = topology
+        self._accounts = accounts
         self.actor: Actor | None = None
         self._detail = _NO_DETAIL
         self.effects: list[Audited] = []
-        self.outboxes: list[OrderedDict[int, Outboxed]] = [OrderedDict() for _ in STREAMS]
-        self.outbox_bytes = [0 for _ in STREAMS]
-        self._tallies: dict[tuple[str, str, str, bool], tuple[int, Tally]] = {}  # with the uids of their rows
+        self.outboxes = Outboxes(context)
+        self._makers = Makers(context)
+        self._tallies: dict[tuple[object, ...], tuple[int, Tally]] = {}  # with the uids of their rows
+        self._tally_counts: Counter[int] = Counter()  # by class
 
     def summaries(self) -> list[Record]:
         """Those that are still counting."""
@@ -121,6 +148,8 @@ class AuditTrail(MetadataPart):
             ChangeKind.ACTOR: self._apply_actor,
             ChangeKind.DETAIL: self._apply_detail,
             ChangeKind.DROP_ARCHIVED: self._apply_drop_archived,
+            ChangeKind.NOTE_DISPLACED: self._apply_note_displaced,
+            ChangeKind.DROP_SECTIONS: self._apply_drop_sections,
         }
 
     def _apply_actor(self, meta: Meta, joined: str) -> None:
@@ -131,11 +160,14 @@ class AuditTrail(MetadataPart):
         self._detail = read_detail(joined, messages)
 
     def _apply_drop_archived(self, meta: Meta, stream: int, last_id: int) -> None:
-        outbox = self.outboxes[stream] if stream in STREAMS else {}
-        while outbox and (uid := next(iter(outbox))) <= last_id:
-            self.outbox_bytes[stream] -= len(outbox.pop(uid).text)
-            self._context.rows.drop(RowKind.AUDIT_RECORD, uid)
+        self.outboxes.drop_archived(meta, stream, last_id)
         self.effects += self._end_window(meta)
+
+    def _apply_note_displaced(self, meta: Meta, stream: int, until_ms: int) -> None:
+        self.outboxes.note_displaced(stream, until_ms)
+
+    def _apply_drop_sections(self, meta: Meta, before_ms: int) -> None:
+        self.outboxes.drop_unused(before_ms)
 
     def end_command(self, meta: Meta, command: int, changed: Sequence[RowChange]) -> None:
         """Record what a command that is no prefix has changed."""
@@ -148,12 +180,19 @@ class AuditTrail(MetadataPart):
         if detail.kind and not facts:
             queue = self._topology.queue(detail.vhost, detail.name) if detail.kind == "queue" else None
             facts = [Fact(*detail[:4], uid=queue.uid if queue else 0, is_temporary=is_temporary(queue))]
-        if facts:
-            self.effects += self._end_window(meta)
-            for fact in facts:
-                own = detail if fact is facts[0] else Detail(cause=detail.cause)
-                if record := self._add(meta, actor, fact, own._replace(text=text)):
-                    self.effects.append(Audited(record, own.text))
+        if not facts:
+            return
+        self.effects += self._end_window(meta)
+        details = [detail, *[Detail(cause=detail.cause)] * (len(facts) - 1)]
+        if self._context.version >= Behaviour.RELEASE_1_1:
+            owner = self._owner_of(actor, command, changed)
+            filings = self._file(owner, facts, details)
+            self._makers.follow(meta, owner, changed)
+        else:
+            filings = [_Filing(Owner(MIXED, actor.user))] * len(facts)
+        for fact, own, filing in zip(facts, details, filings, strict=True):
+            if record := self._add(meta, actor, fact, own._replace(text=text), filing):
+                self.effects.append(Audited(record, own.text))
 
     def forget_prefixes(self) -> None:
         """They are in no row, so they must not outlast their entry."""
@@ -166,19 +205,46 @@ class AuditTrail(MetadataPart):
             self.end_command(meta, 0, changed)
             self.effects.clear()
 
-    def _add(self, meta: Meta, actor: Actor, fact: Fact, detail: Detail) -> Record | None:
+    def _owner_of(self, actor: Actor, command: int, changed: Sequence[RowChange]) -> Owner:
+        user = actor.user
+        if command == ChangeKind.END_LINK:
+            user = next((row.old.creator for row in changed if row.kind is RowKind.LINK), user)
+        stored = self._accounts.user(user)
+        if not user or actor.tag == ADMINISTRATOR or (stored is not None and ADMINISTRATOR in stored.tags):
+            return Owner(UserClass.ADMINISTRATOR, user)
+        return Owner(UserClass.EXTERNAL if stored is None else UserClass.STORED, user)
+
+    def _file(self, owner: Owner, facts: list[Fact], details: list[Detail]) -> list[_Filing]:
+        """What the broker deletes takes the room of its maker, or any user could flood the broker's sections."""
+        makers = [
+            self._makers.of(fact.uids or [fact.uid]) if fact.uid and fact.action != "created" else set()
+            for fact in facts
+        ]
+        has_one_maker = len(set().union(*makers)) == 1
+        filings = []
+        for fact, detail, made_by in zip(facts, details, makers, strict=True):
+            is_own = all(each is not None and each.user == owner.user for each in made_by)
+            if owner != BROKER:
+                filings.append(_filing(owner, fact, detail, is_own=is_own))
+                continue
+            maker = next(iter(made_by)) if len(made_by) == 1 else None
+            filing = _filing(maker or BROKER, fact, detail, is_own=True)
+            filings.append(filing._replace(is_limited=filing.is_limited and (has_one_maker or not made_by)))
+        return filings
+
+    def _add(self, meta: Meta, actor: Actor, fact: Fact, detail: Detail, filing: _Filing) -> Record | None:
         """Returns the record, or the summary if this change begins one."""
-        key = (actor.user, fact.kind, fact.action, fact.is_temporary)
-        if key not in self._tallies and len(self._tallies) >= TALLIES_MAX:
-            key = (OTHER_USERS, *key[1:])
-        uid, tally = self._tallies.get(key) or (
-            self._context.new_uid(meta),
-            Tally(*key, meta.ts // WINDOW_MS),
-        )
-        window_uid = next(iter(self._tallies.values()))[0] if self._tallies else uid
-        stream = ROUTINE if fact.is_temporary or _is_made_since(fact, window_uid) else LASTING
-        if self._has_allowance(tally, fact) and self.outbox_bytes[stream] < OUTBOX_BYTES_MAX:
+        uid, tally = self._tally_for(meta, actor, fact, filing.owner)
+        if tally.user_class == MIXED:
+            window_uid = next(iter(self._tallies.values()))[0] if self._tallies else uid
+            stream = MIXED_ROUTINE if fact.is_temporary or _is_made_since(fact, window_uid) else MIXED_LASTING
+            if self._has_allowance(tally, fact) and self.outboxes.sizes.get(stream, 0) < MIXED_BYTES_MAX:
+                self._put_tally(uid, tally._replace(recorded=tally.recorded + 1))
+                return self._append(meta, stream, {"at_ms": meta.ts, **stored_fields(fact, actor, detail)})
+        elif not filing.is_limited or self._has_allowance(tally, fact):
             self._put_tally(uid, tally._replace(recorded=tally.recorded + 1))
+            is_busy = tally.recorded >= BUSY_RECORDS and tally.user != OTHER_USERS
+            stream = self.outboxes.stream_for(meta, filing.owner, filing.tier, is_busy=is_busy)
             return self._append(meta, stream, {"at_ms": meta.ts, **stored_fields(fact, actor, detail)})
         is_first = not tally.summary_id
         if is_first:
@@ -194,62 +260,98 @@ class AuditTrail(MetadataPart):
         self._put_tally(uid, tally)
         return tally.summary if is_first else None
 
+    def _tally_for(self, meta: Meta, actor: Actor, fact: Fact, owner: Owner) -> tuple[int, Tally]:
+        tally = Tally(
+            *(owner.user, fact.kind, fact.action, fact.is_temporary, meta.ts // WINDOW_MS),
+            user_class=owner.user_class,
+            is_by_broker=owner.user != actor.user,
+        )
+        if tally.key not in self._tallies and self._tally_counts[owner.user_class] >= TALLIES_MAX:
+            tally = tally._replace(user=OTHER_USERS)
+        return self._tallies.get(tally.key) or (self._context.new_uid(meta), tally)
+
     def _has_allowance(self, tally: Tally, fact: Fact) -> bool:
         """What was declared without a record goes without one. So a loop leaves the allowance for older things."""
         if fact.is_temporary:
             return tally.recorded < TEMPORARY_MAX
         if fact.uid and fact.action in ("created", "purged"):
             return tally.recorded < DECLARED_MAX
-        declared = self._tallies.get((tally.user, fact.kind, "created", False))
+        declared = self._tallies.get((tally.user, fact.kind, "created", False, tally.user_class, False))
         is_of_loop = declared is not None and _is_made_since(fact, declared[1].summary_id)
         return tally.recorded < OTHERS_MAX and not is_of_loop
 
     def _is_window_over(self, now_ms: int) -> bool:
-        """It lasts while an outbox is full: its summaries would add to that."""
+        """It lasts while a mixed outbox is full: its summaries would add to that."""
         is_past = bool(self._tallies) and next(iter(self._tallies.values()))[1].window < now_ms // WINDOW_MS
-        return is_past and max(self.outbox_bytes) < OUTBOX_BYTES_MAX
+        return is_past and all(self.outboxes.sizes.get(each, 0) < MIXED_BYTES_MAX for each in MIXED_STREAMS)
 
     def _end_window(self, meta: Meta) -> list[Audited]:
         if not self._is_window_over(meta.ts):
             return []
         summaries = []
         for uid, tally in self._tallies.values():
-            self._context.rows.drop(RowKind.AUDIT_TALLY, uid)
+            self._context.rows.drop(_row_kind(tally), uid)
             if tally.summary_id:
-                summaries.append(
-                    self._append(meta, ROUTINE if tally.is_temporary else LASTING, tally.summary)
-                )
+                summaries.append(self._append(meta, self._summary_stream(meta, tally), tally.summary))
         self._tallies.clear()
+        self._tally_counts.clear()
         return list(map(Audited, summaries))
+
+    def _summary_stream(self, meta: Meta, tally: Tally) -> int:
+        if tally.user_class == MIXED:
+            return MIXED_ROUTINE if tally.is_temporary else MIXED_LASTING
+        tier = Tier.ROUTINE if tally.is_temporary else Tier.LASTING
+        return self.outboxes.stream_for(meta, Owner(tally.user_class, tally.user), tier, is_busy=False)
 
     def _append(self, meta: Meta, stream: int, fields: Record) -> Record:
         record = fields | {"id": self._context.new_uid(meta)}
-        self._put_record(record["id"], Outboxed(stream, meta.ts, _ENCODE(record)))
+        self.outboxes.append(record["id"], Outboxed(stream, meta.ts, _ENCODE(record)))
         return record
 
-    def _put_record(self, uid: int, row: Outboxed) -> None:
-        self.outboxes[row.stream][uid] = row
-        self.outbox_bytes[row.stream] += len(row.text)
-        self._context.rows.put(RowKind.AUDIT_RECORD, uid, row)
-
     def _put_tally(self, uid: int, tally: Tally) -> None:
-        self._tallies[tally[:4]] = (uid, tally)
-        self._context.rows.put(RowKind.AUDIT_TALLY, uid, tally)
+        self._tally_counts[tally.user_class] += tally.key not in self._tallies
+        self._tallies[tally.key] = (uid, tally)
+        self._context.rows.put(_row_kind(tally), uid, tally)
 
     def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
-        if kind is RowKind.AUDIT_RECORD:
-            self._put_record(uid, Outboxed(*fields))
+        if kind is RowKind.AUDIT_SECTION:
+            self.outboxes.put_section(uid, Section(*fields))
+        elif kind is RowKind.AUDIT_RECORD:
+            self.outboxes.put_record(uid, Outboxed(*fields))
+        elif kind is RowKind.AUDIT_MAKER:
+            self._makers.restore(Made(uid, *fields))
         else:
             self._put_tally(uid, Tally(*fields))
 
     def clear(self) -> None:
         self._tallies.clear()
-        for stream in STREAMS:
-            self.outboxes[stream].clear()
-            self.outbox_bytes[stream] = 0
+        self._tally_counts.clear()
+        self._makers.clear()
+        self.outboxes = Outboxes(self._context)
 
 
 _ENCODE: Final = json.JSONEncoder(separators=(",", ":"), sort_keys=True).encode
+
+
+def _filing(owner: Owner, fact: Fact, detail: Detail, *, is_own: bool) -> _Filing:
+    """Only a creation, a change of settings, and the end of the owner's own exchange or binding have an allowance.
+
+    Any queue may have held messages: the count of a deletion has only those that were ready, and may be unknown.
+    """
+    has_messages = detail.messages % NO_COUNT > 0
+    if not is_own and (fact.action == "deleted" or has_messages):
+        return _Filing(owner, Tier.FOREIGN, is_limited=False)
+    if fact.action == "deleted" and fact.kind in TOPOLOGY_KINDS:
+        is_counted = fact.kind != "queue" or detail.messages != NO_COUNT
+        is_routine = not has_messages and (is_counted or fact.is_temporary)
+        return _Filing(owner, Tier.ROUTINE if is_routine else Tier.LASTING, is_limited=fact.kind != "queue")
+    is_declared = fact.action == "created" and fact.kind in TOPOLOGY_KINDS
+    tier = Tier.ROUTINE if is_declared or (fact.is_temporary and not has_messages) else Tier.LASTING
+    return _Filing(owner, tier, is_limited=fact.action in ("created", "changed"))
+
+
+def _row_kind(tally: Tally) -> RowKind:
+    return RowKind.AUDIT_MIXED_TALLY if tally.user_class == MIXED else RowKind.AUDIT_TALLY
 
 
 def _is_made_since(fact: Fact, uid: int) -> bool:
@@ -264,7 +366,7 @@ def stored_fields(fact: Fact, actor: Actor, detail: Detail) -> Record:
         "action": fact.action,
         "vhost": fact.vhost,
         "name": fact.name,
-        **actor._asdict(),
+        **actor._replace(tag="")._asdict(),
         "cause": fact.cause or detail.cause,
         "text": detail.text,
         "is_temporary": fact.is_temporary,

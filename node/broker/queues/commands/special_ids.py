@@ -15,8 +15,9 @@ A `source_uid` is the uid of the queue that sends dead letters, unless it has th
 
 from typing import Final
 
-AUDIT_STREAMS: Final = (0xFF00, 0xFF01)
-"""The uids of the streams of the audit trail. The metadata never gives them out, so no name leads to them."""
+AUDIT_STREAMS: Final = (0xFF00, 0xFF01, *range(0xF000, 0xF900))
+"""The uids of the streams of the audit trail, by their numbers. The metadata never gives them out."""
+AUDIT_UIDS: Final = frozenset(AUDIT_STREAMS)
 INBOX: Final = 1 << 62
 """With the uid of a vhost, the target of messages that a transient group's owner passes on without a queue."""
 IF_CONSUMED: Final = 1 << 61

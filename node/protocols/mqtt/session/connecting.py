@@ -10,7 +10,9 @@ from functools import partial
 from typing import Any, Final
 
 from cluster.cluster_time import TICK_MS
+from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection, SessionOpened
+from node.broker.metadata.audit.commands import Detail, note
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.pages import decode_sessions
 from node.broker.topics.subscriptions import Subscription
@@ -199,9 +201,17 @@ def _open_session(
     if isinstance(reply, SessionOpened):
         session.uid, session.generation = reply.session, reply.generation
         session.service.sessions[session.id] = session
+        if replaces:
+            runner.requests.run(_record_replacement, vhost, session.client_id, session=session)
     if session.ended:
         end_connection(session, 0)
     return reply
+
+
+def _record_replacement(runner: Runner, vhost: str, client_id: str) -> Script:
+    """The record of the session's queue names only the broker."""
+    detail = Detail("mqtt_session", "deleted", vhost, client_id, cause="another user has taken its client id")
+    yield from runner.ask(METADATA_GROUP, note, detail)
 
 
 def end_connection(session: MqttClient, first_unsent: int) -> None:

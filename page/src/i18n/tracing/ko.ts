@@ -147,6 +147,7 @@ export const audit: typeof en.audit = {
   noneRecently: "최근 변경이 없습니다.",
   notRecording: "모든 노드가 업그레이드되면 변경 내역이 기록됩니다.",
   incomplete: "샤드가 응답하지 않아 이전 기록이 빠져 있습니다.",
+  displaced: (users: string, until: string) => `${users}의 ${until}까지의 기록 일부가 새 기록에 밀려 삭제되었습니다.`,
   newest: "최신 기록",
   older: "이전 기록",
   broker: "(브로커)",

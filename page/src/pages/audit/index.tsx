@@ -5,11 +5,13 @@ import { LoadStatus } from "../../components/load-status";
 import { Search } from "../../components/search";
 import { TimeField } from "../../components/time-field";
 import { t } from "../../i18n";
+import { timestamp } from "../../i18n/format";
 import { useLive } from "../../state/live";
 import { route, setQuery } from "../../state/router";
-import { AuditRow } from "./row";
+import { AuditRow, authorOf } from "./row";
 
 const PAGE_COUNT = 50;
+const NAMED_MAX = 5;
 
 export function AuditPage() {
   const texts = t.value.audit;
@@ -18,6 +20,8 @@ export function AuditPage() {
   const isPlain = Object.keys(query).every((name) => name === "last");
   const live = useLive((signal) => loadAudit(query, PAGE_COUNT, signal), JSON.stringify(query), isPlain ? undefined : null);
   const page = live.value;
+  const displaced = page?.displaced ?? [];
+  const whose = displaced.slice(0, NAMED_MAX).map(authorOf).join(", ") + (displaced.length > NAMED_MAX ? ", …" : "");
   return (
     <>
       <h1>{texts.title}</h1>
@@ -40,6 +44,7 @@ export function AuditPage() {
       </div>
       {page?.is_recording === false && <p class="standing-warning">{texts.notRecording}</p>}
       {page?.is_complete === false && <p class="stale">{texts.incomplete}</p>}
+      {displaced.length > 0 && <p class="hint">{texts.displaced(whose, timestamp(Math.max(...displaced.map((each) => each.until_ms))))}</p>}
       {page !== null && (
         <section class="card" aria-label={texts.title}>
           {page.items.length === 0 && <p class="hint">{page.next === null ? texts.none : texts.noneYet}</p>}

@@ -43,6 +43,6 @@ export function AuditRow({ record }: { record: AuditRecord }) {
   );
 }
 
-export function authorOf({ user }: AuditRecord): string {
+export function authorOf({ user }: Pick<AuditRecord, "user">): string {
   return user ? escapeUnprintable(user) : t.value.audit.broker;
 }

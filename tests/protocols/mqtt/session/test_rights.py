@@ -1,5 +1,6 @@
 """What one user can do to the topics and sessions of another."""
 
+import json
 from dataclasses import replace
 from typing import Any
 
@@ -276,6 +277,15 @@ def test_an_administrator_ends_it_by_clean_start_only(fleet: Fleet) -> None:
     with_backlog(fleet, add_user(fleet, "ann"))
     assert fleet.kept("a").connack.reason == NOT_AUTHORIZED
     assert fleet.connect("a").connack.reason == 0
+    fleet.wait(1_000)
+    outboxes = fleet.cores[1].metadata.audit.outboxes.by_stream.values()
+    records = [json.loads(row.text) for outbox in outboxes for row in outbox.values()]
+    ends = {
+        (each["kind"], each.get("user"), each.get("messages"))
+        for each in records
+        if each["action"] == "deleted"
+    }
+    assert ends == {("mqtt_session", "guest", None), ("queue", None, 1)}
 
 
 @pytest.mark.parametrize("change", [changes.delete_user(0, "old"), changes.clear_permissions(0, "old", "/")])

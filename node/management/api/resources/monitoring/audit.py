@@ -10,7 +10,7 @@ from node.management.api import errors
 from node.management.api.parsing.models import Count, Flag, LongCount, Model, is_number, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
-from node.management.audit_search import NO_ID, AuditFilter, search
+from node.management.audit_search import NO_ID, AuditFilter, displaced, search
 
 COUNT_MAX: Final = 1000
 _EXACT: Final = ("user", "vhost", "kind", "action", "name")
@@ -45,6 +45,7 @@ class Audit(Resource, path="audit", read_tag=Tag.ADMINISTRATOR):
         """List the changes, newest first. Returns `items`, and the cursor `next`; a page before the last may be empty.
 
         `is_recording` is false until all nodes are upgraded. `is_complete` is false if older records are out of reach.
+        `displaced` lists each `user` whose records up to `until_ms` have made room for newer ones.
         """
         params, core = request.params(AuditParams), request.node.core
         if not 1 <= params.count <= COUNT_MAX:
@@ -66,4 +67,8 @@ class Audit(Resource, path="audit", read_tag=Tag.ADMINISTRATOR):
             "next": str(found.next_id) if found.next_id else None,
             "is_recording": core.auditor.is_recording,
             "is_complete": found.is_complete,
+            "displaced": [
+                {"user": user or None, "until_ms": until_ms}
+                for user, until_ms in sorted(displaced(core, wanted).items())
+            ],
         }

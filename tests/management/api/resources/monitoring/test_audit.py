@@ -1,20 +1,25 @@
 """`/api/audit` on a single node: what it finds, in the outboxes and in the streams."""
 
+import random
 from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from node.broker.metadata import changes
-from node.broker.metadata.audit.trail import LASTING, ROUTINE
+from node.broker.metadata.audit import commands as audit
+from node.broker.metadata.audit.sections import BROKER, Tier, streams_of
 from node.broker.metadata.founding import FOUNDING, Founding
 from node.broker.queues.commands.special_ids import AUDIT_STREAMS
 from node.broker.version import NEWEST
-from node.control import auditor
-from node.control.auditor import AUDIT_SHARD, PAGE_MS
+from node.control import audit_archiver
+from node.control.audit_archiver import AUDIT_SHARD, PAGE_MS
 from node.management import audit_search
 from node.protocols.amqp091.wire import methods
 from tests.management.api.client import ApiDriver
+
+ROUTINE, LASTING = [streams_of(BROKER.user_class, tier)[1] for tier in (Tier.ROUTINE, Tier.LASTING)]
+"""The sections of the broker, which is the first to make a change."""
 
 
 @pytest.fixture
@@ -41,6 +46,30 @@ def add_vhosts(api: ApiDriver, numbers: range) -> None:
 def skip(api: ApiDriver, time_ms: int) -> None:
     api.alone.now_ms += time_ms
     api.alone.wait(100)
+
+
+def configure(api: ApiDriver, **settings: int) -> None:
+    archiver = api.core.auditor._archiver
+    archiver._options = replace(archiver._options, **settings)
+
+
+def make(api: ApiDriver, user: str, count: int, *, is_stored: bool = True) -> None:
+    """Each change has a record of about 800 bytes, when it is compressed."""
+    if is_stored and api.core.metadata.accounts.user(user) is None:
+        api.add_user(user)
+    rng = random.Random(api.core.metadata.revision)
+    for _ in range(count):
+        command = changes.set_parameter(0, "", "", "p", rng.randbytes(400).hex())
+        api.core.submit(0, audit.by(audit.Actor("n1", user)) + command)
+    api.alone.wait(60 + count)
+
+
+def stored_bytes(api: ApiDriver) -> int:
+    return sum(map(api.core.shards[AUDIT_SHARD].stored_bytes, AUDIT_STREAMS))
+
+
+def displaced(api: ApiDriver, query: str = "") -> list[str]:
+    return [each["user"] for each in api("GET", f"audit?{query}").json["displaced"]]
 
 
 def test_who_has_deleted_this_queue(api: ApiDriver, caplog: pytest.LogCaptureFixture) -> None:
@@ -123,15 +152,16 @@ def test_refused_change_has_a_line_and_no_record(api: ApiDriver, caplog: pytest.
 def test_filters_and_pages_reach_across_the_outbox_and_the_stream(
     api: ApiDriver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(auditor, "PAGE_BYTES", 500)
-    monkeypatch.setattr(audit_search, "PAGES_MAX", 2)
+    monkeypatch.setattr(audit_archiver, "PAGE_BYTES", 500)
+    monkeypatch.setattr(audit_search, "SEARCHED_BYTES_MAX", 2 * audit_search.PAGE_BYTES_MIN)
     add_vhosts(api, range(20))
     api.alone.declare(*[f"q{number}" for number in range(9)])
     middle_ms = api.core.cluster_ms()
     skip(api, 5_000)
     add_vhosts(api, range(20, 43))
-    shard, outboxes = api.core.shards[AUDIT_SHARD], api.core.metadata.audit.outboxes
-    assert all(shard.history(uid).count > 2 for uid in AUDIT_STREAMS) and 0 < len(outboxes[LASTING]) < 7
+    shard, outboxes = api.core.shards[AUDIT_SHARD], api.core.metadata.audit.outboxes.by_stream
+    assert all(shard.history(AUDIT_STREAMS[each]).count > 2 for each in (ROUTINE, LASTING))
+    assert 0 < len(outboxes[LASTING]) < 7
     names = [*map("v{}".format, range(20)), *map("q{}".format, range(9)), *map("v{}".format, range(20, 43))][
         ::-1
     ]
@@ -147,7 +177,7 @@ def test_streams_are_no_queues_for_anybody(api: ApiDriver) -> None:
     api.use_real_status()
     api("PUT", "policies/%2F/all", {"pattern": ".*", "definition": {"max-length-bytes": 1, "expires": 100}})
     skip(api, PAGE_MS)
-    assert not any(api.core.metadata.audit.outboxes) and found(api, field="kind") == ["policy"]
+    assert not api.core.metadata.audit.outboxes.by_stream and found(api, field="kind") == ["policy"]
     assert api("GET", "queues").json == api("GET", "definitions").json["queues"] == []
     overview = api("GET", "overview").json
     assert (overview["object_totals"]["queues"], overview["queue_totals"]["messages"]) == (0, 0)
@@ -166,25 +196,54 @@ def test_trail_survives_a_restart_and_ends_at_its_age(api: ApiDriver) -> None:
     api.alone.start(NEWEST)
     core = api.alone.core
     assert (
-        len(core.metadata.audit.outboxes[LASTING])
-        == core.shards[AUDIT_SHARD].history(AUDIT_STREAMS[0]).count
+        len(core.metadata.audit.outboxes.by_stream[LASTING])
+        == core.shards[AUDIT_SHARD].history(AUDIT_STREAMS[LASTING]).count
         == 1
     )
     for _ in range(3):
         skip(api, core.frontend.context.options.audit_age_s_max * 500 + PAGE_MS)
-    assert not any(core.metadata.audit.outboxes) and not core.shards[AUDIT_SHARD].live()
+    assert not core.metadata.audit.outboxes.sections and not core.shards[AUDIT_SHARD].live()
 
 
-def test_routine_changes_push_out_only_each_other(api: ApiDriver, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(auditor, "PAGE_BYTES", 1)
-    options = replace(api.core.frontend.context.options, audit_bytes_max=2_000)
-    monkeypatch.setattr(api.core.auditor, "_options", options)
-    api.core.submit(0, changes.set_policy(0, "/", "p", pattern="^p", definition={"max-length": 1}))
-    api.alone.declare(*[f"q{number}" for number in range(30)], auto_delete=True)
-    api.alone.wait(100)
-    names = found(api, field="name")
-    assert names[0] == "q29" and names[-1] == "p" and len(names) < 10
-    assert api.core.shards[AUDIT_SHARD].stored_bytes(AUDIT_STREAMS[ROUTINE]) <= 1_000
+def test_flood_displaces_only_its_own_records_and_says_so(
+    api: ApiDriver, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The first user holds more than the second ever will."""
+    caplog.set_level("INFO")
+    configure(api, audit_bytes_max=100_000)
+    make(api, "anna", 62)
+    before = found(api, "user=anna", "id")
+    assert displaced(api) == [] and stored_bytes(api) > 45_000
+    make(api, "app", 150)
+    assert found(api, "user=anna", "id") == before and 10 < len(found(api, "user=app")) < 40
+    assert displaced(api) == displaced(api, "name=x") == ["app"] and stored_bytes(api) <= 100_000
+    assert displaced(api, "user=anna") == displaced(api, f"since_ms={api.core.cluster_ms() + 1}") == []
+    assert "the audit trail has dropped old records of user 'app'" in caplog.text
+
+
+def test_flood_under_many_names_leaves_room_for_others(api: ApiDriver) -> None:
+    configure(api, audit_bytes_max=100_000)
+    make(api, "anna", 5)
+    for number in range(15):
+        make(api, f"token{number}", 12, is_stored=False)
+    make(api, "anna", 4)
+    skip(api, PAGE_MS)
+    assert len(found(api, "user=anna")) == 9 and 75_000 < stored_bytes(api) <= 100_000
+    assert {user[:5] for user in displaced(api)} == {"token"}
+    ids = found(api, "count=1000", "id")
+    assert found(api, "count=7", "id") == ids == sorted(set(ids), key=int, reverse=True)
+
+
+def test_lowered_settings_reach_sections_that_get_no_new_record(api: ApiDriver) -> None:
+    make(api, "anna", 500)
+    configure(api, audit_bytes_max=200_000)
+    assert stored_bytes(api) > 200_000
+    skip(api, audit_archiver.UPKEEP_MS)
+    assert 0 < stored_bytes(api) <= 200_000 and displaced(api) == ["anna"]
+    configure(api, audit_age_s_max=60)
+    for _ in range(3):
+        skip(api, 2 * audit_archiver.UPKEEP_MS)
+    assert stored_bytes(api) == 0
 
 
 def test_summary_is_shown_while_it_counts_and_logged_at_its_end(
