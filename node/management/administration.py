@@ -268,13 +268,22 @@ class Administration:
             count: tells from the reply how many messages the command has affected.
         """
         await self._confirm_rights(caller)
+
+        def change_and_record(runner: Runner) -> Generator[None, Any, object]:
+            """The shard may apply the command after the request has timed out."""
+            reply = yield from runner.ask(group, command)
+            if not (isinstance(reply, Rejection) or reply is False):
+                detail = subject._replace(text=change, messages=count(reply) if count else subject.messages)
+                prefix = audit.by(self._actor(caller))
+                yield from runner.ask(METADATA_GROUP, lambda number: prefix + audit.note(number, detail))
+            return reply
+
         if group == METADATA_GROUP:
             reply = await self._request_as(caller, Detail(text=change), command)
         else:
-            reply = await self._request(group, command, caller.name)
-            if not (isinstance(reply, Rejection) or reply is False):
-                detail = subject._replace(text=change)
-                await self.record(caller, detail if count is None else detail._replace(messages=count(reply)))
+            reply = await self.run(
+                lambda runner: runner.shield(change_and_record, has_deadline=True), user=caller.name
+            )
         self.check_service(caller)
         return reply
 

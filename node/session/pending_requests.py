@@ -222,9 +222,12 @@ class Runner:
         return self.wait(Signal(), time_ms)
 
     def shield(
-        self, script: "Callable[[Runner, *Args], Generator[None, Any, T]]", *args: *Args
+        self,
+        script: "Callable[[Runner, *Args], Generator[None, Any, T]]",
+        *args: *Args,
+        has_deadline: bool = False,
     ) -> Generator[None, Any, T]:
-        """Return the result of a script that runs to its end even if this one is given up meanwhile."""
+        """Return the result of a script that runs to its end even if this one is given up, or expires, meanwhile."""
         ended, results = Signal(), list[T]()
 
         def run(runner: Runner) -> Script:
@@ -236,8 +239,8 @@ class Runner:
                 raise
             ended.fire()
 
-        if self.requests.run(run, session=self.session, owner=self.owner).is_busy:
-            yield from self.wait(ended)
+        if self.requests.run(run, session=self.session, owner=self.owner, user=self.user).is_busy:
+            yield from self.wait(ended, has_deadline=has_deadline)
         if not results:
             raise NoReply(is_expired=False)
         return results[0]

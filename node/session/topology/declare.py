@@ -36,7 +36,7 @@ from node.session.access.remote_checks import decided
 from node.session.access.token_scopes import Identity
 from node.session.clients.sequencer import Sequencer
 from node.session.flow_control import charges
-from node.session.pending_requests import Fields, Script
+from node.session.pending_requests import Fields, Runner, Script
 from node.session.topology import direct_reply, repeats
 from node.session.topology.lookup import (
     await_metadata,
@@ -48,6 +48,10 @@ from node.session.topology.lookup import (
 )
 
 SERVER_NAME_PREFIX = "amq.gen-"
+
+Command = Callable[[int], commands.Parts]
+Removal = Generator[None, Any, int | Rejection]
+"""Returns how many messages have gone."""
 
 
 def declare_exchange(
@@ -201,30 +205,52 @@ def delete_queue(
     except NotFound as error:
         error.drop_traceback()
         return 0
-    value = yield from script.ask(
-        record.group, commands.delete_queue, record.uid, if_unused=if_unused, if_empty=if_empty
-    )
-    if not isinstance(value, int) and value is not Rejection.NO_QUEUE:
+    command = partial(commands.delete_queue, uid=record.uid, if_unused=if_unused, if_empty=if_empty)
+    value = yield from _remove(script, _delete_and_record, record, command)
+    if isinstance(value, Rejection) and value is not Rejection.NO_QUEUE:
         raise rejection_error(session, value, name)
-    if not isinstance(value, int):
-        yield from _change(script, changes.delete_queue, record.uid)
-        return 0
-    # Another client may find the queue gone from its group, and take it out of the metadata first.
-    detail = detailed(Detail("queue", "deleted", record.vhost, record.name, messages=value))
-    yield from _change(script, lambda request_id: detail + changes.delete_queue(request_id, record.uid))
-    return value
+    return value if isinstance(value, int) else 0
 
 
 def purge_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, int]:
     """Returns how many messages were removed."""
-    session = script.session
     yield from require_access(script, "read", "queue", name)
     record = yield from find_queue(script, name)
-    value: int | Rejection = yield from script.ask(record.group, commands.purge, record.uid)
+    value = yield from _remove(script, _purge_and_record, record, partial(commands.purge, uid=record.uid))
     if isinstance(value, Rejection):
-        raise rejection_error(session, value, name)
-    if value:
-        yield from _change(script, note, Detail("queue", "purged", record.vhost, record.name, messages=value))
+        raise rejection_error(script.session, value, name)
+    return value
+
+
+def _remove(
+    script: Sequencer[Any],
+    steps: Callable[[Runner, QueueRecord, Command], Removal],
+    record: QueueRecord,
+    command: Command,
+) -> Removal:
+    """The shard may apply the command after the request has timed out, and the audit trail must still get it."""
+    script.session.context.consumers.submit_settlements(record.group)
+    return script.shield(steps, record, command, has_deadline=script.has_deadlines)
+
+
+def _delete_and_record(runner: Runner, record: QueueRecord, command: Command) -> Removal:
+    value: int | Rejection = yield from runner.ask(record.group, command)
+    if value is Rejection.NO_QUEUE:
+        yield from runner.ask(METADATA_GROUP, changes.delete_queue, record.uid)
+    elif isinstance(value, int):
+        # Another client may find the queue gone from its group, and take it out of the metadata first.
+        detail = detailed(Detail("queue", "deleted", record.vhost, record.name, messages=value))
+        yield from runner.ask(
+            METADATA_GROUP, lambda number: detail + changes.delete_queue(number, record.uid)
+        )
+    return value
+
+
+def _purge_and_record(runner: Runner, record: QueueRecord, command: Command) -> Removal:
+    value: int | Rejection = yield from runner.ask(record.group, command)
+    if isinstance(value, int) and value:
+        detail = Detail("queue", "purged", record.vhost, record.name, messages=value)
+        yield from runner.ask(METADATA_GROUP, note, detail)
     return value
 
 

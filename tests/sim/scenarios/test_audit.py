@@ -61,6 +61,31 @@ def test_answered_change_has_its_record_although_its_node_dies_at_once(action: s
         assert (record["user"], record["messages"], record["node"]) == ("guest", 3, f"n{node}")
 
 
+@pytest.mark.parametrize("action", ["deleted", "purged", "truncated"])
+def test_change_that_is_applied_after_its_request_has_timed_out_has_its_record(action: str) -> None:
+    cluster = started(shards=1)
+    client = client_of(cluster, 1)
+    declare(
+        cluster, client, "orders", {"x-queue-type": "stream"} if action == "truncated" else None, durable=True
+    )
+    assert publish(cluster, client, "orders", 3) == [True] * 3
+    cluster.cores[1].frontend.context.requests.timeout_ms = 200
+    for node in cluster.running():
+        cluster.world.stall_disk(node)
+    if action == "truncated":
+        assert apis_of(cluster)[1]("POST", "queues/%2F/orders/truncate", {"before_offset": 3}).status == 503
+    else:
+        (client.amqp.delete if action == "deleted" else client.amqp.purge)(1, "orders")
+        client.flush()
+        wait(cluster, 500)
+        assert "due to timeout" in str(client.events)
+    for node in cluster.running():
+        cluster.world.stall_disk(node, is_stalled=False)
+    wait(cluster, 1_000)
+    (record,) = audit_at(cluster, 2, f"name=orders&action={action}")
+    assert (record["user"], record["messages"]) == ("guest", 3)
+
+
 def test_page_that_is_stored_twice_by_two_leaders_shows_once_also_without_a_replica(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
