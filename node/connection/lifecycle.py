@@ -16,7 +16,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Sized
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import Any, ClassVar, Final, NamedTuple
+from typing import ClassVar, Final, Generic, NamedTuple, TypeVar
 
 from node.connection.heartbeats import Heartbeats
 from node.connection.receive_buffer import ReceiveBuffer
@@ -64,8 +64,6 @@ RULES: Final = {
     CLOSED: Rule((CLOSED,)),
 }
 
-Events = list[Any]
-
 
 class Login(NamedTuple):
     """`password` may be a token or a ticket. `vhost` is empty unless the protocol tells it with the password."""
@@ -93,7 +91,12 @@ class ConnectionClosed:
     reason: str
 
 
-class ProtocolConnection(ABC):
+Event = TypeVar("Event")
+"""The closed union of a protocol's own events. Its session matches each of them, and ends with `assert_never`."""
+EventsOf = list[Event | ConnectionClosing | ConnectionClosed]
+
+
+class ProtocolConnection(ABC, Generic[Event]):
     """The bytes of a client become events, and the answers of its session become bytes.
 
     After each call, take the output with `data_to_send`. Whatever a client sends, `receive_data` raises nothing.
@@ -128,31 +131,31 @@ class ProtocolConnection(ABC):
     # What the subclass of a protocol does
 
     @abstractmethod
-    def _shake_hands(self, data: bytes, offset: int, events: Events) -> int:
+    def _shake_hands(self, data: bytes, offset: int, events: EventsOf[Event]) -> int:
         """Parse one step of the handshake, and return the offset behind it. An AmqpError aborts the connection.
 
         An incomplete step goes into the buffer, and counts as parsed.
         """
 
     @abstractmethod
-    def _read(self, data: bytes, events: Events) -> None:
+    def _read(self, data: bytes, events: EventsOf[Event]) -> None:
         """Parse all complete frames behind the handshake, and put the rest into the buffer. It may raise likewise."""
 
     @abstractmethod
     def _say_farewell(self, error: AmqpError | None) -> int:
         """Write the last frames, in the words of the present state. Returns how long the socket stays open."""
 
-    def _write_gathered(self) -> None:  # noqa: B027 - not every protocol gathers answers
+    def _write_gathered(self) -> None:
         """Write what `_gathered` holds, and empty it. Many answers of a turn may share a frame."""
 
-    def _release(self) -> None:  # noqa: B027 - not every protocol holds something
+    def _release(self) -> None:
         """Let go of channels and the like, because nothing more is sent. It may be called again."""
 
-    def _refuse_early_bytes(self, events: Events) -> None:
+    def _refuse_early_bytes(self, events: EventsOf[Event]) -> None:
         text = f"more than {self.early_bytes_max} bytes came before the connection was open"
         self._abort(ResourceError(text), events)
 
-    def _time_out(self, reason: str, events: Events) -> None:
+    def _time_out(self, reason: str, events: EventsOf[Event]) -> None:
         """By default, only a client that is LEAVING is told something."""
         if self.state is LEAVING:
             self.finish()
@@ -172,9 +175,9 @@ class ProtocolConnection(ABC):
         """The full size of these messages, or what waits for the login; 0 between messages."""
         return self._buffer.reserved_bytes
 
-    def receive_data(self, data: bytes, now_ms: int) -> Events:
+    def receive_data(self, data: bytes, now_ms: int) -> EventsOf[Event]:
         """Parse bytes from the client into events, in order. After a step of the login, call it again with b""."""
-        events: Events = []
+        events: EventsOf[Event] = []
         self.now_ms = now_ms
         if data:
             self._heartbeats.received_ms = now_ms
@@ -190,7 +193,7 @@ class ProtocolConnection(ABC):
             self._abort(error, events)
         return events
 
-    def _receive_unopened(self, data: bytes, events: Events) -> None:
+    def _receive_unopened(self, data: bytes, events: EventsOf[Event]) -> None:
         if self.state is LOGGING_IN:
             self._buffer.add(data)
             if self._buffer.size_bytes > self.early_bytes_max:
@@ -232,9 +235,9 @@ class ProtocolConnection(ABC):
         """When to call `tick` next. Ask again after each change of the state."""
         return min(self._deadline_ms, self._heartbeats.due_ms)
 
-    def tick(self, now_ms: int) -> Events:
+    def tick(self, now_ms: int) -> EventsOf[Event]:
         """Send a heartbeat that is due, and end a connection whose client or session was silent for too long."""
-        events: Events = []
+        events: EventsOf[Event] = []
         self.now_ms, heartbeats = now_ms, self._heartbeats
         if self.reading_paused and self.state is HANDSHAKE:
             self._enter(HANDSHAKE)
@@ -302,14 +305,14 @@ class ProtocolConnection(ABC):
         self._enter(CLOSED)
         self._discard_input()
 
-    def _leave(self, error: AmqpError | None, events: Events) -> None:
+    def _leave(self, error: AmqpError | None, events: EventsOf[Event]) -> None:
         """Close once the session has answered all earlier events. The first reason counts."""
         if self.state not in ENDING:
             self._enter(LEAVING)
             self._error = error
             events.append(ConnectionClosing(error))
 
-    def _abort(self, error: AmqpError, events: Events) -> None:
+    def _abort(self, error: AmqpError, events: EventsOf[Event]) -> None:
         self.fail(error)
         events.append(ConnectionClosed(error.text.strip()))
 

@@ -4,7 +4,7 @@ from collections import deque
 from typing import Any
 from urllib.parse import unquote_to_bytes
 
-from node.connection.lifecycle import CLOSED, HANDSHAKE, LOGGING_IN, OPEN, Events, Login, ProtocolConnection
+from node.connection.lifecycle import CLOSED, HANDSHAKE, LOGGING_IN, OPEN, Login, ProtocolConnection
 from node.errors import AmqpError, CommandInvalid, ContentTooLarge
 from node.limits import NAME_BYTES_MAX
 from node.message.channel_events import Disposition, Publish, Request, Settle
@@ -39,7 +39,7 @@ class ToyCore(ProtocolConnection):
         self._line_bytes_max = line_bytes_max
         self._published = 0
 
-    def _read_line(self, data: bytes, offset: int, events: Events) -> int:
+    def _read_line(self, data: bytes, offset: int, events: list) -> int:
         bytes_max = self._line_bytes_max if self.state is OPEN else LOGIN_BYTES_MAX
         end = data.find(b"\n", offset, offset + bytes_max + 1)
         if end >= 0:
@@ -52,7 +52,7 @@ class ToyCore(ProtocolConnection):
 
     _shake_hands = _read_line
 
-    def _read(self, data: bytes, events: Events) -> None:
+    def _read(self, data: bytes, events: list) -> None:
         offset = 0
         while offset < len(data):
             offset = self._read_line(data, offset, events)

@@ -50,7 +50,7 @@ class ToyChannel(ClientChannel):
         return {holder for holder, _ in self.wire.unacked}
 
 
-class ToySession(SessionWithChannels[ToyChannel]):
+class ToySession(SessionWithChannels[ToyChannel, Login]):
     core: ToyCore
     protocol = "toy"
     handshake = Handshake("toy", "PLAIN", {}, timeout_s=0)

@@ -8,7 +8,14 @@ like that of any other.
 import asyncio
 from typing import Any, Final
 
-from node.connection.lifecycle import CLOSED, LOGGING_IN, OPEN, ConnectionClosing, Events, ProtocolConnection
+from node.connection.lifecycle import (
+    CLOSED,
+    LOGGING_IN,
+    OPEN,
+    ConnectionClosing,
+    EventsOf,
+    ProtocolConnection,
+)
 from node.errors import AmqpError, ConnectionForced, InternalError
 from node.net.internal_transport import InternalTransport
 from node.session.interfaces import HTTP_API
@@ -16,7 +23,7 @@ from node.session.interfaces import HTTP_API
 BELL: Final = b"\0"
 
 
-class Wireless(ProtocolConnection):
+class Wireless(ProtocolConnection[Any]):
     """The node's end. Its first request is the login.
 
     Attributes:
@@ -26,7 +33,7 @@ class Wireless(ProtocolConnection):
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self.requests: Events = []
+        self.requests: EventsOf[Any] = []
         self.replies: list[object] = []
 
     def accept(self, **_details: object) -> None:
@@ -40,12 +47,12 @@ class Wireless(ProtocolConnection):
             self.replies.append(reply)
             self._chunks.append(BELL)
 
-    def _shake_hands(self, data: bytes, offset: int, events: Events) -> int:
+    def _shake_hands(self, data: bytes, offset: int, events: EventsOf[Any]) -> int:
         self._enter(LOGGING_IN)
         self._read(data[offset:], events)
         return len(data)
 
-    def _read(self, data: bytes, events: Events) -> None:
+    def _read(self, data: bytes, events: EventsOf[Any]) -> None:
         if data:
             requests, self.requests = self.requests, []
             for request in requests:

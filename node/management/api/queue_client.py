@@ -185,14 +185,13 @@ class _Channel(ClientChannel):
         return set(self.holders)
 
 
-class _Session(SessionWithChannels[_Channel]):
+class _Session(SessionWithChannels[_Channel, Login]):
     core: _Core
     protocol = "HTTP API"
     handshake = Handshake(protocol, "PLAIN", {}, timeout_s=0)
 
-    def _control(self, event: object) -> None:
-        if isinstance(event, Login):
-            self.log_in(partial(self._check, credentials=event), self._open)
+    def _control(self, event: Login) -> None:
+        self.log_in(partial(self._check, credentials=event), self._open)
 
     def _check(self, runner: Runner, credentials: Login) -> Script:
         """An authentication backend is asked as at the login to the API, without a vhost."""

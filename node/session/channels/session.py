@@ -31,10 +31,11 @@ from node.session.monitoring.stats import consumer_row
 from node.session.pending_requests import Runner, Script
 
 Channel = TypeVar("Channel", bound=ClientChannel)
+Own = TypeVar("Own")
 
 
-class SessionWithChannels(ClientSession, Generic[Channel]):
-    """`channels` are by their ids."""
+class SessionWithChannels(ClientSession, Generic[Channel, Own]):
+    """`channels` are by their ids. `Own` is the closed union of the events that only its protocol has."""
 
     __slots__ = ("_is_catching_up", "_is_clean", "channels")
 
@@ -46,8 +47,7 @@ class SessionWithChannels(ClientSession, Generic[Channel]):
         self._is_catching_up = False
 
     @abstractmethod
-    def _control(self, event: object) -> None:
-        """Handle an event of the core that only this protocol has."""
+    def _control(self, event: Own) -> None: ...
 
     def _word_refusal(self, error: AmqpError) -> AmqpError:
         """The error with which a refused login closes the connection."""
@@ -104,19 +104,24 @@ class SessionWithChannels(ClientSession, Generic[Channel]):
         if self.conn not in self.context.dirty and self.core.has_output:
             self.touch()
 
-    def _handle_other(self, event: object) -> None:
+    def _handle_other(
+        self, event: Own | ChannelClosing | ChannelClosed | ConnectionClosing | ConnectionClosed
+    ) -> None:
+        """The core reads ahead, so a channel may have ended before its last events."""
         match event:
-            case ChannelClosing(channel) if channel.session is not None:
-                channel.session.handle(event)
-            case ChannelClosed(channel) if channel.session is not None:
-                channel.session.lose()
+            case ChannelClosing(channel):
+                if channel.session is not None:
+                    channel.session.handle(event)
+            case ChannelClosed(channel):
+                if channel.session is not None:
+                    channel.session.lose()
             case ConnectionClosing(error):
                 self._leave(is_clean=error is None)
             case ConnectionClosed(reason):
                 self.log(reason)
                 self.lose()
-            case _:
-                self._control(event)
+            case own:
+                self._control(own)
 
     # The login
 

@@ -83,7 +83,7 @@ class ClientSession(ClientConnection):
         *,
         peer: str,
         is_loopback: bool,
-        core: ProtocolConnection,
+        core: ProtocolConnection[Any],
         certified_user: str | None = None,
     ) -> None:
         super().__init__(context.node, conn, peer, core, context.options.output_bytes_max)

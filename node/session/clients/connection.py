@@ -4,7 +4,7 @@ Those parts live in the `SessionContext`, on which `ClientSession` depends. They
 """
 
 from abc import ABC, abstractmethod
-from typing import ClassVar, Protocol
+from typing import Any, ClassVar, Protocol
 
 from cluster.token_bucket import TokenBucket
 from node.connection.lifecycle import ProtocolConnection
@@ -95,7 +95,7 @@ class ClientConnection(ABC):
         return ""
 
     def __init__(
-        self, node: NodeInterface, conn: int, peer: str, core: ProtocolConnection, budget_bytes: int
+        self, node: NodeInterface, conn: int, peer: str, core: ProtocolConnection[Any], budget_bytes: int
     ) -> None:
         self.node = node
         self.conn = conn

@@ -24,7 +24,7 @@ from node.message.published_run import PublishedRun
 from node.protocols.amqp091.connection import states
 from node.protocols.amqp091.connection.confirms import Confirms
 from node.protocols.amqp091.connection.content import IMMEDIATE, Assembly, AssemblyBudget, parse_publish
-from node.protocols.amqp091.connection.events import Event
+from node.protocols.amqp091.connection.events import Events
 from node.protocols.amqp091.connection.states import ChannelState
 from node.protocols.amqp091.wire.methods import (
     BasicAck,
@@ -159,7 +159,7 @@ class Channel:
 
     # For the connection
 
-    def leave(self, error: AmqpError | None, events: list[Event]) -> None:
+    def leave(self, error: AmqpError | None, events: Events) -> None:
         """Close once the session has answered all earlier events. `error` is None if the client has sent close."""
         self._close_reason = CloseReason(error, client_sent_close=error is None)
         self._shared.leaving[self] = self._shared.now_ms + LEAVING_TIMEOUT_MS
@@ -177,7 +177,7 @@ class Channel:
             del self._shared.last_leaving[self.number]
         self._release_assembly()
 
-    def receive(self, item: Item, events: list[Event]) -> None:
+    def receive(self, item: Item, events: Events) -> None:
         """Handle an item of `scan`, and append its events.
 
         Raises AmqpError with the ids of the offending method. The part of `item` before it has taken effect.
@@ -212,7 +212,7 @@ class Channel:
             self.end(ChannelState.CLOSED)
             del self._shared.channels[self.number]
 
-    def _receive_publish(self, runs: list[PublishedRun], events: list[Event]) -> None:
+    def _receive_publish(self, runs: list[PublishedRun], events: Events) -> None:
         """Number a burst. Raises for the first run that is refused, after those before it."""
         count, size_bytes, flags = totals(runs)
         error = None
@@ -242,7 +242,7 @@ class Channel:
                 return runs[:at], error
         return runs, None
 
-    def _receive_content(self, item: Item, events: list[Event]) -> None:
+    def _receive_content(self, item: Item, events: Events) -> None:
         assembly = self._assembly
         if assembly is None:
             msg = "expected method frame, got non method frame instead"
@@ -261,7 +261,7 @@ class Channel:
             self._receive_publish([run], events)
 
     def _settle(
-        self, outcome: Disposition, first_tag: int, last_tag: int, multiple: bool, events: list[Event]
+        self, outcome: Disposition, first_tag: int, last_tag: int, multiple: bool, events: Events
     ) -> None:
         """Resolve tags. Raises 406 for an unknown one, after those before it were settled."""
         unknown: int | None = None
@@ -281,7 +281,7 @@ class Channel:
         if unknown is not None:
             raise unknown_tag(unknown)
 
-    def _receive_method(self, method_id: int, args: bytes, events: list[Event]) -> None:
+    def _receive_method(self, method_id: int, args: bytes, events: Events) -> None:
         try:
             if method_id in states.SESSION_METHODS:
                 decode = _decode_cached if method_id == states.BASIC_GET else decode_method
@@ -308,7 +308,7 @@ class Channel:
         except AmqpError as error:
             raise _with_method(error, method_id) from None
 
-    def _apply_method(self, method: Method, events: list[Event]) -> None:
+    def _apply_method(self, method: Method, events: Events) -> None:
         """Apply a method that changes the protocol state. The session sends its reply, to keep replies in order."""
         if isinstance(method, BasicAck):
             self._settle(ACKED, method.delivery_tag, method.delivery_tag, method.multiple, events)

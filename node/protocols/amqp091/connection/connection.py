@@ -15,7 +15,6 @@ from node.connection.lifecycle import (
     LOGGING_IN,
     OPEN,
     ConnectionClosed,
-    Events,
     Login,
     ProtocolConnection,
 )
@@ -34,7 +33,7 @@ from node.message.content_header import frame_fault, frame_snippet
 from node.message.field_types import Table
 from node.protocols.amqp091.connection import handshake, states
 from node.protocols.amqp091.connection.channel import Channel, ChannelsShared
-from node.protocols.amqp091.connection.events import ChannelOpened, NewSecret, Open
+from node.protocols.amqp091.connection.events import ChannelOpened, Event, Events, NewSecret, Open
 from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.connection.states import EXPECTED, ChannelState, Step
 from node.protocols.amqp091.wire.codec import scan
@@ -59,7 +58,7 @@ _FRAME_HEAD_BYTES: Final = 7
 _FRAMES_SCANNED_MAX: Final = 4
 
 
-class Connection(ProtocolConnection):
+class Connection(ProtocolConnection[Event]):
     """The protocol state of one client connection.
 
     Args:

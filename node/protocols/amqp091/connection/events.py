@@ -7,7 +7,7 @@ a `Request`: also where the core has done its part already, because the answers 
 from dataclasses import dataclass
 from typing import Protocol
 
-from node.connection.lifecycle import ConnectionClosed, ConnectionClosing, Login
+from node.connection.lifecycle import EventsOf, Login
 from node.message.channel_events import ChannelEvent, ChannelHandle
 from node.protocols.amqp091.connection.confirms import Confirms
 from node.protocols.amqp091.wire.methods import Method
@@ -46,4 +46,6 @@ class ChannelOpened:
     before: AmqpHandle | None
 
 
-Event = Login | NewSecret | Open | ConnectionClosing | ConnectionClosed | ChannelOpened | ChannelEvent
+OwnEvent = Login | NewSecret | Open | ChannelOpened
+Event = OwnEvent | ChannelEvent
+Events = EventsOf[Event]

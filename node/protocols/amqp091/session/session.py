@@ -4,13 +4,13 @@ from collections import deque
 from collections.abc import Iterable
 from dataclasses import replace
 from functools import lru_cache, partial
-from typing import Any
+from typing import Any, assert_never
 
 from node.connection.lifecycle import Login
 from node.errors import AmqpError, CommandInvalid, ConnectionForced, NotAllowed
 from node.limits import NAME_BYTES_MAX
 from node.protocols.amqp091.connection.connection import Connection
-from node.protocols.amqp091.connection.events import ChannelOpened, NewSecret, Open
+from node.protocols.amqp091.connection.events import ChannelOpened, NewSecret, Open, OwnEvent
 from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.connection.states import Step
 from node.protocols.amqp091.session.channel import AmqpChannel
@@ -34,7 +34,7 @@ from node.session.flow_control import charges
 from node.session.pending_requests import Runner, Script
 
 
-class AmqpSession(SessionWithChannels[AmqpChannel]):
+class AmqpSession(SessionWithChannels[AmqpChannel, OwnEvent]):
     """The `ClientSession` of AMQP 0-9-1. `options` are passed to its `Connection`."""
 
     __slots__ = ("_options", "_starting", "keeps_original")
@@ -105,7 +105,7 @@ class AmqpSession(SessionWithChannels[AmqpChannel]):
                 "traffic": channel.traffic.counted(now_ms),
             }
 
-    def _control(self, event: object) -> None:
+    def _control(self, event: OwnEvent) -> None:
         match event:
             case ChannelOpened():
                 self._open_channel(event)
@@ -118,6 +118,8 @@ class AmqpSession(SessionWithChannels[AmqpChannel]):
                 self.log_in(partial(self.enter, vhost=vhost), self.core.open_accepted)
             case NewSecret(secret):
                 self.requests.run(self._update_secret, secret.decode("latin-1"), session=self)
+            case _:
+                assert_never(event)
 
     def _word_refusal(self, error: AmqpError) -> AmqpError:
         if self.core.step is Step.OPENED:

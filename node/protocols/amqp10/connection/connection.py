@@ -12,7 +12,6 @@ from node.connection.lifecycle import (
     LEAVING,
     LOGGING_IN,
     OPEN,
-    Events,
     ProtocolConnection,
 )
 from node.errors import (
@@ -26,7 +25,7 @@ from node.errors import (
 from node.limits import CLOSE_TIMEOUT_MS, INITIAL_FRAME_MAX_BYTES, NEVER_MS
 from node.message.channel_events import ChannelClosed
 from node.protocols.amqp10.connection import handshake
-from node.protocols.amqp10.connection.events import Opened
+from node.protocols.amqp10.connection.events import Event, Events, Opened
 from node.protocols.amqp10.connection.handshake import Amqp10Options
 from node.protocols.amqp10.connection.session import END_RECEIVED, MAPPED, Session
 from node.protocols.amqp10.connection.shared import Shared
@@ -54,7 +53,7 @@ class Step(Enum):
 _IN_SASL = (Step.SASL_INIT, Step.SASL_RESPONSE, Step.SASL_LOGIN)
 
 
-class Connection(ProtocolConnection):
+class Connection(ProtocolConnection[Event]):
     """Its channels are links.
 
     Args:

@@ -6,10 +6,11 @@ a `CreditChange`, `ChannelClosing` and `ChannelClosed`. The core handles session
 
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
+from node.connection.lifecycle import EventsOf, Login
 from node.errors import AmqpError
-from node.message.channel_events import Settle
+from node.message.channel_events import ChannelEvent, Settle
 from node.protocols.amqp10.connection.transactions import Txn
 
 L = TypeVar("L")
@@ -78,3 +79,8 @@ class CreditChange(Enum):
 
     FLOW = auto()  # the client has set the credit, or drains it
     WINDOW = auto()  # the session can send again
+
+
+OwnEvent = Login | Opened | Grown | Attached[Any] | Retired[Any] | Control[Any]
+Event = OwnEvent | Transfers[Any] | ChannelEvent
+Events = EventsOf[Event]

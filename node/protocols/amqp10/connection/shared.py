@@ -4,7 +4,7 @@ import struct
 from operator import itemgetter
 
 from node.message.channel_events import ChannelHandle
-from node.protocols.amqp10.connection.events import Grown
+from node.protocols.amqp10.connection.events import Events, Grown
 from node.protocols.amqp10.connection.transactions import Transactions
 from node.protocols.amqp10.wire.frames import FRAME_BYTES_MIN, encode_frame
 from node.protocols.amqp10.wire.performatives import ACCEPTED, RECEIVER, DeliveryState, Disposition
@@ -36,7 +36,7 @@ class Shared:
         self.now_ms = 0
         self.frame_max = FRAME_BYTES_MIN
         self.chunks = chunks
-        self.events: list[object] = []
+        self.events: Events = []
         self.outcomes: list[tuple[int, int, int, DeliveryState]] = []
         self.transactions = Transactions()
         self.leaving: dict[ChannelHandle, int] = {}

@@ -7,7 +7,7 @@ are still read. Credit counts no bytes and is never taken back, so the bounds of
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import groupby
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, assert_never
 
 from node.broker.metadata.accounts.permissions import resource_name
 from node.errors import AmqpError, NotFound, SoftError
@@ -147,8 +147,10 @@ class PublishingLink(LinkChannel):
                 self.run(method.attend(self))
             case _Declare(path, last_seq):
                 self.run(self._declare(path, last_seq))
-            case _:
+            case AmqpError():
                 self.run(self._fail_when_confirmed(method))
+            case _:
+                assert_never(method)
 
     def _declare(self, path: Path, last_seq: int) -> Script:
         """A refusal concerns only the next burst: the link's other messages have other addresses."""

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any
+from typing import Any, assert_never
 
 from node.connection.lifecycle import Login
 from node.errors import AmqpError, ResourceError
@@ -13,7 +13,16 @@ from node.message.content_header import ORIGINAL_PRIORITY
 from node.message.field_types import Table
 from node.protocols.amqp10.connection.connection import Connection
 from node.protocols.amqp10.connection.coordinator import CoordinatorLink
-from node.protocols.amqp10.connection.events import Attached, Control, Grown, Opened, Retired, Transfers, Verb
+from node.protocols.amqp10.connection.events import (
+    Attached,
+    Control,
+    Grown,
+    Opened,
+    OwnEvent,
+    Retired,
+    Transfers,
+    Verb,
+)
 from node.protocols.amqp10.connection.handshake import Amqp10Options
 from node.protocols.amqp10.connection.incoming import IncomingLink
 from node.protocols.amqp10.connection.link import Link
@@ -51,7 +60,7 @@ class _LinkGroup:
     links: dict[int, LinkChannel]
 
 
-class Amqp10Session(SessionWithChannels[LinkChannel]):
+class Amqp10Session(SessionWithChannels[LinkChannel, OwnEvent]):
     """The `ClientSession` of AMQP 1.0. `default_vhost` is for a client that names none."""
 
     __slots__ = ("_default_vhost", "_link_groups", "_properties", "_timeout_s", "_wakeups")
@@ -97,7 +106,7 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
             elif event.link.session is not None:
                 yield from event.link.session.events_of(event.messages, event.first_seq)
 
-    def _control(self, event: object) -> None:
+    def _control(self, event: OwnEvent) -> None:
         match event:
             case Attached(link):
                 self._attach(link)
@@ -105,10 +114,11 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
                 link.session.retire(self._work_of(txn), settle)
             case Retired(_, txn):
                 txn.set_rollback_only(REQUEUED)
-            case Control(link, _, verb, txn) if link.session is not None:
-                if verb is Verb.DECLARE and txn is not None:
-                    txn.work = Work(self, txn, self._wakeups)
-                link.session.receive(event)
+            case Control(link, _, verb, txn):
+                if link.session is not None:  # otherwise the end of the link has answered it
+                    if verb is Verb.DECLARE and txn is not None:
+                        txn.work = Work(self, txn, self._wakeups)
+                    link.session.receive(event)
             case Grown(size_bytes):
                 self._take(_LINK._replace(size_bytes=size_bytes))
             case Login():
@@ -117,6 +127,8 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
             case Opened(vhost):
                 vhost = self._default_vhost if vhost is None else vhost
                 self.log_in(partial(self._open, vhost=vhost), self.core.open_accepted)
+            case _:
+                assert_never(event)
 
     def _take(self, charge: charges.Charge) -> bool:
         """False: memory is short, and the connection is closed."""

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
-from node.connection.lifecycle import HANDSHAKE, LOGGING_IN, OPEN, Events, ProtocolConnection
+from node.connection.lifecycle import HANDSHAKE, LOGGING_IN, OPEN, ProtocolConnection
 from node.errors import AmqpError
 from node.limits import (
     HANDSHAKE_TIMEOUT_MS,
@@ -19,7 +19,7 @@ from node.limits import (
     MQTT_TOPIC_ALIASES_MAX,
 )
 from node.protocols.mqtt.connection import handshake, requests
-from node.protocols.mqtt.connection.events import Closed, Publish
+from node.protocols.mqtt.connection.events import Closed, Event, Events, Publish
 from node.protocols.mqtt.connection.inbound import (
     ACK_TYPES,
     add_acks,
@@ -44,7 +44,7 @@ _REFUSALS_OF_3: Final = (Reason.UNSUPPORTED_PROTOCOL_VERSION, Reason.CLIENT_IDEN
 _new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
 
-class Connection(ProtocolConnection):
+class Connection(ProtocolConnection[Event]):
     """The protocol state of one client connection. What is sent while it is not open is ignored.
 
     It is never LEAVING or CLOSING: the server closes right after a DISCONNECT (3.14.4).
@@ -266,11 +266,9 @@ class Connection(ProtocolConnection):
             header = resolve_alias(header, alias, self._topics)
         if header.expiry_s >= 0:
             header = Header(*header[:5], self.wall_ms)
-        if events and type(events[-1]) is Publish and events[-1].header == header:
-            _, payloads, packet_ids = events[-1]
-        else:
-            payloads, packet_ids = [], []
-            events.append(_new(Publish, (header, payloads, packet_ids)))
+        if not (events and type(event := events[-1]) is Publish and event.header == header):
+            events.append(event := _new(Publish, (header, [], [])))
+        _, payloads, packet_ids = event
         if first & 6:
             packet_ids.append(packet_id)
             id_at += 2
@@ -279,7 +277,7 @@ class Connection(ProtocolConnection):
             return end
         bytes_max = self._options.packet_bytes_max
         return read_repeats(
-            data, first, end, topic=topic, properties=properties, event=events[-1], bytes_max=bytes_max
+            data, first, end, topic=topic, properties=properties, event=event, bytes_max=bytes_max
         )
 
     def _read_request(self, kind: PacketType, reader: Reader, events: Events) -> None:

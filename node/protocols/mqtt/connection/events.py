@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 
+from node.connection.lifecycle import EventsOf
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
@@ -82,3 +83,4 @@ class Closed(NamedTuple):
 
 
 Event: TypeAlias = Connect | Publish | Acks | Subscribe | Unsubscribe | Disconnect | Closed
+Events: TypeAlias = EventsOf[Event]

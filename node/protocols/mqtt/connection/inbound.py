@@ -7,7 +7,7 @@ from functools import lru_cache
 from typing import Final
 
 from node.limits import MQTT_TOPIC_ALIASES_MAX
-from node.protocols.mqtt.connection.events import Acks, Event, Publish
+from node.protocols.mqtt.connection.events import Acks, Events, Publish
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.wire.fields import Reader, check_topic, decode_name, read_varint
 from node.protocols.mqtt.wire.packets import FIRST_BYTES, PacketType
@@ -25,7 +25,7 @@ ACK_TYPES: Final = {
 """By their first byte."""
 
 
-def read_short_acks(data: bytes, offset: int, events: list[Event]) -> int:
+def read_short_acks(data: bytes, offset: int, events: Events) -> int:
     """Read the packets of four bytes that begin as the one at `offset` does. Returns the offset after them."""
     first, last_offset = data[offset], len(data) - 4
     kind = ACK_TYPES[first]
@@ -42,7 +42,7 @@ def read_short_acks(data: bytes, offset: int, events: list[Event]) -> int:
     return offset
 
 
-def add_acks(acks: Acks, events: list[Event]) -> None:
+def add_acks(acks: Acks, events: Events) -> None:
     last = events[-1] if events else None
     if type(last) is Acks and last.kind is acks.kind and last.reason == acks.reason:
         last.packet_ids.extend(acks.packet_ids)

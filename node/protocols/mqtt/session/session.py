@@ -6,13 +6,13 @@ CONNECT, PUBLISH, SUBSCRIBE and UNSUBSCRIBE run as scripts, one after the other.
 import weakref
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, assert_never
 
 from cluster.types import METADATA_GROUP
 from node.broker.effects import AskedToLeave, SessionOpened
 from node.broker.queues import commands
 from node.broker.topics.subscriptions import Subscription
-from node.connection.lifecycle import LOGGING_IN
+from node.connection.lifecycle import LOGGING_IN, ConnectionClosed, ConnectionClosing
 from node.errors import AmqpError
 from node.limits import SHUTDOWN_RELEASE_TIMEOUT_MS
 from node.protocols.mqtt.connection.events import (
@@ -20,6 +20,7 @@ from node.protocols.mqtt.connection.events import (
     Closed,
     Connect,
     Disconnect,
+    Event,
     Publish,
     Subscribe,
     Unsubscribe,
@@ -53,14 +54,14 @@ EARLY_PAUSE_BYTES: Final = 64 << 10
 """A client that has sent more than this behind its CONNECT is not read until CONNACK."""
 
 
-class Task(NamedTuple):
+class _Work(NamedTuple):
     """`start` does some work, or returns its script. The client is charged `size_bytes` until then."""
 
     start: Callable[[], Script | None]
     size_bytes: int = 0
 
 
-Request = Batch | Task
+Request = Batch | _Work
 
 
 class Requests(Sequencer[Request]):
@@ -191,7 +192,7 @@ class MqttSession(MqttClient):
     def answer_ping(self, data: bytes) -> bytes:
         return self.mqtt.answer_ping(data, self.node.clock.now_ms)
 
-    def handle(self, received: Iterable[object]) -> None:
+    def handle(self, received: Iterable[Event | ConnectionClosing | ConnectionClosed]) -> None:
         batch: Batch | None = None
         for event in received:
             if self.ended:
@@ -226,9 +227,9 @@ class MqttSession(MqttClient):
 
     def _in_order(self, start: Callable[[], Script | None], count: int, filters: Iterable[str] = ()) -> None:
         """Run a request with `count` filters or packet ids behind the earlier ones."""
-        task = Task(start, count * EVENT_BYTES + sum(map(len, filters)))
-        self.charge(task.size_bytes)
-        self.script.handle(task)
+        work = _Work(start, count * EVENT_BYTES + sum(map(len, filters)))
+        self.charge(work.size_bytes)
+        self.script.handle(work)
 
     def _acknowledged(self, acks: Acks) -> None:
         outbound = self.outbound
@@ -244,7 +245,7 @@ class MqttSession(MqttClient):
         if self._subscriptions is not None:
             self._subscriptions.flush()
 
-    def _control(self, event: object) -> None:
+    def _control(self, event: Event | ConnectionClosing | ConnectionClosed) -> None:
         if self.ended:
             return
         match event:
@@ -268,8 +269,10 @@ class MqttSession(MqttClient):
             case Closed(reason, text):
                 if reason is not Reason.KEEP_ALIVE_TIMEOUT:  # for a device, that is the usual end
                     self.log(text)
+            case Publish() | ConnectionClosing() | ConnectionClosed():
+                raise AssertionError(event)  # `handle` takes the first, and this core ends with `Closed`
             case _:
-                raise AssertionError(event)
+                assert_never(event)
         self.touch()
 
     def _connect(self, packet: Connect) -> Script:
@@ -366,7 +369,7 @@ class MqttSession(MqttClient):
             return
         self.end()
         if self.vhost:
-            self.script.handle(Task(self._finish))
+            self.script.handle(_Work(self._finish))
         else:
             self._abandon()
 

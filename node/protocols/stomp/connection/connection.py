@@ -12,13 +12,12 @@ from node.connection.lifecycle import (
     LEAVING,
     LOGGING_IN,
     OPEN,
-    Events,
     ProtocolConnection,
     State,
 )
 from node.errors import AmqpError, ConnectionForced, FrameError, PreconditionFailed
 from node.limits import STOMP_HEAD_BYTES_MAX
-from node.protocols.stomp.connection.events import Disconnect
+from node.protocols.stomp.connection.events import Disconnect, Event, Events
 from node.protocols.stomp.connection.handshake import Agreement, negotiate
 from node.protocols.stomp.connection.receipts import Receipts
 from node.protocols.stomp.connection.requests import Names, Requests
@@ -37,7 +36,7 @@ from node.protocols.stomp.wire.frames import (
 from node.protocols.stomp.wire.sends import scan_sends
 
 
-class Connection(ProtocolConnection):
+class Connection(ProtocolConnection[Event]):
     """It is also the `ChannelHandle` of its only channel."""
 
     __slots__ = ("_last_seq", "_options", "_requests", "agreement", "number", "receipts", "session")

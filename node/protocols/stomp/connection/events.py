@@ -2,8 +2,9 @@
 
 from typing import NamedTuple
 
+from node.connection.lifecycle import EventsOf
 from node.errors import AmqpError
-from node.message.channel_events import Deliveries, Settle
+from node.message.channel_events import ChannelEvent, Deliveries, Settle
 from node.protocols.stomp.wire.frames import Frame, Headers
 
 
@@ -73,3 +74,7 @@ class Step(NamedTuple):
     action: Action
     first_seq: int
     last_seq: int
+
+
+Event = Connect | ChannelEvent
+Events = EventsOf[Event]

@@ -19,6 +19,7 @@ from node.protocols.stomp.connection.events import (
     Action,
     AwaitSettled,
     Commit,
+    Events,
     Extend,
     OpenTempQueue,
     SendDetails,
@@ -69,7 +70,7 @@ class Requests:
         self._temp_queues: dict[bytes, str] = {}
         self.names = names
         self.subscriptions = Subscriptions(names.session_id, version)
-        self.events: list[object] = []
+        self.events: Events = []
 
     def step(self, action: Action, *receipts: bytes | None) -> int:
         """Returns the number of the last receipt."""

@@ -1,5 +1,7 @@
 """Executes the steps of a connection, each when all before it have taken effect."""
 
+from typing import assert_never
+
 from node.broker.queues import commands
 from node.errors import AmqpError
 from node.protocols.stomp.connection.events import (
@@ -29,13 +31,17 @@ def start(channel: StompChannel, step: Step) -> None:
         case AwaitSettled(deliveries):
             group = channel.holders[deliveries[0][0]].group  # one frame concerns one subscription
             channel.session.requests.run(_await_settled, channel, step, group, session=channel.session)
-        case _:
-            channel.run(_execute(channel, step))
+        case action:
+            channel.run(_execute(channel, step, action))
 
 
-def _execute(channel: StompChannel, step: Step) -> Script:
+def _execute(
+    channel: StompChannel,
+    step: Step,
+    action: Subscribe | Unsubscribe | OpenTempQueue | Extend | Commit | Abort,
+) -> Script:
     transactions = channel.transactions
-    match step.action:
+    match action:
         case Subscribe(frame):
             yield from subscribe(channel, frame)
         case Unsubscribe(frame):
@@ -53,6 +59,8 @@ def _execute(channel: StompChannel, step: Step) -> Script:
             del transactions[name]
         case Abort(name):
             transactions.pop(name).clear()
+        case _:
+            assert_never(action)
     channel.done(step)
 
 

@@ -25,7 +25,7 @@ from node.session.topology.declare import SERVER_NAME_PREFIX
 from node.session.topology.lookup import generate_name
 
 
-class StompSession(SessionWithChannels[StompChannel]):
+class StompSession(SessionWithChannels[StompChannel, Connect]):
     """The `ClientSession` of STOMP. A client knows nothing of its one channel, so no limit or statistic counts it."""
 
     __slots__ = ("_mechanism", "_options", "_wanted_vhost")
@@ -65,9 +65,8 @@ class StompSession(SessionWithChannels[StompChannel]):
 
     # The login
 
-    def _control(self, event: object) -> None:
-        if isinstance(event, Connect):
-            self.log_in(partial(self._check, connect=event), self._open)
+    def _control(self, event: Connect) -> None:
+        self.log_in(partial(self._check, connect=event), self._open)
 
     def _check(self, runner: Runner, connect: Connect) -> Script:
         vhost = self._wanted_vhost = connect.host or self._options.vhost

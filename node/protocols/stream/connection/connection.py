@@ -1,8 +1,4 @@
-"""One connection of the stream protocol, from its first byte to its last frame.
-
-Events are a `Login`, `RenewLogin`, each new `Publisher` and `Subscription`, the events of these as channels, and the
-other requests as they were parsed.
-"""
+"""One connection of the stream protocol, from its first byte to its last frame."""
 
 from collections.abc import Mapping
 from typing import Any, Final
@@ -13,7 +9,8 @@ from node.connection.lifecycle import (
     HANDSHAKE,
     LOGGING_IN,
     OPEN,
-    Events,
+    EventsOf,
+    Login,
     ProtocolConnection,
 )
 from node.errors import (
@@ -27,6 +24,7 @@ from node.errors import (
     ResourceError,
 )
 from node.limits import INITIAL_FRAME_MAX_BYTES, NAME_BYTES_MAX, SILENT_CLOSE_MS, STREAM_FRAME_BYTES_MAX
+from node.message.channel_events import ChannelEvent
 from node.protocols.stream.connection import handshake
 from node.protocols.stream.connection.events import RenewLogin
 from node.protocols.stream.connection.handle import Shared
@@ -45,8 +43,16 @@ _PUBLISH: Final = int(Key.PUBLISH)
 _RECOVERABLE: Final = (ConnectionForced, ResourceError, InternalError, AccessRefused, NotAllowed)
 """These end an open connection without Close, as in RabbitMQ. Java's client reconnects only if it gets none."""
 
+OwnEvent = (
+    Login | requests.Open | RenewLogin | Publisher | Subscription
+    | requests.StoreOffset | requests.Metadata | requests.Query
+)  # fmt: skip
+"""A `Publisher` or `Subscription` is a new one. Its later events are those of a channel."""
+Event = OwnEvent | ChannelEvent
+Events = EventsOf[Event]
 
-class Connection(ProtocolConnection):
+
+class Connection(ProtocolConnection[Event]):
     """The session sets `certified_user` at once, and `user` at the login."""
 
     __slots__ = (
@@ -61,7 +67,7 @@ class Connection(ProtocolConnection):
         self._options = options
         self.publishers: dict[int, Publisher] = {}
         self.subscriptions: dict[int, Subscription] = {}
-        self._shared = Shared(self._chunks, options.frame_max)
+        self._shared: Shared[OwnEvent] = Shared(self._chunks, options.frame_max)
         self._gathered = self._shared.gathered
         self._step = Step.PROPERTIES
         self._owed: Any = None  # the step of the login or the Close that the farewell answers
@@ -108,7 +114,7 @@ class Connection(ProtocolConnection):
             raise FrameError(f"{type(request).__name__} may not come at this point of the handshake")
         return end
 
-    def _take_step(self, request: object, events: Events) -> None:
+    def _take_step(self, request: requests.Frame, events: Events) -> None:
         match request:
             case requests.PeerProperties():
                 self.client_properties = request.properties
@@ -125,7 +131,7 @@ class Connection(ProtocolConnection):
                 self._shared.frame_max = handshake.agreed_frame_max(request, self._options)
                 self.heartbeat_s = request.heartbeat_s
                 self._heartbeats.begin(1000 * self.heartbeat_s, self.now_ms, send_ms=1000 * self.heartbeat_s)
-            case _:
+            case requests.Open():
                 self._owed = request
                 self._enter(LOGGING_IN)
                 events.append(request)
@@ -229,7 +235,7 @@ class Connection(ProtocolConnection):
                 self._steps = None
         return not self.has_backlog
 
-    def _handle(self, request: Any) -> None:
+    def _handle(self, request: requests.Frame) -> None:
         shared = self._shared
         match request:
             case requests.Credit() | requests.Subscribe() | requests.Unsubscribe():
@@ -253,8 +259,8 @@ class Connection(ProtocolConnection):
                 raise FrameError(f"{type(request).__name__} may not come on an open connection")
             case requests.StoreOffset() if shared.events and _replaces(request, shared.events[-1]):
                 shared.events[-1] = request
-            case _:
-                shared.events.append(request)
+            case event:  # the type checker knows which requests are left
+                shared.events.append(event)
 
     def _handle_publisher(self, request: requests.DeclarePublisher | requests.DeletePublisher) -> None:
         publisher = self.publishers.get(request.publisher_id)

@@ -1,15 +1,17 @@
 """What publishers and subscriptions share: an id that the client has chosen, and the answers that open and end them."""
 
-from typing import Any
+from typing import Any, Generic, TypeVar
 
-from node.connection.lifecycle import Events
+from node.connection.lifecycle import EventsOf
 from node.errors import AmqpError
-from node.message.channel_events import ChannelClosed, ChannelClosing
+from node.message.channel_events import ChannelClosed, ChannelClosing, ChannelEvent
 from node.protocols.stream.wire import frames
 from node.protocols.stream.wire.codes import Code, code_of
 
+Own = TypeVar("Own")
 
-class Shared:
+
+class Shared(Generic[Own]):
     """The part of a connection that its handles use.
 
     Attributes:
@@ -36,7 +38,7 @@ class Shared:
         self.chunks = chunks
         self.frame_max = frame_max
         self.handles: dict[Handle, None] = {}
-        self.events: Events = []
+        self.events: EventsOf[Own | ChannelEvent] = []
         self.gathered: dict[Handle, None] = {}
         self.deliver_version = 1
         self.held_bytes = self.updates = 0
@@ -51,7 +53,7 @@ class Handle:
 
     __slots__ = ("_closing", "_opening", "_shared", "_table", "is_ended", "number", "session", "stream")
 
-    def __init__(self, shared: Shared, table: dict[int, Any], number: int, opening: Any) -> None:
+    def __init__(self, shared: Shared[Any], table: dict[int, Any], number: int, opening: Any) -> None:
         self._shared = shared
         self._table = table
         self._opening = opening  # None: it is answered

@@ -56,7 +56,7 @@ class Publisher(Handle):
 
     def __init__(
         self,
-        shared: Shared,
+        shared: Shared[Any],
         table: dict[int, Any],
         request: DeclarePublisher,
         *,

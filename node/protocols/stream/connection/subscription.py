@@ -27,7 +27,7 @@ class Subscription(Handle):
 
     __slots__ = ("_asked", "_held", "_update_id", "credit", "oversized", "request")
 
-    def __init__(self, shared: Shared, table: dict[int, Any], request: Subscribe) -> None:
+    def __init__(self, shared: Shared[Any], table: dict[int, Any], request: Subscribe) -> None:
         super().__init__(shared, table, request.subscription_id, request)
         self.request = request
         self.credit = request.credit

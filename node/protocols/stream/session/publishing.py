@@ -78,9 +78,9 @@ class PublisherChannel(StreamChannel):
         self.wire.confirm([(first_seq, last_seq)], ok=False, code=code_of(error))
         self._end_soon(error)
 
-    def _stop_behind(self, request: object) -> None:
+    def _stop_behind(self, request: EntryRefused) -> None:
         """Take no later id: the stream would then confirm a retry of the refused one as a duplicate."""
-        assert isinstance(request, EntryRefused) and isinstance(self.numbering, NamedPublisher)
+        assert isinstance(self.numbering, NamedPublisher)
         self.numbering.stop(request.error)
         self._end_soon(request.error)
 

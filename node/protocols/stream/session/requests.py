@@ -1,7 +1,7 @@
 """Executes, one after the other, the requests that belong to no publisher or subscription."""
 
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any, assert_never
 
 from node.config.addresses import Address
 from node.errors import AmqpError, InternalError
@@ -16,18 +16,21 @@ from node.session.clients.client import ClientSession
 from node.session.flow_control.accounting import EVENT_BYTES
 from node.session.pending_requests import Script, Signal
 
-SCRIPTS: Final[dict[type, Callable[[ClientChannel, Any], streams.Answer]]] = {
-    requests.Create: streams.create,
-    requests.Delete: streams.delete,
-    requests.StreamStats: streams.stats,
-    requests.QueryPublisherSequence: streams.query_sequence,
-    requests.QueryOffset: streams.query_offset,
-    requests.ResolveOffsetSpec: streams.resolve,
-    requests.CreateSuperStream: super_streams.create,
-    requests.DeleteSuperStream: super_streams.delete,
-    requests.Partitions: super_streams.partitions,
-    requests.Route: super_streams.route,
-}
+
+class Passage:
+    """A place among the requests. `is_passed`: all before it are executed."""
+
+    __slots__ = ("is_passed", "passed")
+
+    def __init__(self) -> None:
+        self.is_passed, self.passed = False, Signal()
+
+    def awaited_by(self, channel: ClientChannel) -> Script:
+        if not self.is_passed:
+            yield from channel.wait(self.passed)
+
+
+Executed = requests.StoreOffset | requests.Metadata | requests.Query
 
 
 class _Unseen:
@@ -58,23 +61,22 @@ class RequestChannel(StreamChannel):
         super().__init__(session, _Unseen(), RequestChannel._begin, on_end)
         self._address = address
 
-    def add(self, request: object) -> None:
+    def add(self, request: Executed | Passage) -> None:
         self.handle(Request(self.wire, request))
 
-    def await_earlier(self, other: ClientChannel) -> Script:
-        """Let the script of another channel wait for the requests that have come so far."""
-        if self.is_busy:
-            done = Signal()
-            self.add(done)
-            yield from other.wait(done)
+    def passage(self) -> Passage:
+        """For another channel, which must wait for the requests that have come so far."""
+        self.add(passage := Passage())
+        return passage
 
-    def _begin(self, request: object) -> None:
-        if isinstance(request, Signal):
-            request.fire()
+    def _begin(self, request: Executed | Passage) -> None:
+        if isinstance(request, Passage):
+            request.is_passed = True
+            request.passed.fire()
         else:
             self.run(self._execute(request))
 
-    def _execute(self, request: Any) -> Script:
+    def _execute(self, request: Executed) -> Script:
         try:
             if isinstance(request, requests.StoreOffset):
                 yield from streams.store_offset(self, request)
@@ -84,7 +86,7 @@ class RequestChannel(StreamChannel):
                     self.core.answer_metadata(request, *self._address, codes)
                     self.session.handle(self.core.take_events())
             else:
-                self._answer(request, *(yield from SCRIPTS[type(request)](self, request)))
+                self._answer(request, *(yield from _script_of(self, request)))
         except InternalError:
             raise
         except AmqpError as error:
@@ -102,3 +104,29 @@ class RequestChannel(StreamChannel):
     def _waiting_bytes(self, event: ChannelEvent) -> int:
         has_fields = isinstance(event, Request) and isinstance(event.method, tuple)
         return EVENT_BYTES + (decoded_bytes(list(event.method)) if has_fields else 0)  # type: ignore[union-attr]
+
+
+def _script_of(channel: ClientChannel, request: requests.Query) -> streams.Answer:
+    match request:
+        case requests.Create():
+            return streams.create(channel, request)
+        case requests.Delete():
+            return streams.delete(channel, request)
+        case requests.StreamStats():
+            return streams.stats(channel, request)
+        case requests.QueryPublisherSequence():
+            return streams.query_sequence(channel, request)
+        case requests.QueryOffset():
+            return streams.query_offset(channel, request)
+        case requests.ResolveOffsetSpec():
+            return streams.resolve(channel, request)
+        case requests.CreateSuperStream():
+            return super_streams.create(channel, request)
+        case requests.DeleteSuperStream():
+            return super_streams.delete(channel, request)
+        case requests.Partitions():
+            return super_streams.partitions(channel, request)
+        case requests.Route():
+            return super_streams.route(channel, request)
+        case _:
+            assert_never(request)

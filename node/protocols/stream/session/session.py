@@ -7,7 +7,7 @@ from typing import Any, Final
 from node.config.addresses import Address
 from node.connection.lifecycle import Login
 from node.errors import AmqpError, NotAllowed, ResourceError
-from node.protocols.stream.connection.connection import Connection
+from node.protocols.stream.connection.connection import Connection, OwnEvent
 from node.protocols.stream.connection.events import RenewLogin
 from node.protocols.stream.connection.publisher import Publisher
 from node.protocols.stream.connection.subscription import Subscription
@@ -33,7 +33,7 @@ _MAPPED_PREFIX: Final = "::ffff:"
 """A socket for both families shows an IPv4 address with this prefix."""
 
 
-class StreamSession(SessionWithChannels[StreamChannel]):
+class StreamSession(SessionWithChannels[StreamChannel, OwnEvent]):
     """The `ClientSession` of the stream protocol."""
 
     __slots__ = ("_options", "_requests")
@@ -73,7 +73,7 @@ class StreamSession(SessionWithChannels[StreamChannel]):
         self.set_held(self.core.held_bytes)
         super().handle(received)
 
-    def _control(self, event: object) -> None:
+    def _control(self, event: OwnEvent) -> None:
         match event:
             case Login():
                 self.log_in(partial(self._authenticate, credentials=event), self.core.accept_login)
@@ -85,11 +85,11 @@ class StreamSession(SessionWithChannels[StreamChannel]):
                 self._add(PublisherChannel(self, event, self.channel_closed))
             case Subscription():
                 self._add(SubscriptionChannel(self, event, self.channel_closed))
-            case StoreOffset() if self._try_to_store(event):
-                pass
-            case _:
+            case StoreOffset():
+                self._store(event)
+            case request:  # the type checker knows which requests are left
                 assert self._requests is not None
-                self._requests.add(event)
+                self._requests.add(request)
 
     # The login
 
@@ -143,7 +143,7 @@ class StreamSession(SessionWithChannels[StreamChannel]):
         assert requests is not None
         self.charge(charge.size_bytes)  # a client can open and close any number of them while they wait
         try:
-            yield from requests.await_earlier(channel)
+            yield from requests.passage().awaited_by(channel)
             if refusal := (yield from self.context.memory.admit(channel, charge)):
                 raise ResourceError(refusal)
             channel.is_charged = True
@@ -151,13 +151,17 @@ class StreamSession(SessionWithChannels[StreamChannel]):
         finally:
             self.release(charge.size_bytes)
 
-    def _try_to_store(self, request: StoreOffset) -> bool:
-        """A subscriber's offset waits for no other request: it must precede the answer that hands its turn on."""
-        for channel in self._subscriptions():
-            if channel.wire.stream == request.stream and (record := channel.readable) is not None:
-                store_last_offset(self, record, request.reference.encode(), request.offset)
-                return True
-        return False
+    def _store(self, request: StoreOffset) -> None:
+        """Offsets keep their order among the requests. A subscriber's must also precede the handover of its turn."""
+        requests = self._requests
+        assert requests is not None
+        readers = [each for each in self._subscriptions() if each.wire.stream == request.stream]
+        if not requests.is_busy and readers and (record := readers[0].readable) is not None:
+            store_last_offset(self, record, request.reference.encode(), request.offset)
+            return
+        requests.add(request)
+        for reader in readers if requests.is_busy else ():
+            reader.follow(requests)
 
     def _subscriptions(self) -> Iterator[SubscriptionChannel]:
         return (each for each in self.channels.values() if isinstance(each, SubscriptionChannel))

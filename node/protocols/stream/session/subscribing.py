@@ -1,14 +1,16 @@
 """The channel of one subscription: its reader, its chunks, and its turns in a group of single active consumers."""
 
 from collections.abc import Callable
-from typing import Final
+from typing import Final, assert_never
 
 from node.broker.effects import Slice
 from node.broker.metadata.records import QueueRecord
 from node.errors import NotFound, PreconditionFailed
-from node.protocols.stream.connection.events import UpdateAnswered
+from node.message.channel_events import Request
+from node.protocols.stream.connection.events import Credited, UpdateAnswered
 from node.protocols.stream.connection.subscription import Subscription
 from node.protocols.stream.session.channel import StreamChannel
+from node.protocols.stream.session.requests import Passage, RequestChannel
 from node.protocols.stream.session.streams import seek_of
 from node.protocols.stream.session.super_streams import index_of
 from node.protocols.stream.wire.codes import Code, StreamError
@@ -76,13 +78,22 @@ class SubscriptionChannel(StreamChannel):
             return None
         return self.session.node.metadata.topology.queue_by_uid(self.reader.uid)
 
-    def _execute(self, request: object) -> None:
-        """It is a credit, unless it is the answer to a ConsumerUpdate."""
+    def follow(self, requests: RequestChannel) -> None:
+        """Its later events, and so its end, wait for what `requests` has now."""
+        if self._is_member:
+            self.handle(Request(self.wire, requests.passage()))
+
+    def _execute(self, request: Credited | UpdateAnswered | Passage) -> None:
         assert self.reader is not None, "requests wait for `begin`"
-        if isinstance(request, UpdateAnswered):
-            self.reader.answer_turn(None if request.start.kind is OffsetKind.NONE else seek_of(request.start))
-        else:
-            self.reader.flush()
+        match request:
+            case Credited():
+                self.reader.flush()
+            case UpdateAnswered(_, start):
+                self.reader.answer_turn(None if start.kind is OffsetKind.NONE else seek_of(start))
+            case Passage():
+                self.run(request.awaited_by(self))
+            case _:
+                assert_never(request)
 
     @property
     def chunk_credit(self) -> int:

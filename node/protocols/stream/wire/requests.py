@@ -177,6 +177,18 @@ class DeleteSuperStream(NamedTuple):
     name: str
 
 
+Query = (
+    Create | Delete | StreamStats | QueryPublisherSequence | QueryOffset | ResolveOffsetSpec
+    | CreateSuperStream | DeleteSuperStream | Partitions | Route
+)  # fmt: skip
+"""These belong to no publisher or subscription, and are answered with a code and a value."""
+Frame = (
+    PeerProperties | SaslHandshake | SaslAuthenticate | Tune | Open | ExchangeCommandVersions | Heartbeat | Close
+    | DeclarePublisher | DeletePublisher | Subscribe | Credit | Unsubscribe | ConsumerUpdateResponse
+    | StoreOffset | Metadata | Query
+)  # fmt: skip
+
+
 class _Fields:
     """Reads the content of one frame. Each method raises FrameError if that is malformed.
 
@@ -275,7 +287,7 @@ class _Fields:
 _U8, _U16, _U32, _TEXT, _NAME, _MAP = (
     _Fields.u8, _Fields.u16, _Fields.u32, _Fields.text, _Fields.name, _Fields.last_map,
 )  # fmt: skip
-_LAYOUTS: Final[dict[int, tuple[type, tuple[Callable[[_Fields], object], ...]]]] = {
+_LAYOUTS: Final[dict[int, tuple[Callable[..., Frame], tuple[Callable[[_Fields], object], ...]]]] = {
     Key.DECLARE_PUBLISHER: (DeclarePublisher, (_U32, _U8, _NAME, _NAME)),
     Key.QUERY_PUBLISHER_SEQUENCE: (QueryPublisherSequence, (_U32, _NAME, _NAME)),
     Key.DELETE_PUBLISHER: (DeletePublisher, (_U32, _U8)),
@@ -307,7 +319,7 @@ _LAYOUTS: Final[dict[int, tuple[type, tuple[Callable[[_Fields], object], ...]]]]
 KEYS: Final = {kind: key for key, (kind, _) in _LAYOUTS.items()}
 
 
-def parse(key: int, version: int, content: bytes) -> tuple[Any, bool]:
+def parse(key: int, version: int, content: bytes) -> tuple[Frame, bool]:
     """A frame as an object of its class, and whether it has a name that is too long.
 
     Raises:

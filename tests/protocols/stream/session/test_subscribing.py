@@ -78,6 +78,26 @@ def test_offset_is_stored_only_when_the_client_says_so(peer: Peer) -> None:
         assert client.take(f.QUERY_OFFSET)[0][2:] == (OK, offset)
 
 
+def test_offset_of_a_subscriber_overtakes_no_earlier_request(peer: Peer) -> None:
+    peer.send(f.store_offset("app", "s", 1), f.query_offset(7, "app", "s"))
+    peer.code(f.subscribe, 0, "s")
+    slow = f.create_super_stream(8, "o", [f"p{each}" for each in range(80)], ["k"] * 80)
+    peer.send(
+        slow, f.query_offset(9, "app", "s"), f.store_offset("app", "s", 2), f.query_offset(5, "app", "s")
+    )
+    assert peer.code(f.stream_stats, "s") is OK
+    assert [each.value for each in peer.take(f.QUERY_OFFSET)] == [1, 1, 2]
+
+
+def test_refused_subscription_may_be_ended_in_the_same_write(peer: Peer) -> None:
+    peer.send(f.subscribe(1, 0, "missing"), f.query_offset(2, "app", "s"), f.unsubscribe(3, 0))
+    assert {each.correlation_id: each.code for each in peer.frames} == {
+        1: Code.NO_STREAM,
+        2: Code.NO_OFFSET,
+        3: OK,
+    }
+
+
 def test_queries_add_no_entry_to_the_log(peer: Peer) -> None:
     peer.fill(range(2))
     peer.send(f.store_offset("app", "s", 1))
@@ -136,6 +156,7 @@ def test_partition_is_handed_on_after_the_answer_and_the_offset_of_its_member(br
     assert second.frames == []
     slow = f.create_super_stream(7, "slow", [f"p{each}" for each in range(80)], ["k"] * 80)
     assert take_turn(first, f.NONE, slow, f.store_offset("group", "s", 1)) == [False]
+    broker.wait_until(lambda: second.frames != [])
     assert second.ask(f.query_offset, "group", "s")[2:] == (OK, 1)
     assert (take_turn(second, (f.OFFSET, 2)), second.offsets(), first.offsets()) == ([True], [2], [])
     assert second.code(f.subscribe, 1, "s", properties=MEMBER) is Code.PRECONDITION_FAILED
