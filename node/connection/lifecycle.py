@@ -13,7 +13,7 @@ A connection and a channel end by the same calls, in the core and in the session
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Sized
+from collections.abc import Callable, Sized
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import ClassVar, Final, Generic, NamedTuple, TypeVar
@@ -96,6 +96,10 @@ Event = TypeVar("Event")
 EventsOf = list[Event | ConnectionClosing | ConnectionClosed]
 
 
+def _always(_size_bytes: int) -> bool:
+    return True
+
+
 class ProtocolConnection(ABC, Generic[Event]):
     """The bytes of a client become events, and the answers of its session become bytes.
 
@@ -105,12 +109,16 @@ class ProtocolConnection(ABC, Generic[Event]):
         now_ms: monotonic. Deadlines count from it, so set it before you accept a login.
         reading_paused: the node does not read the socket, so the client's silence does not count.
         client_closes_first: the client has asked for the end, and should be the one who closes the socket.
-        has_backlog: it has done its share of work, such as decompression, and `receive_data` must get b"" later.
+        may_expand: it asks this before it makes far more bytes than it has read, as by decompression.
+        has_backlog: it was refused, or has done its share of work. `receive_data` must get b"" later.
+        wanted_bytes: what it was refused.
+        expanded_bytes: what it was allowed, and has not yet turned into events.
     """
 
     __slots__ = (
         "_buffer", "_chunks", "_deadline_ms", "_discards_input", "_error", "_gathered", "_heartbeats",
-        "client_closes_first", "has_backlog", "now_ms", "reading_paused", "state",
+        "client_closes_first", "expanded_bytes", "has_backlog", "may_expand", "now_ms", "reading_paused", "state",
+        "wanted_bytes",
     )  # fmt: skip
 
     heartbeat_frame: ClassVar = b""
@@ -121,6 +129,8 @@ class ProtocolConnection(ABC, Generic[Event]):
         self.state = HANDSHAKE
         self.now_ms = now_ms
         self.reading_paused = self.client_closes_first = self.has_backlog = self._discards_input = False
+        self.may_expand: Callable[[int], bool] = _always
+        self.wanted_bytes = self.expanded_bytes = 0
         self._deadline_ms = now_ms + HANDSHAKE_TIMEOUT_MS  # of the present state
         self._heartbeats = Heartbeats()
         self._buffer = ReceiveBuffer()
@@ -176,12 +186,18 @@ class ProtocolConnection(ABC, Generic[Event]):
         return self._buffer.reserved_bytes
 
     def receive_data(self, data: bytes, now_ms: int) -> EventsOf[Event]:
-        """Parse bytes from the client into events, in order. After a step of the login, call it again with b""."""
+        """Parse bytes from the client into events, in order. After a step of the login, call it again with b"".
+
+        With a backlog, only b"" goes on.
+        """
         events: EventsOf[Event] = []
         self.now_ms = now_ms
         if data:
             self._heartbeats.received_ms = now_ms
         if self._discards_input:
+            return events
+        if self.has_backlog and data:
+            self._buffer.add(data)
             return events
         try:
             if self.state is OPEN:
@@ -264,6 +280,7 @@ class ProtocolConnection(ABC, Generic[Event]):
         if state in ENDED:
             self._heartbeats.begin(0, self.now_ms, send_ms=0)
             self._release()
+            self.may_expand = _always  # otherwise it and its session keep each other in memory for a while
 
     # The end
 

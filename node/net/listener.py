@@ -42,6 +42,10 @@ logger = logging.getLogger(__name__)
 
 OVERFULL_PAUSE_S = 0.05
 """A node over its bound reads `READ_BYTES_MAX` of all clients together in this time."""
+OVERDRAFT_BYTES = 4 << 20
+"""For each so much beyond the bound, a user beyond its share pauses once more: its reads may grow thirtyfold."""
+OVERFULL_PAUSES_MAX = 10
+"""A longer pause could make a client miss its heartbeats."""
 CLOSED = "%d clients are closed, and told: %s. Check the network, and whether this machine is short of processor time"
 FAULT = "internal error (%s): %s, and the node goes on. Please report it with this traceback"
 ENDS = {
@@ -175,17 +179,18 @@ class Listener:
         self._read_bytes += len(data)
         if self._read_bytes >= READ_BYTES_MAX:
             self._read_bytes = 0
-            if self._frontend.is_overfull:
-                self._pause_all(conn)
+            if (overdraft_bytes := self._frontend.overdraft_bytes) > 0:
+                self._pause_all(conn, overdraft_bytes)
         self._notice()
 
-    def _pause_all(self, last_read: int) -> None:
+    def _pause_all(self, last_read: int, overdraft_bytes: int) -> None:
         """Back-pressure stops a publisher only after a read, and one read of each of thousands is more than a node has.
 
         The sockets resume in the order of their pauses, so those after `last_read` are read first.
         """
+        pauses = min(1 + overdraft_bytes // OVERDRAFT_BYTES, OVERFULL_PAUSES_MAX)
         for client in sorted(self._sockets.values(), key=lambda client: client.conn <= last_read):
-            client.pause_for(OVERFULL_PAUSE_S)
+            client.pause_for(OVERFULL_PAUSE_S * (1 if self._frontend.is_modest(client.conn) else pauses))
 
     def answer_ping(self, conn: int, data: bytes) -> bytes:
         self.check_lease(perf_counter())  # a ping counts by the node's clock

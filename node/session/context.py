@@ -22,6 +22,7 @@ from node.session.faults import Faults
 from node.session.flow_control.backpressure import BackPressure
 from node.session.flow_control.budget import Budget
 from node.session.flow_control.consumer_lag import LagControl
+from node.session.flow_control.expansion import Expansions
 from node.session.flow_control.input_budget import InputBudget
 from node.session.flow_control.memory_guard import MemoryGuard
 from node.session.flow_control.output_budget import OutputBudget
@@ -84,11 +85,11 @@ class SessionContext:
     """One for each node. `sessions` is a live view of all connected clients, by connection."""
 
     __slots__ = (
-        "channel_counts", "closes", "consumers", "counters", "dirty", "events", "faults", "firehose", "input_budget",
-        "lag_control", "local_transient", "locator", "memory", "metadata_sync", "moves", "node", "options",
-        "output_budget", "outputs", "pressure", "publish_notes", "queue_creator", "queue_watchers", "readers",
-        "requests", "router", "stalled", "stopwatch", "successions", "taps", "throttles", "tickets", "timers", "topics",
-        "tracer", "transactions", "windows",
+        "channel_counts", "closes", "consumers", "counters", "dirty", "events", "expansions", "faults", "firehose",
+        "input_budget", "lag_control", "local_transient", "locator", "memory", "metadata_sync", "moves", "node",
+        "options", "output_budget", "outputs", "pressure", "publish_notes", "queue_creator", "queue_watchers",
+        "readers", "requests", "router", "stalled", "stopwatch", "successions", "taps", "throttles", "tickets",
+        "timers", "topics", "tracer", "transactions", "windows",
     )  # fmt: skip
 
     def __init__(
@@ -114,12 +115,13 @@ class SessionContext:
         )
         self.transactions: Budget[Any] = Budget(options.node_bytes_max, sessions)  # of `Transaction`
         self.memory = MemoryGuard(self.pressure, self.requests)
-        self.throttles = Throttles(node, sessions, self.pressure, self.timers)
         self.metadata_sync = MetadataSync(node, self.requests, self.timers, sessions)
         self.channel_counts: dict[str, int] = {}  # open channels of each user
         self.input_budget = InputBudget(
             options.budget_bytes_max, sessions, self.pressure, self.timers, self.memory
         )
+        self.throttles = Throttles(node, sessions, self.pressure, self.timers, self.input_budget)
+        self.expansions = Expansions(self.pressure, self.throttles, self.outputs)
         self.lag_control = LagControl(self.pressure, node.now_ms())
         self.locator = Locator(node)
         self.dirty: dict[int, ClientConnection] = {}  # connections with something to send

@@ -82,7 +82,7 @@ class Frontend:
 
     __slots__ = (
         "_condemned", "_context", "_held", "_is_cut_off", "_is_retired", "_lapsed", "_lease", "_node",
-        "_pending_bytes_max", "_revocation", "_sessions", "_undecided", "effect_handlers", "is_draining",
+        "_revocation", "_sessions", "_undecided", "effect_handlers", "is_draining",
         "lag_control", "left_over", "moves", "services",
     )  # fmt: skip
 
@@ -108,7 +108,6 @@ class Frontend:
         self.services: tuple[Service, ...] = ()
         self._is_cut_off = self._is_retired = False
         self._lapsed: Container[int] = ()
-        self._pending_bytes_max = options.node_bytes_max
         self.is_draining = False  # the node leaves its cluster, and takes no new clients
 
     # The shell's side: sockets and time
@@ -179,6 +178,10 @@ class Frontend:
         try:
             if session.is_ending:
                 self._fail_condemned(session)
+            if session is self._context.expansions.stepping and not data:
+                session.touch()  # it may have hung up
+                self._context.expansions.step(session)
+                return
             if session.held_input or not self._lease.is_valid:
                 data = self._held.exchange(session, data, is_leased=self._lease.is_valid)
                 if session.has_hung_up:
@@ -306,7 +309,7 @@ class Frontend:
         context, options = self._context, self._context.options
         context.memory.set_rooms(own, of_peers)
         context.output_budget.resize(min(options.budget_bytes_max, own.budget_bytes))
-        self._pending_bytes_max = min(options.node_bytes_max, own.budget_bytes)
+        context.pressure.resize(min(options.node_bytes_max, own.budget_bytes))
 
     def set_alarms(self, *, disk: bool, memory: bool) -> None:
         """Record this node's own alarms. Each change is published as an event."""
@@ -420,12 +423,12 @@ class Frontend:
     @property
     def partial_bytes(self) -> int:
         """Bytes of messages that clients have begun to send and not finished."""
-        return self._context.input_budget.taken_bytes
+        return self._context.input_budget.budget.size_bytes
 
     @property
     def waiting_count(self) -> int:
         """Number of connections that are not read until others have finished their messages."""
-        return len(self._context.input_budget.waiting)
+        return len(self._context.input_budget.waiting.owners)
 
     @property
     def budget_bytes_max(self) -> int:
@@ -433,9 +436,13 @@ class Frontend:
         return self._context.options.budget_bytes_max
 
     @property
-    def is_overfull(self) -> bool:
-        """Whether more waits for the groups than the node's bound or its free memory allows."""
-        return self._context.pressure.pending_bytes > self._pending_bytes_max
+    def overdraft_bytes(self) -> int:
+        """By how much more waits for the groups than the node's budget allows. Negative: there is room."""
+        return self._context.pressure.pending_bytes - self._context.pressure.submitted.bytes_max
+
+    def is_modest(self, conn: int) -> bool:
+        """Whether the user of a connection is within its share of that budget."""
+        return conn not in self._sessions or self._context.pressure.submitted.is_modest(self._sessions[conn])
 
     @property
     def unread_bytes(self) -> int:

@@ -3,12 +3,18 @@
 import pytest
 
 from node.broker.metadata import changes
+from node.session.flow_control import input_budget
 from tests.contract.broker import PASSWORD, VHOST, WITNESS, Broker, user_with_rights
-from tests.contract.client import DONE, REFUSED, Client
+from tests.contract.client import DONE, REFUSED, WAITING, Client
+from tests.contract.driver import Message
 from tests.contract.drivers import main_dialects
+from tests.protocols.mqtt import client as mqtt
+from tests.protocols.stream import frames as stream
 
 BUDGET_BYTES = 512 << 10
 SMALL_NODE = {"memory_bytes_max": 1, "message_size_bytes_max": BUDGET_BYTES // 2}
+MAIN = pytest.mark.parametrize("dialect", main_dialects(), ids=str)
+VHOSTS = pytest.mark.parametrize("vhost", [VHOST, "other"])
 TRANSACTIONAL = pytest.mark.parametrize(
     "dialect", [each for each in main_dialects() if each.has_transactions], ids=str
 )
@@ -28,7 +34,7 @@ def holding(broker: Broker, size_bytes: int) -> Client:
 
 
 @TRANSACTIONAL
-@pytest.mark.parametrize("vhost", [VHOST, "other"])
+@VHOSTS
 def test_transactions_of_many_small_connections_give_way_to_a_larger_one_of_another_user(
     start, sees, vhost: str
 ) -> None:
@@ -54,3 +60,100 @@ def test_largest_transaction_of_a_user_gives_way_to_its_small_one(start) -> None
     outcomes = [REFUSED if each.outcome is REFUSED else each.commit() for each in holders]
     assert outcomes == [DONE, REFUSED, DONE, DONE]
     assert [len(body) for body in subscriber.bodies] == [150_000, 150_000, 5]
+
+
+def ready(client: Client) -> Client:
+    """It has made what its protocol needs for the topic `t`."""
+    assert client.publish() is DONE
+    return client
+
+
+def begin_message(broker: Broker, size_bytes: int) -> Client:
+    client = broker.client()
+    client.driver.publish(Message("t", bytes(size_bytes)), is_confirmed=True)
+    client.link.send(client.driver.data_to_send()[:1_000])
+    broker.wait(10)
+    return client
+
+
+def is_read(broker: Broker, client: Client) -> bool:
+    paused = broker.cores[1].frontend.context.pressure.paused.values()
+    return not any(each.peer.endswith(f":{client.port}") for each in paused)
+
+
+@MAIN
+@VHOSTS
+def test_small_user_is_read_while_many_connections_fill_the_node(start, sees, vhost: str) -> None:
+    broker = start(**SMALL_NODE)
+    broker.add_store()
+    small, large = ready(neighbour(broker, vhost)), [ready(broker.client()) for _ in range(16)]
+    reader = broker.client("bob", PASSWORD, vhost)
+    assert reader.subscribe() is DONE
+    broker.world.stall_disk(1)
+    for client in large:
+        client.driver.publish(Message("t", bytes(40_000)), is_confirmed=True)
+        client.link.send(client.driver.data_to_send())
+    broker.wait()
+    small.publish(body=bytes(20_000))
+    assert (is_read(broker, small), is_read(broker, large[-1])) == (True, False)
+    broker.world.stall_disk(1, is_stalled=False)
+    broker.wait(500)
+    assert all(each.is_open and is_read(broker, each) for each in large) and small.outcome is DONE
+    sees("messages that are not stored yet fill their budget", large[-1])
+    assert broker.cores[1].frontend.context.pressure.submitted.holders == {}
+
+
+@MAIN
+@VHOSTS
+def test_unfinished_messages_of_many_connections_hold_up_no_small_user(start, vhost: str) -> None:
+    broker = start(memory_bytes_max=1, message_size_bytes_max=BUDGET_BYTES)
+    small = neighbour(broker, vhost)
+    for _ in range(12):
+        begin_message(broker, 100_000)
+    assert broker.cores[1].frontend.waiting_count
+    assert small.publish(body=bytes(100_000)) is DONE
+
+
+@MAIN
+def test_users_take_turns_with_their_large_messages(start, monkeypatch) -> None:
+    monkeypatch.setattr(input_budget, "STALL_TIMEOUT_MS", 1_000)
+    broker = start(**SMALL_NODE)
+    other, stuck = neighbour(broker, VHOST), [begin_message(broker, 250_000) for _ in range(6)]
+    assert other.publish(body=bytes(250_000)) is WAITING
+    broker.wait_until(lambda: other.outcome is DONE)
+    assert sum([each.outcome is REFUSED for each in stuck]) == 2
+
+
+def compressed_batches() -> bytes:
+    entry = stream.sub_entry([stream.data_message(bytes(50_000))] * 2, "gzip")
+    return stream.publish(0, [(1000 + number, entry) for number in range(5)])
+
+
+def aliased_topics() -> bytes:
+    def publish(topic: bytes) -> bytes:
+        return mqtt.publish(topic, b"x", version=5, qos=0, properties=[("topic_alias", 1)])
+
+    return publish(b"t/" + b"x" * 10_000) + publish(b"") * 50
+
+
+EXPANDING = {"stream": (compressed_batches, 10), "MQTT 5": (aliased_topics, 51)}
+"""Small input that becomes half a megabyte, and its messages."""
+
+
+@pytest.mark.parametrize("dialect", [each for each in main_dialects() if each.column in EXPANDING], ids=str)
+def test_input_that_expands_waits_for_room_and_nothing_is_lost(start, dialect) -> None:
+    broker, (expanding, count) = start(**SMALL_NODE), EXPANDING[dialect.column]
+    store, frontend = broker.add_store(), broker.cores[1].frontend
+    broker.change(changes.bind_queue(0, VHOST, store.name, "amq.topic", "#", {}, session=0))
+    clients, small = [ready(broker.client()) for _ in range(10)], ready(neighbour(broker, "other"))
+    broker.world.stall_disk(1)
+    for client in clients:
+        client.link.send(expanding())
+    broker.wait()
+    assert BUDGET_BYTES // 2 < frontend.pending_bytes < BUDGET_BYTES * 3 // 2
+    small.publish()
+    assert (is_read(broker, small), is_read(broker, clients[-1])) == (True, False)
+    broker.world.stall_disk(1, is_stalled=False)
+    broker.wait_until(lambda: not frontend.context.pressure.paused and not frontend.pending_bytes)
+    assert broker.cores[1].queues[1].counts(store.uid)[0] == len(clients) * (1 + count)
+    assert frontend.partial_bytes == 0

@@ -36,6 +36,7 @@ WITHOUT_A_ROW = {
     },
     "a cluster knows a few standbys, and a user has the tag once": {RowKind.STANDBY, RowKind.STANDBY_TAG},
     "it is a budget itself": {
+        "expansions",
         "input_budget",
         "memory",
         "output_budget",

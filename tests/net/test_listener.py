@@ -16,8 +16,8 @@ import pytest
 from node.config.addresses import Address, parse_networks
 from node.errors import InternalError
 from node.net import acceptor
-from node.net.client_socket import BEHIND_BYTES, READ_BYTES_MAX
-from node.net.listener import Listener
+from node.net.client_socket import BEHIND_BYTES, READ_BYTES_MAX, ClientSocket
+from node.net.listener import OVERDRAFT_BYTES, OVERFULL_PAUSE_S, Listener
 from node.net.sockets import listen
 from node.protocols.amqp091.session.session import AmqpSession
 from node.session.flow_control.unread_deliveries import SocketBacklog
@@ -36,7 +36,11 @@ class Recorder:
         self.received = bytearray()
         self.unread_bytes: list[int] = []
         self.pinned_bytes = 0
-        self.is_overfull = False
+        self.modest: set[int] = set()
+        self.overdraft_bytes = 0
+
+    def is_modest(self, conn: int) -> bool:
+        return conn in self.modest
 
     def watch_sockets(self, backlog_of: Callable[[int], SocketBacklog]) -> None:
         self.backlog_of = backlog_of
@@ -320,7 +324,7 @@ async def _flooding_client_yields_to_the_loop() -> None:
 async def _overfull_node_stops_reading_all_sockets() -> None:
     """Also those that have sent nothing yet, and within the same pass of the loop."""
     server = Server()
-    server.frontend.is_overfull = True
+    server.frontend.overdraft_bytes = 1
     await server.start([server.socket])
     with contextlib.ExitStack() as stack, pytest.MonkeyPatch.context() as patch:
         patch.setattr("node.net.listener.READ_BYTES_MAX", 10)
@@ -333,6 +337,22 @@ async def _overfull_node_stops_reading_all_sockets() -> None:
             client.sendall(bytes(10))
         await server.until(lambda: bool(server.frontend.received))
         assert len(server.frontend.received) == 10
+        server.listener.close()
+
+
+async def _user_beyond_its_share_pauses_longer_the_fuller_the_node_is() -> None:
+    server, pauses = Server(), dict[int, float]()
+    server.frontend.overdraft_bytes, server.frontend.modest = 3 * OVERDRAFT_BYTES, {2}
+    await server.start([server.socket])
+    with contextlib.ExitStack() as stack, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(
+            ClientSocket, "pause_for", lambda client, pause_s: pauses.update({client.conn: pause_s})
+        )
+        for _ in range(2):
+            stack.enter_context(socket.create_connection(("127.0.0.1", server.port)))
+        await server.until(lambda: len(server.frontend.calls) == 2)
+        server.listener.received(1, bytes(READ_BYTES_MAX))
+        assert pauses == {1: 4 * OVERFULL_PAUSE_S, 2: OVERFULL_PAUSE_S}
         server.listener.close()
 
 
@@ -379,6 +399,7 @@ SCENARIOS = [
     _paused_reading_holds_bytes_back,
     _flooding_client_yields_to_the_loop,
     _overfull_node_stops_reading_all_sockets,
+    _user_beyond_its_share_pauses_longer_the_fuller_the_node_is,
     _connections_are_bounded,
     _reserve_is_kept_from_clients,
     _client_waits_while_the_system_cannot_accept_it,

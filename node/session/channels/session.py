@@ -37,14 +37,13 @@ Own = TypeVar("Own")
 class SessionWithChannels(ClientSession, Generic[Channel, Own]):
     """`channels` are by their ids. `Own` is the closed union of the events that only its protocol has."""
 
-    __slots__ = ("_is_catching_up", "_is_clean", "channels")
+    __slots__ = ("_is_clean", "channels")
 
     def __init__(self, context: SessionContext, conn: int, **client: Any) -> None:
         """The arguments are those of `ClientSession`."""
         super().__init__(context, conn, **client)
         self.channels: dict[int, Channel] = {}
         self._is_clean: bool | None = None  # as `_leave` was told; None: the client stays
-        self._is_catching_up = False
 
     @abstractmethod
     def _control(self, event: Own) -> None: ...
@@ -62,23 +61,8 @@ class SessionWithChannels(ClientSession, Generic[Channel, Own]):
         if partial_bytes != self.partial_bytes and not self.ended:
             self.context.input_budget.reserve(self, partial_bytes)
         self.handle(received)
-        if self.core.has_backlog and not self._is_catching_up and not self.ended:
-            self.requests.run(self._catch_up, session=self)
-
-    def _catch_up(self, runner: Runner) -> Script:
-        """Let the core take a step of its backlog at each tick, where flow control would read the socket."""
-        pressure, throttle = self.context.pressure, self.throttle
-        self._is_catching_up, end_pause = True, pressure.pause_for_a_while(self)
-        while self.core.has_backlog and not self.ended:
-            yield from runner.sleep(0)
-            is_too_fast = throttle is not None and throttle.is_over(self.node.now_ms())
-            if not (
-                is_too_fast or pressure.is_over(self, own_pauses=1) or self.conn in pressure.awaiting_budget
-            ):
-                self.receive(b"")
-        self._is_catching_up = False
-        end_pause()
-        self.touch()  # it may have hung up
+        if self.expanded_bytes or self.core.has_backlog:
+            self.context.expansions.settle(self)
 
     def handle(self, received: Iterable[Any]) -> None:
         for event in received:

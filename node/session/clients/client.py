@@ -286,6 +286,10 @@ class ClientSession(ClientConnection):
     def release(self, size_bytes: int) -> None:
         self.context.pressure.release(self, size_bytes)
 
+    def may_expand(self, size_bytes: int) -> bool:
+        """For `ProtocolConnection.may_expand`. Call `Expansions.settle` after a read that has asked."""
+        return self.context.expansions.admit(self, size_bytes)
+
     def touch(self) -> None:
         """Mark the connection dirty: it may have output."""
         self.context.dirty[self.conn] = self
@@ -329,6 +333,7 @@ class ClientSession(ClientConnection):
         self.held_bytes = 0
         self.set_unread(0)
         self.context.pressure.remove(self)
+        self.context.expansions.remove(self)
         self.context.memory.remove(self)
         self.context.throttles.remove(self)
         self.context.input_budget.remove(self)

@@ -63,6 +63,7 @@ class ClientConnection(ABC):
         is_ending: it has had to wait in `Closes`, and is not `writable` any more.
         submitted_bytes: all bytes that the client has ever submitted.
         pending_bytes: those of them that the groups have not applied yet.
+        expanded_bytes: those of them that are reserved for input that grows; see `Expansions`.
         transaction_bytes: bytes in its open transactions.
         partial_bytes: bytes reserved in `InputBudget` for a message that it has begun to send.
         received_bytes: bytes that it has sent since the last check of `InputBudget`.
@@ -79,10 +80,10 @@ class ClientConnection(ABC):
     """
 
     __slots__ = (
-        "budget_bytes", "bulk_detector", "conn", "core", "ended", "held_input", "id", "is_ending", "kind",
-        "node", "partial_bytes", "pause_count", "peer", "pending_bytes", "pinned_bytes", "read_ms", "received_bytes",
-        "slowed_until_ms", "stalled", "submitted_bytes", "throttle", "transaction_bytes", "unread_bytes", "user",
-        "vhost", "writable",
+        "budget_bytes", "bulk_detector", "conn", "core", "ended", "expanded_bytes", "held_input", "id", "is_ending",
+        "kind", "node", "partial_bytes", "pause_count", "peer", "pending_bytes", "pinned_bytes", "read_ms",
+        "received_bytes", "slowed_until_ms", "stalled", "submitted_bytes", "throttle", "transaction_bytes",
+        "unread_bytes", "user", "vhost", "writable",
     )  # fmt: skip
 
     owner_kind: ClassVar = CONNECTION
@@ -105,7 +106,7 @@ class ClientConnection(ABC):
         self.id = node.next_id()
         self.user = self.vhost = ""
         self.ended = self.is_ending = False
-        self.submitted_bytes = self.pending_bytes = self.transaction_bytes = 0
+        self.submitted_bytes = self.pending_bytes = self.expanded_bytes = self.transaction_bytes = 0
         self.partial_bytes = self.received_bytes = 0
         self.unread_bytes = self.pinned_bytes = self.read_ms = 0
         self.budget_bytes = budget_bytes

@@ -1,9 +1,9 @@
 """Back-pressure: slows down publishers whose messages the groups have not applied yet.
 
 The bytes that wait are bounded for each connection and for the node. The node stops reading a connection that is over
-its bound. TCP then slows down this client and nobody else. While all connections together are over the node's bound,
-the node stops reading each one that goes on publishing. It reads on when less than half of the bound waits, so that a
-socket is not switched for every run.
+its bound. TCP then slows down this client and nobody else. While all connections together are over the node's budget,
+the node stops reading each one that goes on publishing beyond its share. It reads on when only half of the budget
+waits, so that a socket is not switched for every run.
 
 While any node has a disk or memory alarm (a shortage), this one blocks each client that publishes: it notifies
 the client, and does not read it until the alarm clears. Consumers that do not publish notice nothing. A vhost at its
@@ -20,12 +20,13 @@ A client of the HTTP API publishes one message, so to block it would only keep i
 message takes from the allowance too.
 """
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Container, Mapping
 from dataclasses import dataclass
 from typing import Final
 
 from node.errors import ResourceError
 from node.session.clients.connection import ClientConnection
+from node.session.flow_control.budget import Budget
 from node.session.interfaces import HTTP_API, Output, PauseReading, ResumeReading
 
 LATE_BYTES_MAX: Final = 32 << 20
@@ -47,22 +48,18 @@ class BackPressure:
     Args:
         connected: the connections whose sockets are open. Later ones have higher numbers.
         outputs: gets PauseReading and ResumeReading.
+
+    Attributes:
+        submitted: the node's budget, and who holds it. A client is recorded only while more than half of it is taken,
+            so that this costs nothing as long as the groups keep up. `pending_bytes` has all bytes.
+        on_backlog: gets a client that would be read but for its backlog; and None when bytes are released, as long as
+            `is_room_awaited`.
     """
 
     __slots__ = (
-        "_blocks",
-        "_connected",
-        "_connection_bytes_max",
-        "_full",
-        "_node_bytes_max",
-        "_notified",
-        "_outputs",
-        "awaiting_budget",
-        "full_vhosts",
-        "is_low_on_memory",
-        "paused",
-        "pending_bytes",
-        "shortage",
+        "_beyond_share", "_blocks", "_connected", "_full", "_notified", "_outputs", "awaiting_budget",
+        "connection_bytes_max", "full_vhosts", "is_low_on_memory", "is_room_awaited", "on_backlog", "paused",
+        "pending_bytes", "shortage", "submitted",
     )  # fmt: skip
 
     def __init__(
@@ -72,12 +69,14 @@ class BackPressure:
         connected: Collection[int],
         outputs: list[Output],
     ) -> None:
-        self._connection_bytes_max = connection_bytes_max
-        self._node_bytes_max = node_bytes_max
+        self.connection_bytes_max = connection_bytes_max
+        self.submitted: Budget[object] = Budget(node_bytes_max, connected)
         self._connected = connected
         self._outputs = outputs
-        self.awaiting_budget: dict[int, ClientConnection] = {}  # `InputBudget.waiting`
-        self._full = False
+        self.awaiting_budget: Container[ClientConnection] = ()  # `InputBudget.waiting`
+        self.on_backlog: Callable[[ClientConnection | None], None] = lambda _: None
+        self._full = self.is_room_awaited = False
+        self._beyond_share: set[int] = set()  # connections that wait until it is no longer `_full`
         self._notified: dict[int, ClientConnection] = {}  # clients that were notified that they are blocked
         self.shortage: str | None = None
         self.is_low_on_memory = False  # on any node: each stores all queues and bindings
@@ -107,28 +106,61 @@ class BackPressure:
         session.submitted_bytes += size_bytes
         session.pending_bytes += size_bytes
         self.pending_bytes += size_bytes
-        if self.pending_bytes > self._node_bytes_max:
-            self._full = True
+        if 2 * self.pending_bytes > self.submitted.bytes_max:
+            self._check_share(session)
         if block is not None:
             self.notify(session, block.reason)
-        if (
-            (block is not None and not is_spared)
-            or self._full
-            or session.pending_bytes > self._connection_bytes_max
-        ):
+        if (block is not None and not is_spared) or session.pending_bytes > self.connection_bytes_max:
             self.stop(session)
         return True
+
+    def _check_share(self, session: ClientConnection) -> None:
+        submitted = self.submitted
+        submitted.set(session, session, session.pending_bytes)
+        self._full = self._full or self.pending_bytes > submitted.bytes_max
+        if self._full and not submitted.is_small(session, session.pending_bytes):
+            self._beyond_share.add(session.conn)
+            self.stop(session)
+
+    def has_room(self, size_bytes: int) -> bool:
+        """Whether the node's budget can take so much more. Up to half of it, it takes any size."""
+        bytes_max = self.submitted.bytes_max
+        return 2 * self.pending_bytes <= bytes_max or (
+            not self._full and self.pending_bytes + size_bytes <= bytes_max
+        )
+
+    def reserve(self, session: ClientConnection, size_bytes: int) -> None:
+        """Count bytes that are about to be made, and that there is room for. `release` them like any others."""
+        session.pending_bytes += size_bytes
+        self.pending_bytes += size_bytes
+        if 2 * self.pending_bytes > self.submitted.bytes_max:
+            self.submitted.set(session, session, session.pending_bytes)
 
     def release(self, session: ClientConnection, size_bytes: int) -> None:
         """Release bytes of a client that are applied or abandoned."""
         session.pending_bytes -= size_bytes
         self.pending_bytes -= size_bytes
-        if self._full and self.pending_bytes * 2 < self._node_bytes_max:
-            self._full = False
-            for paused in list(self.paused.values()):
-                self.resume(paused)
+        if session in self.submitted.holders:
+            self.submitted.set(session, session, session.pending_bytes)
+        if self._full and 2 * self.pending_bytes <= self.submitted.bytes_max:
+            self._end_full()
         elif self.paused:
             self.resume(session)
+        if self.is_room_awaited:
+            self.on_backlog(None)
+
+    def resize(self, node_bytes_max: int) -> None:
+        self.submitted.bytes_max = node_bytes_max
+        if self._full and 2 * self.pending_bytes <= node_bytes_max:
+            self._end_full()
+        if self.is_room_awaited:
+            self.on_backlog(None)
+
+    def _end_full(self) -> None:
+        self._full = False
+        self._beyond_share.clear()
+        for paused in list(self.paused.values()):
+            self.resume(paused)
 
     def set_shortage(self, reason: str | None) -> None:
         """Set the reason of a disk or memory alarm. None: there is no alarm."""
@@ -184,20 +216,17 @@ class BackPressure:
             session.core.reading_paused = False
             self._outputs.append(ResumeReading(session.conn))
 
-    def is_over(self, session: ClientConnection, own_pauses: int = 0) -> bool:
-        """Whether a client must wait longer: for its pending bytes, its rate, an alarm, or the bound of the node.
-
-        `own_pauses` are calls of `pause_for_a_while` that do not count.
-        """
-        is_over_bound = session.pending_bytes * 2 >= self._connection_bytes_max
-        is_paced = session.pause_count > own_pauses or (
-            session.throttle is not None and session.throttle.is_waiting
-        )
-        return self._full or self.has_alarm(session) or is_over_bound or is_paced
+    def is_over(self, session: ClientConnection) -> bool:
+        """Whether a client must wait longer: for its pending bytes, its rate, an alarm, or the budget of the node."""
+        is_over_bound = session.pending_bytes * 2 >= self.connection_bytes_max
+        is_paced = session.pause_count > 0 or (session.throttle is not None and session.throttle.is_waiting)
+        return session.conn in self._beyond_share or self.has_alarm(session) or is_over_bound or is_paced
 
     def is_blocked(self, session: ClientConnection) -> bool:
-        """Whether a client gets no credit, or its socket is not read, and not just by `pause_for_a_while`."""
-        return not session.pause_count if session.conn in self.paused else self.is_notified(session)
+        """Whether a client gets no credit, or its socket is not read, and not just for a while or for its backlog."""
+        if session.conn not in self.paused:
+            return self.is_notified(session)
+        return self.has_alarm(session) if session.core.has_backlog else not session.pause_count
 
     def is_notified(self, session: ClientConnection) -> bool:
         return session.conn in self._notified
@@ -221,7 +250,12 @@ class BackPressure:
 
     def resume(self, session: ClientConnection) -> None:
         """Read the socket of a client again, unless there is another reason not to."""
-        if self.is_over(session) or session.conn in self.awaiting_budget:
+        if self.is_over(session):
+            return
+        if session.core.has_backlog and session.conn in self.paused:
+            self.on_backlog(session)
+            return
+        if session in self.awaiting_budget:
             return
         if self._notified.pop(session.conn, None) is not None:
             session.notify_blocked(None)

@@ -100,6 +100,13 @@ class FairQueue:
         vhost, user = self.owners.setdefault(session, (session.vhost, session.user))
         self._by_user.setdefault(vhost, {}).setdefault(user, {})[session] = None
 
+    def last_of_longer(self, session: ClientConnection) -> ClientConnection | None:
+        """The newest client of the user with most of them, if that user has more than this client's would have."""
+        users = self._by_user
+        longest = max((own for each in users.values() for own in each.values()), key=len, default={})
+        own_count = len(users.get(session.vhost, {}).get(session.user, ()))
+        return next(reversed(longest)) if len(longest) > own_count + 1 else None
+
     def remove(self, session: ClientConnection) -> None:
         """If it has waited, its user and its vhost have had their turn."""
         if session in self.owners:

@@ -234,6 +234,13 @@ class MemoryGuard:
             return ""
         return f"low on memory: no new {charge.what} until the memory alarm ends; {REMEDY}"
 
+    def take_spare(self, session: ClientConnection, charge: Charge) -> str:
+        """Like `take`, for what only publishing frees. It must not cause the alarm, which would block that for good."""
+        account = self._account(charge)
+        if not account.is_low and account.unmeasured_bytes * NEEDS > account.available_bytes(is_urgent=False):
+            return f"low on memory: no room for a new {charge.what} now; try again, or {REMEDY}"
+        return self.take(session, charge)
+
     def admit(self, script: AnyRunner, charge: Charge) -> Generator[None, Any, str]:
         """Charge the running request of a script, after those that wait for a measurement already."""
         account = self._account(charge)

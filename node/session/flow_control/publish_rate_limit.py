@@ -1,8 +1,9 @@
 """The publish rate limit: how many messages a second a user, or all clients of a vhost, may publish on this node.
 
 A faster client is read more slowly, so TCP slows it down, and no message is refused. The node handles its bytes in
-small chunks, and buffers the rest while a token bucket is in debt. Clients that do not publish notice nothing, and
-those without a limit cost nothing.
+small chunks, and buffers the rest while a token bucket is in debt. If the input budget has no room for that, the
+bytes are handled at once, and the client waits longer. Clients that do not publish notice nothing, and those without a
+limit cost nothing.
 """
 
 from collections.abc import Mapping
@@ -16,14 +17,13 @@ from node.limits import NEVER_MS
 from node.session.clients.connection import ClientConnection, Throttle
 from node.session.clients.timers import Timers
 from node.session.flow_control.backpressure import BackPressure
+from node.session.flow_control.input_budget import InputBudget
 from node.session.interfaces import HTTP_API, NodeInterface
 
 BURST_MS: Final = 1_000
 """A bucket holds the tokens of this time."""
 CHUNK_BYTES: Final = 8 << 10
 """So much is handled at a time: some 200 of the smallest messages."""
-BUFFERED_BYTES_MAX: Final = 32 << 20
-"""If more than this is buffered for all clients together, a client's bytes are handled at once, and it waits longer."""
 POLL_MS: Final = TICK_MS
 
 
@@ -31,7 +31,7 @@ class Throttles:
     """The token buckets of users and vhosts, and the clients that wait for them."""
 
     __slots__ = (
-        "_buckets", "_buffered_bytes", "_node", "_pressure", "_sessions", "_timers", "_waiting", "timer_due_ms",
+        "_buckets", "_input", "_node", "_pressure", "_sessions", "_timers", "_waiting", "timer_due_ms",
     )  # fmt: skip
 
     def __init__(
@@ -40,6 +40,7 @@ class Throttles:
         sessions: Mapping[int, ClientConnection],
         pressure: BackPressure,
         timers: Timers,
+        input_budget: InputBudget,
     ) -> None:
         self._node = node
         self._sessions = sessions
@@ -47,7 +48,7 @@ class Throttles:
         self._timers = timers
         self._buckets: dict[tuple[Scope, str], TokenBucket] = {}
         self._waiting: dict[int, ClientConnection] = {}  # in the order of their turns
-        self._buffered_bytes = 0
+        self._input = input_budget
         self.timer_due_ms = NEVER_MS
 
     def apply_limits(self, session: ClientConnection) -> None:
@@ -70,22 +71,25 @@ class Throttles:
 
     def receive(self, session: ClientConnection, throttle: Throttle, data: bytes) -> None:
         """Handle bytes of a client that has a throttle, as far as its rate allows. With b"", resume with the buffer."""
-        now_ms, at = self._node.now_ms(), 0
-        if not session.ended:
-            self._buffered_bytes -= len(throttle.buffered)
+        at, was_buffering = 0, bool(throttle.buffered)
         data, throttle.buffered = throttle.buffered + data, b""
-        while at < len(data) and not (throttle.is_waiting and self._may_buffer(session, len(data) - at)):
+        if was_buffering:
+            self._input.buffer(session, 0)
+        while at < len(data) and not (throttle.is_waiting and self._input.buffer(session, len(data) - at)):
             session.receive(data[at : at + CHUNK_BYTES])
             at += CHUNK_BYTES
-            if not throttle.is_waiting and not session.ended and throttle.is_over(now_ms):
-                throttle.is_waiting = True
-                self._waiting[session.conn] = session
-                self._pressure.stop(session)
-                self._timers.after(POLL_MS, self)
+            self.check(session, throttle)
         throttle.buffered = data[at:]
-        self._buffered_bytes += len(throttle.buffered)
         if not throttle.buckets and not throttle.is_waiting:
             session.throttle = None
+
+    def check(self, session: ClientConnection, throttle: Throttle) -> None:
+        """Let a client wait if it has published too fast."""
+        if not throttle.is_waiting and not session.ended and throttle.is_over(self._node.now_ms()):
+            throttle.is_waiting = True
+            self._waiting[session.conn] = session
+            self._pressure.stop(session)
+            self._timers.after(POLL_MS, self)
 
     def on_timer(self, now_ms: int) -> None:
         """Resume waiting clients in order, as far as the buckets cover what they will probably publish."""
@@ -107,10 +111,6 @@ class Throttles:
         self._waiting.pop(session.conn, None)
         if session.throttle is not None:
             session.throttle.is_waiting, session.throttle.buckets = False, ()
-            self._buffered_bytes -= len(session.throttle.buffered)
-
-    def _may_buffer(self, session: ClientConnection, size_bytes: int) -> bool:
-        return not session.ended and self._buffered_bytes + size_bytes <= BUFFERED_BYTES_MAX
 
     def _bucket(self, scope: Scope, name: str) -> TokenBucket | None:
         per_s = self._node.metadata.limits.of(scope, name).get(PUBLISH_RATE, -1)

@@ -262,7 +262,7 @@ def test_budgets_for_output_and_input_shrink_with_the_room() -> None:
     publisher.publish("t", LARGE)
     assert [each.messages() for each in subscribers] == [[], []]
     frontend.receive(publisher.socket.conn, wire.subscribe(1, ("a", 0)) + wire.publish("u", LARGE))
-    assert frontend.is_overfull
+    assert frontend.overdraft_bytes > 0
     measure(fleet, 1, UNMEASURED)
     assert [each.messages() for each in subscribers] == [[("t", LARGE)]] * 2
 

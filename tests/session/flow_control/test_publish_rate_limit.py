@@ -126,7 +126,8 @@ def test_bytes_that_wait_are_bounded() -> None:
     _flood(broker, broker.connect().login(user="u").open())
     large = [bytes(100_000)] * 40
     taken = []
-    for _ in range(publish_rate_limit.BUFFERED_BYTES_MAX // 4_000_000 + 1):
+    broker.frontend.context.input_budget.budget.bytes_max = 4 * 10_000_000
+    for _ in range(3):
         before = ready_count(looking)
         client = broker.connect().login(user="u").open()
         client.publish("q", *BATCH, *large)

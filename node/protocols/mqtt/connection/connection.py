@@ -43,6 +43,9 @@ _REFUSALS_OF_3: Final = (Reason.UNSUPPORTED_PROTOCOL_VERSION, Reason.CLIENT_IDEN
 """The faults of a packet for which 3.x has a return code. After any other, the server just closes."""
 _new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
+SHORT_TOPIC_SIZE_MAX: Final = 128
+"""Each message is stored with its whole topic. If an alias stands for a longer one, the node must have room for it."""
+
 
 class Connection(ProtocolConnection[Event]):
     """The protocol state of one client connection. What is sent while it is not open is ignored.
@@ -235,6 +238,7 @@ class Connection(ProtocolConnection[Event]):
 
     def _read(self, data: bytes, events: Events) -> None:
         offset, size, bytes_max = 0, len(data), self._options.packet_bytes_max
+        self.has_backlog = False
         while offset + 1 < size:
             first, length, start = data[offset], data[offset + 1], offset + 2
             end = start + length
@@ -243,7 +247,9 @@ class Connection(ProtocolConnection[Event]):
                 if not end:
                     return
             if first >> 4 == 3:
-                offset = self._read_publishes(data, first, start, end, events)
+                if not (end := self._read_publishes(data, first, start, end, events)):
+                    break
+                offset = end
             elif length == 2 and first in ACK_TYPES:
                 offset = read_short_acks(data, offset, events)
             else:
@@ -253,17 +259,25 @@ class Connection(ProtocolConnection[Event]):
             self._buffer.keep(data[offset:])
 
     def _read_publishes(self, data: bytes, first: int, start: int, end: int, events: Events) -> int:
+        """Returns the offset behind those that it has read. 0: the first must wait, as a backlog."""
         topic, properties, header, alias = read_head(data, first, start, end, self.version)
         id_at = start + len(topic)
         packet_id = data[id_at] << 8 | data[id_at + 1] if first & 6 else -1
         if not packet_id:
             raise protocol_error("the packet id is 0")
+        is_alone = end == len(data)
         if alias:
             if self._topics is None:
                 self._topics = {}
             if header.topic:
                 self.new_alias_bytes += max(len(header.topic) - len(self._topics.get(alias, "")), 0)
+            is_named = bool(header.topic)
             header = resolve_alias(header, alias, self._topics)
+            if not is_named and len(header.topic) > SHORT_TOPIC_SIZE_MAX:
+                self.wanted_bytes, is_alone = len(header.topic.encode()), True
+                if not self.may_expand(self.wanted_bytes):
+                    self.has_backlog = True
+                    return 0
         if header.expiry_s >= 0:
             header = Header(*header[:5], self.wall_ms)
         if not (events and type(event := events[-1]) is Publish and event.header == header):
@@ -273,7 +287,7 @@ class Connection(ProtocolConnection[Event]):
             packet_ids.append(packet_id)
             id_at += 2
         payloads.append(data[id_at + len(properties) : end])
-        if end == len(data):
+        if is_alone:
             return end
         bytes_max = self._options.packet_bytes_max
         return read_repeats(
@@ -345,6 +359,7 @@ class Connection(ProtocolConnection[Event]):
 
     def _release(self) -> None:
         self._topics = self._aliases = None
+        self.has_backlog = False
 
     def _write_last(self, encode: Callable[[str], bytes], text: str) -> None:
         """Write the packet that ends the connection: with its text, if the client wants that and can take it."""

@@ -110,6 +110,7 @@ class MqttSession(MqttClient):
     def __init__(self, context: SessionContext, conn: int, **arguments: Any) -> None:
         """The arguments are those of `MqttClient`."""
         super().__init__(context, conn, **arguments)
+        self.core.may_expand = self.may_expand
         self.script = Requests(self)
         self._end_pause: Callable[[], None] | None = None
         self._is_asked_to_leave = False
@@ -186,6 +187,8 @@ class MqttSession(MqttClient):
             mqtt.new_alias_bytes = 0
         if events:
             self.handle(events)
+        if self.expanded_bytes or mqtt.has_backlog:
+            self.context.expansions.settle(self)
         if self.conn not in self.context.dirty and mqtt.has_output:
             self.context.dirty[self.conn] = self
 

@@ -73,7 +73,7 @@ class Connection(ProtocolConnection[Event]):
         self._owed: Any = None  # the step of the login or the Close that the farewell answers
         self._unpacker = Unpacker()
         self._steps: Steps | None = None  # of the frame that is being unpacked
-        self._steps_bytes = 0
+        self._steps_bytes = 0  # of that frame
         self.certified_user: str | None = None
         self.client_properties: dict[str, str] = {}
         self.user = self.mechanism = ""
@@ -86,6 +86,10 @@ class Connection(ProtocolConnection[Event]):
     @property
     def held_bytes(self) -> int:
         return self._shared.held_bytes
+
+    @property
+    def arrived_bytes(self) -> int:
+        return self._buffer.size_bytes + self._steps_bytes
 
     @property
     def partial_bytes(self) -> int:
@@ -153,10 +157,6 @@ class Connection(ProtocolConnection[Event]):
     # Input
 
     def receive_data(self, data: bytes, now_ms: int) -> Events:
-        """With a backlog, only b"" takes its next step."""
-        if self.has_backlog and data:
-            self._buffer.add(data)
-            return []
         if self.has_backlog or now_ms != self.now_ms:  # the reads of one turn share a step
             self._unpacker.work_bytes = 0
         return super().receive_data(data, now_ms)
@@ -222,17 +222,19 @@ class Connection(ProtocolConnection[Event]):
         if runs:
             publisher.publish(runs, ids)
         elif packed_end == offset:
-            self._steps = self._unpacker.unpack(publisher, data[offset:end], version)
+            self._steps = self._unpacker.unpack(publisher, data[offset:end], version, self.may_expand)
+            self._steps_bytes = end - offset
             return end
         return packed_end
 
     def _unpack(self) -> bool:
         """Go on with the frame that is being unpacked, if there is one. False: this step has not finished it."""
         if self._steps is not None:
-            self._steps_bytes = next(self._steps, 0)
-            self.has_backlog = self._steps_bytes > 0
-            if not self.has_backlog:
-                self._steps = None
+            need = next(self._steps, None)
+            self.has_backlog = need is not None
+            self.wanted_bytes, self.expanded_bytes = need or (0, 0)
+            if need is None:
+                self._steps, self._steps_bytes = None, 0
         return not self.has_backlog
 
     def _handle(self, request: requests.Frame) -> None:
@@ -367,7 +369,8 @@ class Connection(ProtocolConnection[Event]):
 
     def _drop_backlog(self) -> None:
         if self._steps is not None:
-            self._steps, self._steps_bytes, self.has_backlog = None, 0, False
+            self._steps, self.has_backlog = None, False
+            self._steps_bytes = self.expanded_bytes = 0
             self._discard_input()
 
 

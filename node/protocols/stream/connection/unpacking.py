@@ -1,10 +1,11 @@
 """Unpacks the Publish frames that `pack_frames` leaves: large ones, and those with sub-entries or a refused entry.
 
 A few bytes can decompress to megabytes, and one read can hold thousands of them. So the work is done in **steps**.
-Between two steps the connection has a backlog, and the node serves its other clients.
+Between two steps the connection has a backlog, and the node serves its other clients. No batch is unpacked before the
+node has room for all that it can become.
 """
 
-from collections.abc import Generator
+from collections.abc import Callable, Generator
 from typing import Final
 
 from node.errors import ContentTooLarge, FrameError, PreconditionFailed, SoftError
@@ -23,9 +24,11 @@ CONVERSION_RATIO: Final = 32
 PIECE_BYTES: Final = 16 << 10
 """A step can end after so much of a batch."""
 RECORDS_BYTES_MAX: Final = 2 * STREAM_SUB_ENTRY_BYTES_MAX
+RECORD_BYTES: Final = 128
+"""Beside the name of its stream and its filter value, a record and its id are at most so much larger than a message."""
 
-Steps = Generator[int, None, None]
-"""It yields at the end of a step, with the memory that it needs to go on."""
+Steps = Generator[tuple[int, int], None, None]
+"""It yields at the end of a step, with the memory that it waits for, and that which it has for a batch under way."""
 
 
 class Unpacker:
@@ -36,7 +39,9 @@ class Unpacker:
     def __init__(self) -> None:
         self.work_bytes = 0
 
-    def unpack(self, publisher: Publisher, frame: bytes, version: int) -> Steps:
+    def unpack(
+        self, publisher: Publisher, frame: bytes, version: int, may_expand: Callable[[int], bool]
+    ) -> Steps:
         """Publish or refuse each entry of a frame. Raises FrameError, behind the entries before the fault."""
         burst = _Burst(publisher)
         try:
@@ -44,19 +49,21 @@ class Unpacker:
                 self.work_bytes += ENTRY_BYTES
                 try:
                     check_claims(entry)
+                    needed_bytes = 0 if entry.is_plain else _room_for(entry, publisher.target)
+                    while needed_bytes and not may_expand(needed_bytes):
+                        burst.emit()
+                        yield needed_bytes, 0
                     self.work_bytes += entry.batch_bytes
-                    needed_bytes = len(frame) + (0 if entry.is_plain else 2 * entry.batch_bytes)
-                    records = yield from self._records_of(entry, burst, needed_bytes)
+                    # No local variable may keep the records while the connection waits.
+                    burst.add(entry, (yield from self._records_of(entry, burst, needed_bytes)))
                 except SoftError as error:
                     if publisher.target.is_named:
                         burst.emit()
                     publisher.refuse(entry.packed_id, error)
                     error.drop_traceback()
-                else:
-                    burst.add(entry, records)
                 if self.work_bytes > STEP_BYTES:
                     burst.emit()
-                    yield len(frame)
+                    yield 0, 0
                 if publisher.is_ended:
                     return
         except FrameError:
@@ -64,17 +71,16 @@ class Unpacker:
             raise
         burst.emit()
 
-    def _records_of(self, entry: Entry, burst: "_Burst", needed_bytes: int) -> Generator[int, None, bytes]:
-        if self.work_bytes > STEP_BYTES:
-            burst.emit()
-            yield needed_bytes
+    def _records_of(
+        self, entry: Entry, burst: "_Burst", needed_bytes: int
+    ) -> Generator[tuple[int, int], None, bytes]:
         batch, target = batch_of(entry), burst.publisher.target
         pieces: list[bytes] = []
         offset = count = size_bytes = 0
         while offset < len(batch):
             if pieces and self.work_bytes > STEP_BYTES:
                 burst.emit()
-                yield needed_bytes
+                yield 0, needed_bytes
             target.converted_bytes = 0
             records, taken, offset = pack_batch(
                 batch, offset, offset + PIECE_BYTES, entry.filter_value, target
@@ -94,6 +100,12 @@ class Unpacker:
                 f"a sub-entry does not have the {entry.messages} messages that it claims"
             )
         return b"".join(pieces)
+
+
+def _room_for(entry: Entry, target: Target) -> int:
+    """The memory for a batch and its records, by what its entry claims."""
+    added_bytes = entry.messages * (RECORD_BYTES + len(target.args) + len(entry.filter_value or b""))
+    return entry.batch_bytes + min(entry.batch_bytes + added_bytes, RECORDS_BYTES_MAX)
 
 
 def _fault_at(batch: bytes, offset: int, target: Target) -> SoftError:

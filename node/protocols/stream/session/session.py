@@ -45,6 +45,7 @@ class StreamSession(SessionWithChannels[StreamChannel, OwnEvent]):
     def __init__(self, context: SessionContext, conn: int, *, options: StreamOptions, **client: Any) -> None:
         super().__init__(context, conn, core=Connection(options, context.node.now_ms()), **client)
         self.core.certified_user = self.certified_user
+        self.core.may_expand = self.may_expand
         self._options = options
         self._requests: RequestChannel | None = None
 

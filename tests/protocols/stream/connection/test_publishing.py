@@ -152,9 +152,11 @@ def test_decompression_goes_in_steps_and_keeps_the_order(monkeypatch: pytest.Mon
     monkeypatch.setattr(unpacking, "STEP_BYTES", 100_000)
     peer, entry = Peer().open(), f.sub_entry([bytes(10_000)] * 30, "zstd")
     peer.publisher()
+    asked: list[int] = []
+    peer.core.may_expand = lambda size_bytes: not asked.append(size_bytes)
     events = peer.send(f.publish(1, [(1, entry), (2, entry)]), f.publish(1, [(3, b"m")]))
     assert events == [] and peer.core.has_backlog
-    assert peer.core.partial_bytes > 600_000, "memory is reserved before it is taken"
+    assert asked == [peer.core.expanded_bytes] and asked[0] > 600_000, "memory is reserved before it is taken"
     assert peer.send(f.delete(9, "s")) == []
     steps = []
     while peer.core.has_backlog:
@@ -162,6 +164,20 @@ def test_decompression_goes_in_steps_and_keeps_the_order(monkeypatch: pytest.Mon
     *bursts, request = [event for step in steps for event in step]
     assert [ids_of(burst) for burst in bursts] == [[1] * 30, [2] * 30, [3]] and request.stream == "s"
     assert len(steps) >= 6 and peer.core.partial_bytes == 0
+
+
+def test_batches_wait_packed_and_leave_nothing_unpacked_behind() -> None:
+    peer, entry = Peer().open(), f.sub_entry([bytes(500_000)] * 4, "gzip")
+    peer.publisher()
+    answers = [True, False, False]
+    peer.core.may_expand = lambda _: answers.pop(0)
+    tracemalloc.start()
+    try:
+        assert len(peer.send(f.publish(1, [(1, entry), (2, entry)])) + peer.send()) == 1
+        kept_bytes = tracemalloc.get_traced_memory()[0]
+    finally:
+        tracemalloc.stop()
+    assert peer.core.has_backlog and peer.core.wanted_bytes > 4_000_000 and kept_bytes < 100_000
 
 
 def test_the_end_of_the_connection_drops_its_backlog(monkeypatch: pytest.MonkeyPatch) -> None:

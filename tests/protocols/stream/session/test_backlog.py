@@ -1,8 +1,11 @@
 """A connection decompresses in steps, which obey flow control."""
 
+from collections.abc import Callable
+
 import pytest
 
 from cluster.replication.envelope import Health
+from node.broker.metadata.records import Scope
 from node.protocols.stream.connection import unpacking
 from tests.contract.test_alarms import set_alarm
 from tests.protocols.stream import frames as f
@@ -23,10 +26,23 @@ def confirmed(peer: Peer) -> list[int]:
     return [number for frame in peer.frames if frame.key == f.PUBLISH_CONFIRM for number in frame.value[1]]
 
 
+def run_until(peer: Peer, is_reached: Callable[[], bool]) -> None:
+    """Steps follow each other within a millisecond."""
+
+    async def run() -> None:
+        for _ in range(1000):
+            if is_reached():
+                return
+            peer.broker.world.run(steps=1)
+        raise AssertionError
+
+    peer.broker.loop.run_until_complete(run())
+
+
 def test_all_is_stored_in_order_and_the_socket_is_read_again(peer: Peer) -> None:
     frontend = peer.broker.cores[1].frontend
     peer.link.send(FRAME + f.publish(0, [(20, b"last")]))
-    peer.broker.wait_until(lambda: bool(confirmed(peer)))
+    run_until(peer, lambda: frontend.pending_bytes > 0)
     assert len(confirmed(peer)) < len(IDS) and frontend.partial_bytes and frontend.context.pressure.paused
     peer.broker.wait_until(lambda: confirmed(peer) == [*IDS, 20])
     assert peer.stored() == [*BODIES * len(IDS), b"last"]
@@ -42,6 +58,22 @@ def test_an_alarm_stops_the_steps(peer: Peer) -> None:
     peer.broker.wait_until(lambda: confirmed(peer) == IDS)
 
 
+def test_an_alarm_lets_only_the_batch_under_way_end(peer: Peer, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(unpacking, "PIECE_BYTES", 1)
+    monkeypatch.setattr(unpacking, "STEP_BYTES", 12_000)
+    set_alarm(peer.broker, Health.LOW_ON_MEMORY)
+    peer.send(FRAME)
+    peer.broker.wait(500)
+    assert (confirmed(peer), peer.broker.cores[1].frontend.pending_bytes) == ([0], 0)
+
+
+def test_the_publish_rate_paces_the_steps(peer: Peer) -> None:
+    peer.broker.limit(Scope.USER, "max-publish-rate", 10)
+    peer.send(FRAME)
+    assert 5 <= len(confirmed(peer)) <= 8
+    peer.broker.wait_until(lambda: confirmed(peer) == IDS)
+
+
 def test_what_a_client_has_sent_before_it_hung_up_is_stored(peer: Peer) -> None:
     frontend = peer.broker.cores[1].frontend
     (session,) = frontend.sessions()
@@ -54,7 +86,8 @@ def test_what_a_client_has_sent_before_it_hung_up_is_stored(peer: Peer) -> None:
 def test_a_closed_connection_leaves_nothing_behind(peer: Peer) -> None:
     frontend = peer.broker.cores[1].frontend
     peer.link.send(FRAME)
-    peer.broker.wait_until(lambda: bool(confirmed(peer)))
+    run_until(peer, lambda: frontend.pending_bytes > 0)
+    assert frontend.partial_bytes
     frontend.close_all("the node stops")
     peer.broker.wait_until(lambda: not frontend.connection_count)
     assert (frontend.partial_bytes, frontend.pending_bytes, frontend.open_requests) == (0, 0, 0)

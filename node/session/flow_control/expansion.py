@@ -1,0 +1,113 @@
+"""Input that grows after it is read, such as compressed batches, counts as submitted before it is made.
+
+A core asks `may_expand` first. If the answer is no, the rest of its input is a backlog, and its socket is not read.
+Backlogs go on in steps: one in each turn of the node, and only while the budget for submitted bytes has room. That
+budget drains by itself, so nobody waits for ever.
+
+A step is a read of nothing. The shell makes it, so it has the same checks and the same boundary for faults as any read.
+"""
+
+from node.session.clients.connection import ClientConnection
+from node.session.flow_control.backpressure import BackPressure
+from node.session.flow_control.budget import FairQueue
+from node.session.flow_control.publish_rate_limit import Throttles
+from node.session.interfaces import Output, PauseReading, ResumeReading
+
+
+class Expansions:
+    """Args:
+        outputs: gets the steps.
+
+    Attributes:
+        stepping: the client whose step the shell is about to make.
+    """
+
+    __slots__ = ("_begun", "_is_finishing", "_outputs", "_pressure", "_queue", "_throttles", "stepping")
+
+    def __init__(self, pressure: BackPressure, throttles: Throttles, outputs: list[Output]) -> None:
+        self._pressure = pressure
+        self._throttles = throttles
+        self._outputs = outputs
+        self._queue = FairQueue()
+        self._begun: dict[ClientConnection, None] = {}  # in the middle of something that they have room for
+        self.stepping: ClientConnection | None = None
+        self._is_finishing = False  # it may only go on with what it has begun
+        pressure.on_backlog = self._enqueue
+
+    def admit(self, session: ClientConnection, size_bytes: int) -> bool:
+        """See `ProtocolConnection.may_expand`. A step gets what it has waited for in any case."""
+        pressure, is_stepping = self._pressure, session is self.stepping
+        if is_stepping and self._is_finishing:
+            return False
+        if session.expanded_bytes and session.expanded_bytes + size_bytes > pressure.connection_bytes_max:
+            return False
+        if is_stepping:
+            has_room = not session.expanded_bytes or pressure.has_room(size_bytes)
+        else:
+            has_room = not self._queue.owners and pressure.has_room(size_bytes)
+        if not (has_room or pressure.submitted.is_small(session, session.pending_bytes, size_bytes)):
+            return False
+        session.expanded_bytes += size_bytes
+        pressure.reserve(session, size_bytes)
+        return True
+
+    def settle(self, session: ClientConnection) -> None:
+        """Call this after a read that has expanded something or has left a backlog, once its events are charged."""
+        core = session.core
+        if core.has_backlog:
+            self._pressure.stop(session)
+        kept_bytes = min(core.expanded_bytes, session.expanded_bytes)
+        freed_bytes, session.expanded_bytes = session.expanded_bytes - kept_bytes, kept_bytes
+        if session.throttle is not None:
+            self._throttles.check(session, session.throttle)
+        if kept_bytes:
+            self._begun[session] = None
+        self._pressure.release(session, freed_bytes)
+        self._serve()
+
+    def step(self, session: ClientConnection) -> None:
+        """The shell makes the step of `stepping`."""
+        session.receive(b"")
+        if self.stepping is session:  # or it has ended
+            self.stepping = None
+            self._pressure.resume(session)
+            self._serve()
+
+    def remove(self, session: ClientConnection) -> None:
+        """Remove a connection that has ended."""
+        self._queue.remove(session)
+        self._begun.pop(session, None)
+        if self.stepping is session:
+            self.stepping = None
+        if session.expanded_bytes:
+            freed_bytes, session.expanded_bytes = session.expanded_bytes, 0
+            self._pressure.release(session, freed_bytes)
+        self._serve()
+
+    def _enqueue(self, session: ClientConnection | None) -> None:
+        """Nothing but its backlog keeps this client from being read. None: the budget has more room."""
+        if session is not None and session is not self.stepping and not session.expanded_bytes:
+            self._queue.add(session)
+        self._serve()
+
+    def _serve(self) -> None:
+        if self.stepping is None and (session := self._next()) is not None:
+            self.stepping, self._is_finishing = session, session.expanded_bytes > 0
+            self._outputs += (ResumeReading(session.conn), PauseReading(session.conn))
+        self._pressure.is_room_awaited = self.stepping is None and bool(self._queue.owners)
+
+    def _next(self) -> ClientConnection | None:
+        """What is begun goes first, whatever blocks its client: others may wait for its room."""
+        if self._begun:
+            del self._begun[session := next(iter(self._begun))]
+            return session
+        pressure = self._pressure
+        while self._queue.owners:
+            session = next(iter(self._queue))
+            is_over = pressure.is_over(session)  # it returns when that ends
+            if not (is_over or pressure.has_room(session.core.wanted_bytes)):
+                return None
+            self._queue.remove(session)
+            if not is_over:
+                return session
+        return None
