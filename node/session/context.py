@@ -126,7 +126,9 @@ class SessionContext:
         self.locator = Locator(node)
         self.dirty: dict[int, ClientConnection] = {}  # connections with something to send
         self.stalled: dict[int, ClientConnection] = {}  # connections whose deliveries go on in the next turn
-        self.output_budget = OutputBudget(options.budget_bytes_max, self.stalled, self.outputs, self.timers)
+        self.output_budget = OutputBudget(
+            options.budget_bytes_max, sessions, self.stalled, self.outputs, self.timers
+        )
         self.stopwatch = Stopwatch(node, self.counters)
         notes = DeliveryNotes(node, self.tracer)
         self.consumers = Consumers(

@@ -447,7 +447,7 @@ class Frontend:
     @property
     def unread_bytes(self) -> int:
         """Bytes of output that stay in memory until clients have read on."""
-        return self._context.output_budget.size_bytes
+        return self._context.output_budget.budget.size_bytes
 
     @property
     def open_requests(self) -> int:

@@ -3,7 +3,7 @@
 import pytest
 
 from node.broker.metadata import changes
-from node.session.flow_control import input_budget
+from node.session.flow_control import input_budget, output_budget
 from tests.contract.broker import PASSWORD, VHOST, WITNESS, Broker, user_with_rights
 from tests.contract.client import DONE, REFUSED, WAITING, Client
 from tests.contract.driver import Message
@@ -122,6 +122,21 @@ def test_users_take_turns_with_their_large_messages(start, monkeypatch) -> None:
     assert other.publish(body=bytes(250_000)) is WAITING
     broker.wait_until(lambda: other.outcome is DONE)
     assert sum([each.outcome is REFUSED for each in stuck]) == 2
+
+
+@MAIN
+def test_small_user_that_pauses_its_reading_is_not_cut_off_with_a_large_one(start, monkeypatch) -> None:
+    monkeypatch.setattr(output_budget, "STALL_TIMEOUT_MS", 1_000)
+    broker = start(memory_bytes_max=1, message_size_bytes_max=BUDGET_BYTES)
+    small, stuck = neighbour(broker, VHOST), [broker.subscriber("large") for _ in range(6)]
+    assert small.subscribe() is DONE
+    for client in (small, *stuck):
+        client.link.set_reading(is_reading=False)
+    publisher = broker.client()
+    publisher.publish(body=bytes(80_000))
+    publisher.publish("large", bytes(250_000))
+    broker.wait(output_budget.STALL_TIMEOUT_MS + 2 * output_budget.POLL_MS)
+    assert (small.is_open, stuck[0].is_open) == (True, False)
 
 
 def compressed_batches() -> bytes:

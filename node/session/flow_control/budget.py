@@ -5,7 +5,7 @@ up, it pushes back on whoever holds most. A quarter of it is shared out equally,
 """
 
 from collections.abc import Hashable, Iterator, Sized
-from typing import Final, Generic, TypeVar
+from typing import Final, Generic, NamedTuple, TypeVar
 
 from node.session.clients.connection import ClientConnection
 
@@ -13,6 +13,13 @@ SHARED_PARTS: Final = 4
 """One of so many parts of a budget is for those who hold little."""
 
 Holder = TypeVar("Holder", bound=Hashable)
+
+
+class Tenant(NamedTuple):
+    """In place of a client, for what no connection of this node holds."""
+
+    vhost: str
+    user: str = ""
 
 
 class Budget(Generic[Holder]):
@@ -35,7 +42,7 @@ class Budget(Generic[Holder]):
         self._by_vhost: dict[str, int] = {}
         self._by_user: dict[str, dict[str, int]] = {}  # by vhost first
 
-    def set(self, holder: Holder, session: ClientConnection, size_bytes: int) -> None:
+    def set(self, holder: Holder, session: ClientConnection | Tenant, size_bytes: int) -> None:
         """Record what a holder of this client takes in all. It is on the path of messages, so it calls nothing."""
         by_vhost, by_user = self._by_vhost, self._by_user
         if holder in self.holders:
@@ -60,6 +67,17 @@ class Budget(Generic[Holder]):
             by_vhost[vhost] += size_bytes
             by_user[vhost][user] += size_bytes
 
+    def add(self, holder: Holder, session: ClientConnection | Tenant, more_bytes: int) -> None:
+        """Like `set`, with the change."""
+        self.set(holder, session, self.held_by(holder) + more_bytes)
+
+    def remove(self, holder: Holder) -> None:
+        if holder in self.holders:
+            self.set(holder, Tenant(""), 0)
+
+    def held_by(self, holder: Holder) -> int:
+        return self.holders[holder][2] if holder in self.holders else 0
+
     def is_small(self, session: ClientConnection, size_bytes: int, more_bytes: int = 0) -> bool:
         """Whether a client that holds `size_bytes` stays within its own share or its user's, if it takes more."""
         return size_bytes + more_bytes <= self.connection_share_bytes or self.is_modest(session, more_bytes)
@@ -68,7 +86,7 @@ class Budget(Generic[Holder]):
     def connection_share_bytes(self) -> int:
         return self.bytes_max // SHARED_PARTS // (len(self._connected) or 1)
 
-    def is_modest(self, session: ClientConnection, more_bytes: int = 0) -> bool:
+    def is_modest(self, session: ClientConnection | Tenant, more_bytes: int = 0) -> bool:
         """Whether its user stays within its share. The vhosts that hold any have equal ones, as have their users."""
         users = self._by_user.get(session.vhost, {})
         parts = (len(self._by_vhost) + (not users)) * (len(users) + (session.user not in users))

@@ -6,6 +6,7 @@ A request that finds the room used up in this way waits for the next measurement
 
 During an alarm nothing grows, but for small reserves: consumers must be able to connect and to empty their queues.
 What a connection has taken of them returns when it ends. One that does not consume must leave when others need that.
+The last part of a reserve is not for a user who holds much of it, so that the consumers of others get in.
 
 What consumers are assigned and what links hold can simply wait. It is elastic: it gets only the room that is spare, so
 it causes no alarm.
@@ -16,7 +17,6 @@ Messages in queues are not charged. They are on disk, and back-pressure bounds t
 from collections import deque
 from collections.abc import Generator, Hashable
 from contextlib import suppress
-from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
@@ -25,6 +25,7 @@ from cluster.membership.failure_detector import REPORT_MS_MAX
 from node.errors import ResourceError
 from node.session.clients.connection import ClientConnection
 from node.session.flow_control.backpressure import BackPressure
+from node.session.flow_control.budget import Budget
 from node.session.flow_control.charges import Charge, Need
 from node.session.interfaces import HTTP_API
 from node.session.pending_requests import AnyRunner, NoReply, PendingRequests, Runner, Script, Signal
@@ -37,6 +38,8 @@ HEADROOM_RESERVES: Final = 4
 """So many times `Room.reserve_bytes` of a room are not spare: an alarm ends only below that."""
 RESERVE_PARTS: Final = 4
 """One connection gets at most one of so many parts of a reserve."""
+LAST_PARTS: Final = 8
+"""One of so many parts of a reserve for consumers is only for the users within their share."""
 IDLE_MS: Final = 2_000
 """A connection has so long to begin consuming before another may take its place in a reserve."""
 SEARCHED_MAX: Final = 32
@@ -64,12 +67,6 @@ class Room(NamedTuple):
 UNMEASURED: Final = Room(1 << 50, 8 << 20)
 
 
-@dataclass(slots=True)
-class _Share:
-    since_ms: int
-    size_bytes: int = 0
-
-
 class _Account:
     """The charges of one kind against one room, which so many `nodes` spend at the same time."""
 
@@ -79,10 +76,9 @@ class _Account:
         "is_low",
         "is_settled",
         "is_shared",
-        "left",
         "measured",
         "nodes",
-        "reserved_bytes",
+        "reserved",
         "room",
         "unmeasured_bytes",
     )
@@ -95,9 +91,8 @@ class _Account:
         self.is_low = False
         self.unmeasured_bytes = 0
         self._ticks = deque([0] * UNMEASURED_TICKS)  # its share of each tick, newest last
-        self.reserved_bytes = 0
-        self.held: dict[ClientConnection, _Share] = {}  # of `reserved_bytes`
-        self.left: dict[Hashable, int] = {}  # the rest of them, which outlasts its connections
+        self.reserved: Budget[Hashable] = Budget(0, ())  # by connection, or by the key of what outlasts one
+        self.held: dict[ClientConnection, int] = {}  # since when each connection has a part of it
         self.measured = Signal()  # it resumes one script after the other, while there is room
 
     @property
@@ -122,43 +117,48 @@ class _Account:
 
     def reserve(self, session: ClientConnection, charge: Charge) -> bool:
         now_ms, reserve_bytes = session.node.now_ms(), self.room.reserve_bytes
-        share = self.held.get(session) or _Share(now_ms)
-        if (share.size_bytes + charge.size_bytes) * RESERVE_PARTS > reserve_bytes:
+        reserved, size_bytes = self.reserved, charge.size_bytes
+        if (reserved.held_by(session) + size_bytes) * RESERVE_PARTS > reserve_bytes:
             return False
-        bytes_max = reserve_bytes // self.nodes - charge.size_bytes
-        if self.reserved_bytes > bytes_max and charge.need is Need.ESSENTIAL:
-            self._evict_idle(session, bytes_max, now_ms)
-        if self.reserved_bytes > bytes_max:
+        reserved.bytes_max = reserve_bytes // self.nodes
+        bytes_max = reserved.bytes_max - size_bytes
+        if charge.need is Need.ESSENTIAL:
+            if session.user and not reserved.is_modest(session, size_bytes):
+                bytes_max -= reserved.bytes_max // LAST_PARTS
+            if reserved.size_bytes > bytes_max:
+                self._evict_idle(session, bytes_max, now_ms)
+        if reserved.size_bytes > bytes_max:
             return False
-        self.held[session] = share
+        self.held.setdefault(session, now_ms)
         self.is_settled = False
-        share.size_bytes += charge.size_bytes
-        self.reserved_bytes += charge.size_bytes
+        reserved.add(session, session, size_bytes)
         return True
 
     def _evict_idle(self, asking: ClientConnection, bytes_max: int, now_ms: int) -> None:
-        for session, share in list(islice(self.held.items(), SEARCHED_MAX)):
-            if self.reserved_bytes <= bytes_max:
+        for session, since_ms in list(islice(self.held.items(), SEARCHED_MAX)):
+            if self.reserved.size_bytes <= bytes_max:
                 return
             if session is asking or session.consumes:
                 self.held[session] = self.held.pop(session)  # the next search begins with others
-            elif now_ms - share.since_ms >= IDLE_MS:
+            elif now_ms - since_ms >= IDLE_MS:
                 session.fail(ResourceError(f"low on memory: consumers go first; {REMEDY}"))
 
-    def release(self, session: ClientConnection, size_bytes: int) -> None:
-        if (share := self.held.get(session)) is not None:
-            size_bytes = min(size_bytes, share.size_bytes)
-            share.size_bytes -= size_bytes
-            self.reserved_bytes -= size_bytes
+    def release(self, session: ClientConnection, size_bytes: int) -> int:
+        """Returns how much of that the connection had reserved."""
+        if session not in self.held:
+            return 0
+        size_bytes = min(size_bytes, self.reserved.held_by(session))
+        self.reserved.add(session, session, -size_bytes)
+        return size_bytes
 
     def tick(self, *, is_low: bool) -> None:
         self.is_low = is_low
-        if (self.held or self.left) and not is_low:
-            self.held, self.left, self.reserved_bytes = {}, {}, 0
+        if (self.held or self.reserved.holders) and not is_low:
+            self.held, self.reserved = {}, Budget(0, ())
         if any(self._ticks):
             self._ticks.append(0)
             self.unmeasured_bytes -= self._ticks.popleft()
-        self.is_settled = not (self.held or self.left or any(self._ticks))
+        self.is_settled = not (self.held or self.reserved.holders or any(self._ticks))
         while self.measured.waits and not self.is_spent:
             self.measured.fire_first()
 
@@ -268,20 +268,16 @@ class MemoryGuard:
     def leave_behind(self, session: ClientConnection, charge: Charge, key: Hashable) -> None:
         """A charge may outlast its connection. So it stays reserved until `replace`, or the alarm's end."""
         account = self._account(charge)
-        if (share := account.held.get(session)) is not None:
-            size_bytes = min(charge.size_bytes, share.size_bytes)
-            share.size_bytes -= size_bytes
-            account.left[key] = account.left.get(key, 0) + size_bytes
+        account.reserved.add(key, session, account.release(session, charge.size_bytes))
 
     def replace(self, charge: Charge, key: Hashable) -> None:
         """A new request takes the place of what was left behind under this key."""
-        account = self._account(charge)
-        account.reserved_bytes -= account.left.pop(key, 0)
+        self._account(charge).reserved.remove(key)
 
     def remove(self, session: ClientConnection) -> None:
         for account in self._accounts:
-            if (share := account.held.pop(session, None)) is not None:
-                account.reserved_bytes -= share.size_bytes
+            if account.held.pop(session, None) is not None:
+                account.reserved.remove(session)
 
     # For elastic charges
 

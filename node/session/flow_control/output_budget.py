@@ -4,18 +4,19 @@ If a client reads slowly, most of its deliveries wait as references into the log
 slow clients, or large messages, can still take much memory. If all clients together have more unread output than the
 bound, only a client that has read everything gets more. Beyond twice the bound, it gets only a small portion in each
 turn, which its socket takes at once. So those that read nothing do not hold it up. They are cut off after ten seconds,
-and their messages go to others.
+unless they are within their share of the budget, and their messages go to others.
 
 A link of this node reads a large message only when the links have memory for it. While they wait for that, they are not
 cut off, and get only portions: their further large messages stay in the log.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sized
 from typing import Final
 
 from node.limits import NEVER_MS
 from node.session.clients.connection import ClientConnection
 from node.session.clients.timers import Timers
+from node.session.flow_control.budget import Budget
 from node.session.interfaces import LINK, Abort, Output
 
 UNREAD_BYTES_MAX: Final = 1 << 20
@@ -38,37 +39,35 @@ class OutputBudget:
         outputs: gets Abort.
 
     Attributes:
-        size_bytes: unread bytes of all clients, and the bytes that these pin.
-        built_bytes: bytes of deliveries that go out with this turn. They are not in `size_bytes` yet.
+        budget: the unread bytes of each client, and the bytes that these pin.
+        built_bytes: bytes of deliveries that go out with this turn. They are not in `budget` yet.
         do_links_wait: for their memory (node/links/budget.py).
     """
 
     __slots__ = (
-        "_behind", "_bytes_max", "_outputs", "_stalled", "_timers", "_waiting", "built_bytes", "do_links_wait",
-        "size_bytes", "timer_due_ms",
+        "_outputs", "_stalled", "_timers", "_waiting", "budget", "built_bytes", "do_links_wait", "timer_due_ms",
     )  # fmt: skip
 
     def __init__(
         self,
         bytes_max: int,
+        connected: Sized,
         stalled: dict[int, ClientConnection],
         outputs: list[Output],
         timers: Timers,
     ) -> None:
-        self._bytes_max = bytes_max
+        self.budget: Budget[ClientConnection] = Budget(bytes_max, connected)
         self._stalled = stalled
         self._outputs = outputs
         self._timers = timers
-        self._behind: dict[int, ClientConnection] = {}  # clients with unread output
         self.timer_due_ms = NEVER_MS
         self._waiting: dict[int, ClientConnection] = {}
-        self.size_bytes = 0
         self.built_bytes = 0
         self.do_links_wait: Callable[[], bool] = lambda: False
 
     def resize(self, bytes_max: int) -> None:
-        is_more, self._bytes_max = bytes_max > self._bytes_max, bytes_max
-        if self.size_bytes > bytes_max:
+        is_more, self.budget.bytes_max = bytes_max > self.budget.bytes_max, bytes_max
+        if self.budget.size_bytes > bytes_max:
             self._timers.after(POLL_MS, self)
         if is_more:
             self._retry_waiting()
@@ -78,21 +77,17 @@ class OutputBudget:
         is_less = size_bytes < session.unread_bytes
         if is_less or not session.unread_bytes:
             session.read_ms = now_ms
-        self.size_bytes += size_bytes + pinned_bytes - session.unread_bytes - session.pinned_bytes
         session.unread_bytes, session.pinned_bytes = size_bytes, pinned_bytes
-        if size_bytes:
-            self._behind[session.conn] = session
-        else:
-            self._behind.pop(session.conn, None)
-        if self.size_bytes > self._bytes_max:
+        self.budget.set(session, session, size_bytes + pinned_bytes)
+        if self.budget.size_bytes > self.budget.bytes_max:
             self._timers.after(POLL_MS, self)
-        if is_less and self.size_bytes <= 2 * self._bytes_max:
+        if is_less and self.budget.size_bytes <= 2 * self.budget.bytes_max:
             self._retry_waiting()
 
     def sent(self) -> None:
         """Call this when the output of a turn goes out."""
         self.built_bytes = 0
-        if self._waiting and self.size_bytes <= self._bytes_max:
+        if self._waiting and self.budget.size_bytes <= self.budget.bytes_max:
             self._retry_waiting()
 
     def remove(self, session: ClientConnection) -> None:
@@ -101,10 +96,12 @@ class OutputBudget:
 
     def may_send(self, session: ClientConnection) -> bool:
         """Whether a client may be sent deliveries. If not, it gets into `stalled` as soon as it may."""
-        bytes_max = self._bytes_max if session.unread_bytes else 2 * self._bytes_max
-        taken_bytes = self.size_bytes + self.built_bytes
+        bytes_max = self.budget.bytes_max if session.unread_bytes else 2 * self.budget.bytes_max
+        taken_bytes = self.budget.size_bytes + self.built_bytes
         is_ahead = (
-            session.kind is LINK and 4 * taken_bytes > self._bytes_max and self._are_links_ahead(session)
+            session.kind is LINK
+            and 4 * taken_bytes > self.budget.bytes_max
+            and self._are_links_ahead(session)
         )
         if taken_bytes <= bytes_max and not is_ahead:
             return True
@@ -119,11 +116,9 @@ class OutputBudget:
             return True
         since_ms = link.node.now_ms() - FRESH_MS
         fresh = [
-            each.unread_bytes
-            for each in self._behind.values()
-            if each.kind is LINK and each.read_ms > since_ms
+            each.unread_bytes for each in self.budget.holders if each.kind is LINK and each.read_ms > since_ms
         ]
-        return 4 * (self.built_bytes + sum(fresh)) > self._bytes_max
+        return 4 * (self.built_bytes + sum(fresh)) > self.budget.bytes_max
 
     def portion(self, session: ClientConnection, sizes: Iterable[int], *, holds_nothing: bool = False) -> int:
         """How many messages of these sizes a client gets although `may_send` has said no.
@@ -138,7 +133,7 @@ class OutputBudget:
         for size_bytes in sizes:
             left_bytes -= size_bytes + FRAMING_BYTES
             if left_bytes < 0:
-                has_room = self.size_bytes + self.built_bytes <= 3 * self._bytes_max
+                has_room = self.budget.size_bytes + self.built_bytes <= 3 * self.budget.bytes_max
                 count = count or int(holds_nothing and has_room and size_bytes <= UNREAD_BYTES_MAX)
                 break
             count += 1
@@ -149,18 +144,20 @@ class OutputBudget:
     def on_timer(self, now_ms: int) -> None:
         """Called once a second while output is held back: let links try again, and cut off clients that do not read."""
         do_links_wait = self.do_links_wait()
-        if self.size_bytes <= 2 * self._bytes_max:
+        if self.budget.size_bytes <= 2 * self.budget.bytes_max:
             self._retry_waiting()
-        if self.size_bytes <= self._bytes_max:
+        if self.budget.size_bytes <= self.budget.bytes_max:
             return
         self._timers.after(POLL_MS, self)
-        for session in self._behind.values():
+        for session in self.budget.holders:
             if session.kind is LINK and do_links_wait:
                 session.read_ms = max(session.read_ms, now_ms - POLL_MS)
-            elif now_ms - session.read_ms >= STALL_TIMEOUT_MS:
+            elif now_ms - session.read_ms >= STALL_TIMEOUT_MS and not self.budget.is_small(
+                session, self.budget.held_by(session)
+            ):
                 text = (
                     f"it has {session.unread_bytes} bytes to read and reads none, while all clients together have more "
-                    f"than {self._bytes_max} (memory_bytes_max sets it)"
+                    f"than {self.budget.bytes_max} (memory_bytes_max sets it)"
                 )
                 self._outputs.append(Abort(session.conn, text))
 

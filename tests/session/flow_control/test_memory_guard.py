@@ -5,6 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from cluster.replication.envelope import Health
+from node.broker.metadata.records import Scope
 from node.broker.queues.mqtt.state import MqttState
 from node.protocols.amqp091.wire import methods as m
 from node.protocols.mqtt.session.publishing import wills
@@ -13,6 +14,7 @@ from node.session.flow_control import charges, memory_guard
 from node.session.flow_control.memory_guard import IDLE_MS, RESERVE_PARTS, UNMEASURED, Room
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
+from tests.session.access.test_connection_limits import limited
 from tests.session.loopback import Loopback
 from tests.session.ready import ready
 
@@ -289,3 +291,16 @@ def test_tick_leaves_out_the_accounts_whose_charges_are_measured(monkeypatch: py
         guard.tick()
     assert len(ticked) == memory_guard.UNMEASURED_TICKS
     assert guard.is_measured(charges.ASSIGNED_RUN)
+
+
+def test_consumers_of_one_user_leave_some_of_the_reserve_to_others() -> None:
+    broker = limited(Scope.USER, "u")
+    ready(broker).call(m.QueueDeclare(queue="q", durable=True), m.QueueDeclareOk)
+    frontend = under_alarm(broker).frontend
+    answers: list[object] = []
+    while not any(isinstance(each, m.ConnectionClose) for each in answers):
+        client = broker.connect()
+        assert frontend.is_connected(client.conn)
+        client.login().send(1, m.ChannelOpen(), m.BasicConsume(queue="q"))
+        answers = [*client.take_methods()]
+    broker.connect().login(user="u").open().call(m.BasicConsume(queue="q"), m.BasicConsumeOk)

@@ -7,9 +7,11 @@ from typing import Any
 import pytest
 
 from cluster.replication.envelope import Health
+from node.broker.metadata import changes
 from node.broker.queues.mqtt import queries
 from node.broker.queues.mqtt.state import MqttState
 from node.broker.topics.topic_tree import TopicTree
+from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.delivery import backlog, fan_out
 from node.protocols.mqtt.session.publishing.batch import BATCH_RUNS_MAX
 from node.protocols.mqtt.session.service import MqttService
@@ -75,6 +77,21 @@ def test_waiting_message_holds_no_list_of_subscribers(fleet: Fleet, monkeypatch:
     frontend.receive(leaving.socket.conn, wire.unsubscribe(2, "t"))
     publisher.send(PING)
     assert (staying.messages(), leaving.messages()) == ([("t", b"x")], [])
+
+
+def test_flood_from_other_nodes_drops_only_the_messages_of_its_vhost(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(fan_out, "STEP_SUBSCRIBERS", 0)
+    monkeypatch.setattr(fan_out, "PENDING_BYTES_MAX", 10_000)
+    fleet = Fleet(1)
+    fleet.change(
+        changes.add_vhost(0, "other"), changes.set_permissions(0, "guest", "other", ".*", ".*", ".*")
+    )
+    fleet.subscriber("t")
+    assert fleet.connect(user="other:guest").subscribe(("t", 0)) == [0]
+    service = fleet.cores[1].service(MqttService)
+    for vhost in ["/"] * 15 + ["other"]:
+        service.fan_out.deliver(vhost, Header("t", 0, False, b"", -1), [bytes(1_000)], 1_000, None)
+    assert (service.counters.dropped, service.fan_out.pending[-1].vhost) == (4, "other")
 
 
 def test_burst_to_many_topics_is_spread_over_turns(fleet: Fleet) -> None:

@@ -17,6 +17,7 @@ from node.protocols.mqtt.session.counters import MqttCounters
 from node.protocols.mqtt.session.delivery.options import Options, merged, size_of
 from node.session.clients.client import ClientSession
 from node.session.context import SessionContext
+from node.session.flow_control.budget import Budget, Tenant
 
 TURN_RUNS_MAX: Final = 16_000
 """Runs that are handed to subscribers in one turn."""
@@ -25,7 +26,8 @@ TURN_SOCKETS_MAX: Final = 2_000
 STEP_SUBSCRIBERS: Final = 500
 """Between two checks of those bounds."""
 PENDING_BYTES_MAX: Final = 64 << 20
-"""Beyond this, messages at QoS 0 from other nodes are dropped. Publishers of this node are slowed down instead."""
+"""Beyond this, messages at QoS 0 from other nodes are dropped, unless their vhost is within its share. Publishers of
+this node are slowed down instead."""
 
 
 class Subscriber(Protocol):
@@ -43,6 +45,7 @@ Subscribers = Iterable[tuple[Subscriber, "Subscription | Options"]]
 
 
 class _Pending(NamedTuple):
+    vhost: str
     header: Header
     payloads: list[bytes]
     size_bytes: int
@@ -53,14 +56,14 @@ class _Pending(NamedTuple):
 class FanOut:
     """Attributes: sent: runs in this turn. pending: what the next turns go on with."""
 
-    __slots__ = ("_context", "_counters", "_lease", "_pending_bytes", "pending", "sent")
+    __slots__ = ("_budget", "_context", "_counters", "_lease", "pending", "sent")
 
     def __init__(self, context: SessionContext, counters: MqttCounters) -> None:
         self._context = context
         self._counters = counters
         self._lease = context.node.lease
         self.pending: deque[_Pending] = deque()
-        self._pending_bytes = 0
+        self._budget: Budget[str] = Budget(PENDING_BYTES_MAX, ())  # by vhost
         self.sent = 0
 
     def receive(self, effect: Inbound) -> None:
@@ -89,15 +92,20 @@ class FanOut:
             _send(
                 of_one_filter or _one_copy_each(matched, sender).items(), header, payloads, size_bytes, sender
             )
-        elif sender is None and not header.qos and self._pending_bytes > PENDING_BYTES_MAX:
+        elif sender is None and not header.qos and self._is_full(vhost, size_bytes):
             self._counters.dropped += len(payloads) * count
         else:
-            if sender is not None:
+            if sender is None:
+                self._budget.add(vhost, Tenant(vhost), size_bytes)
+            else:
                 sender.charge(size_bytes)
-            self._pending_bytes += size_bytes
             steps = self._steps(vhost, header.topic, sender)
-            self.pending.append(_Pending(header, payloads, size_bytes, sender, steps))
+            self.pending.append(_Pending(vhost, header, payloads, size_bytes, sender, steps))
         return True
+
+    def _is_full(self, vhost: str, size_bytes: int) -> bool:
+        budget = self._budget
+        return budget.size_bytes > budget.bytes_max and not budget.is_modest(Tenant(vhost), size_bytes)
 
     def _steps(self, vhost: str, topic: str, sender: ClientSession | None) -> Iterator[Subscribers]:
         """Lists the subscribers only in the message's turn: the list may be far larger than the message."""
@@ -109,14 +117,15 @@ class FanOut:
     def step(self) -> None:
         """Go on as far as this turn allows, and begin the next turn."""
         while self.pending and self._has_time():
-            header, payloads, size_bytes, sender, steps = self.pending[0]
+            vhost, header, payloads, size_bytes, sender, steps = self.pending[0]
             if (subscribers := next(steps, None)) is not None:
                 self.sent += STEP_SUBSCRIBERS
                 _send(subscribers, header, payloads, size_bytes, sender)
                 continue
             self.pending.popleft()
-            self._pending_bytes -= size_bytes
-            if sender is not None:
+            if sender is None:
+                self._budget.add(vhost, Tenant(vhost), -size_bytes)
+            else:
                 sender.release(size_bytes)
         self.sent = 0
 
