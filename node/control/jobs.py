@@ -1,8 +1,8 @@
 """Jobs: scripts for the work that a queue machine lists for its leader.
 
 A job starts when the machine lists its work, and is closed when the machine no longer does, or the leadership ends.
-One that returns while its work is still listed starts again, after the others. It saves nothing: a new leader begins
-with what was applied.
+One that returns while its work is still listed starts again, after the others, and one that fails does so after a
+backoff. It saves nothing: a new leader begins with what was applied.
 
 To add a kind of job, give `LeaderTaskRunner.add` a `JobKind`. Add a case to tests/control/test_leader_tasks.py, which
 checks that the leader rests again. Work that compares a shard with the metadata is no job, because no machine can list
@@ -15,12 +15,14 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
+from cluster.backoff import Backoff
 from cluster.interfaces import RepairPending
 from cluster.multiraft.directory import GroupDirectory
 from cluster.types import Entry
 from node.broker.queues.commands import Parts
 from node.broker.queues.machine import QueueMachine
 from node.session.pending_requests import PendingRequests, Runner, Script, Signal
+from node.session.worker import RETRY_MS_MAX, RETRY_MS_MIN
 
 READ_BYTES_MAX: Final = 4 << 20
 """Bytes of entries that use up the budget of a step. One more entry is always read."""
@@ -43,6 +45,7 @@ class _Group:
     due: Collection[Hashable] = ()
     running: "dict[Hashable, Job]" = field(default_factory=dict)
     waiting: deque[Hashable] = field(default_factory=deque)  # the rest of a round through `due`
+    failed: dict[Hashable, Backoff] = field(default_factory=dict)
 
 
 class Jobs:
@@ -95,15 +98,22 @@ class Jobs:
     def _start(self, gid: int, group: _Group) -> None:
         def run(job: Job, key: Hashable) -> Script:
             group.running[key] = job
+            backoff = group.failed.pop(key, None)
             try:
                 yield from self._kind.script(job, key)
+            except Exception:
+                group.failed[key] = backoff or Backoff(RETRY_MS_MIN, RETRY_MS_MAX)
+                group.failed[key].start(self.requests.node.now_ms())
+                raise
             finally:
                 del group.running[key]
 
         if not group.waiting:
             group.waiting += [key for key in group.due if key not in group.running]
         while group.waiting and self.budget > 0 and len(group.running) < self._kind.running_max:
-            if (key := group.waiting.popleft()) in group.due:
+            key = group.waiting.popleft()
+            is_early = key in group.failed and not group.failed[key].is_due(self.requests.node.now_ms())
+            if key in group.due and not is_early:
                 job = Job(self, gid, group.machine)
                 job.run(run(job, key))
 

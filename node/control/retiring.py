@@ -15,11 +15,14 @@ from node.broker.metadata.sites import Retirement
 from node.session.frontend import Frontend
 from node.session.interfaces import LINK
 from node.session.pending_requests import Runner, Script
+from node.session.worker import Worker
 
 ACKS_MS_MIN: Final = 200
 """Clients stay for so long even if no consumer holds a message: other answers, such as PUBREL, may be on their way."""
 ACKS_MS_MAX: Final = 2_000
 """A consumer that needs longer gets its messages again from the successor."""
+CHECK_MS: Final = 50
+"""Between two looks at the clients. A signal would cost every ack a call, for something that happens once."""
 
 
 class Retiring:
@@ -30,7 +33,6 @@ class Retiring:
         self._context = frontend.context
         self._handles = handles
         self._followed: Retirement | None = None
-        self._closing: Runner | None = None
         self.on_change: Callable[[], None] = lambda: None
         self.follow()
 
@@ -50,25 +52,23 @@ class Retiring:
         if retirement == self._followed:
             return
         self._followed = retirement
-        if self._closing is not None:
-            self._closing.close()
-            self._closing = None
         self._frontend.set_retired(is_retired=retirement is not None)
         if retirement is not None:
             text = f"the cluster {retirement.text}; connect to that"
             if retirement.is_final:
                 self._frontend.fail_all(text)
             else:
-                self._closing = self._context.requests.run(self._close_clients, text)
+                Worker(self._context.requests).run(self._close_clients, retirement, text)
         self.on_change()
 
-    def _close_clients(self, runner: Runner, text: str) -> Script:
+    def _close_clients(self, runner: Runner, retirement: Retirement, text: str) -> Script:
         node = self._context.node
         ends_ms = node.now_ms() + ACKS_MS_MAX
         yield from runner.sleep(ACKS_MS_MIN)
         while node.now_ms() < ends_ms and self._awaits_clients():
-            yield from runner.sleep(0)
-        self._frontend.close_all(text)
+            yield from runner.sleep(CHECK_MS)
+        if self._followed is retirement:
+            self._frontend.close_all(text)
 
     def _awaits_clients(self) -> bool:
         consumers = self._context.consumers.by_id.values()

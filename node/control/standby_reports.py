@@ -12,6 +12,7 @@ from node.broker.metadata import changes
 from node.broker.metadata.sites import Standby
 from node.session.context import SessionContext
 from node.session.pending_requests import Runner, Script
+from node.session.worker import Worker
 
 SILENCE_MS: Final = 15_000
 UNSAVED_MS_MAX: Final = 300_000
@@ -22,9 +23,8 @@ class StandbyReports:
 
     def __init__(self, context: SessionContext) -> None:
         self._node = context.node
-        self._requests = context.requests
         self._instants: dict[int, int] = {}
-        self._is_saving = False
+        self._saving = Worker(context.requests)
 
     def standbys(self) -> list[Standby]:
         """Each with the newest instant that this node knows."""
@@ -42,9 +42,7 @@ class StandbyReports:
         known = self._instants = dict(self.instants())
         for uid, instant_ms in instants:
             known[uid] = max(instant_ms, known.get(uid, 0))
-        if not self._is_saving and self._unsaved():
-            self._is_saving = True
-            self._requests.run(self._save_when_due)
+        self._saving.run(self._save_when_due)
 
     def save(self) -> None:
         """Save them now, because the node stops."""
@@ -52,16 +50,13 @@ class StandbyReports:
             self._save(saved)
 
     def _save_when_due(self, runner: Runner) -> Script:
-        try:
-            while self._unsaved():
-                before = dict(self._instants)
-                yield from runner.sleep(SILENCE_MS)
-                for saved in self._unsaved() if self._node.leads(METADATA_GROUP) else ():
-                    instant_ms = self._instants[saved.uid]
-                    if instant_ms == before.get(saved.uid) or instant_ms - saved.instant_ms >= UNSAVED_MS_MAX:
-                        self._save(saved)
-        finally:
-            self._is_saving = False
+        while self._unsaved():
+            before = dict(self._instants)
+            yield from runner.sleep(SILENCE_MS)
+            for saved in self._unsaved() if self._node.leads(METADATA_GROUP) else ():
+                instant_ms = self._instants[saved.uid]
+                if instant_ms == before.get(saved.uid) or instant_ms - saved.instant_ms >= UNSAVED_MS_MAX:
+                    self._save(saved)
 
     def _unsaved(self) -> list[Standby]:
         records = self._node.metadata.standbys.records()

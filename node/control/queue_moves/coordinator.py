@@ -40,6 +40,7 @@ from node.limits import REQUEST_TIMEOUT_MS
 from node.session.frontend import Frontend
 from node.session.interfaces import QueueMoved
 from node.session.pending_requests import Runner, Script
+from node.session.worker import Worker
 
 DRAIN_MS_MAX = 1000
 """A move is aborted if its queue is not empty, or a node still publishes to it, after so long."""
@@ -73,8 +74,7 @@ class MoveCoordinator:
         self._metadata = metadata
         self._shards = shards
         self._frontend = frontend
-        self._run = frontend.context.requests.run
-        self._pending: set[int] = set()
+        self._workers: dict[int, Worker] = {}  # by uid: a queue has one command in flight
         self._seen_ms: dict[Move, int] = {}  # when its present phase was first seen
         self.moved = self.aborted = 0
 
@@ -93,16 +93,17 @@ class MoveCoordinator:
         """Clean up after ended moves, and finish those that a recovery has taken out of the metadata."""
         active = self._metadata.moves.active.values()
         self._seen_ms = {move: ms for move, ms in self._seen_ms.items() if move in active}
+        self._workers = {uid: worker for uid, worker in self._workers.items() if worker.is_busy}
         for group, machine in self._shards.items():
             for uid in machine.state_of(MoveMarks).by_uid if self._leads(group) else ():
-                if len(self._pending) < SWEPT_MAX:
+                if len(self._workers) < SWEPT_MAX:
                     self._advance(group, uid)
 
     def _leads(self, group: int) -> bool:
         return group in self._shards and self._directory.handles[group].leads
 
     def _advance(self, group: int, uid: int) -> None:
-        if uid in self._pending:
+        if uid in self._workers and self._workers[uid].is_busy:
             return
         mark, move = self._shards[group].state_of(MoveMarks).get(uid), self._metadata.moves.last(uid)
         record = self._metadata.topology.queue_by_uid(uid)
@@ -113,15 +114,15 @@ class MoveCoordinator:
             if mark.exported and move.id >= mark.move:
                 self._submit(uid, group, lambda number: moving.trim_mark(number, uid, mark.move))
         elif mark.stage is Stage.SEALED and mark.move >= move.id:
-            self._run(self._hand_over, record, mark)
+            self._worker(uid).run(self._hand_over, record, mark)
         elif move.phase is Phase.DRAINING and (mark.move < move.id or mark[:2] == (move.id, Stage.STOPPING)):
             self._drain(record, move, mark)
         elif mark.move < move.id:  # only a recovery takes an import or an abort out of a shard
             self._submit(uid, group, lambda number: moving.keep_queue(number, uid, move.id))
         elif move.phase is Phase.DRAINING and self._metadata.uid_gaps.is_before_loss(move.id):
-            self._run(self._settle_with_target, record, move, mark)
+            self._worker(uid).run(self._settle_with_target, record, move, mark)
         elif move.phase is not Phase.ENDED:
-            self._run(self._end, record, move, mark)
+            self._worker(uid).run(self._end, record, move, mark)
 
     def _drain(self, record: QueueRecord, move: Move, mark: MoveMark) -> None:
         """Only the source's log decides between seal and abort, since two leaders may submit one each."""
@@ -137,7 +138,6 @@ class MoveCoordinator:
         if mark.target in self._directory.handles:
             yield from self._ask(
                 runner,
-                uid,
                 mark.target,
                 lambda number: moving.import_queue(number, uid, mark.move, mark.exported),
             )
@@ -148,7 +148,7 @@ class MoveCoordinator:
         uid, last_move = record.uid, None
         if move.target in self._directory.handles:
             last_move = yield from self._ask(
-                runner, uid, move.target, lambda number: moving.query_mark(number, uid)
+                runner, move.target, lambda number: moving.query_mark(number, uid)
             )
         if isinstance(last_move, int) and last_move >= move.id:
             yield from self._switch(runner, record, move.id, move.target)
@@ -158,7 +158,6 @@ class MoveCoordinator:
     def _switch(self, runner: Runner, record: QueueRecord, move: int, target: int) -> Script:
         is_done = yield from self._ask(
             runner,
-            record.uid,
             METADATA_GROUP,
             lambda number: changes.switch_move(number, record.uid, move, source=record.group, target=target),
         )
@@ -171,7 +170,7 @@ class MoveCoordinator:
         awaited = mark.nodes if mark.move == move.id else ()
         if not awaited:
             is_done = yield from self._ask(
-                runner, uid, METADATA_GROUP, lambda number: changes.end_move(number, uid, move.id)
+                runner, METADATA_GROUP, lambda number: changes.end_move(number, uid, move.id)
             )
             if is_done and move.phase is Phase.DRAINING:
                 self._report(record, move.target, is_moved=False)
@@ -179,7 +178,9 @@ class MoveCoordinator:
         origins = self._directory.groups[group].origins
         alive = {} if self._is_overdue(move, CLAIM_MS_MAX) else dict(origins.alive())
         if dead := [node for node in awaited if node not in alive]:
-            self._submit(uid, group, lambda number: moving.drop_unclaimed(number, uid, move.id, dead[0]))
+            yield from self._ask(
+                runner, group, lambda number: moving.drop_unclaimed(number, uid, move.id, dead[0])
+            )
 
     def _is_overdue(self, move: Move, limit_ms: int) -> bool:
         now_ms = self._directory.clock.now_ms
@@ -191,15 +192,14 @@ class MoveCoordinator:
         self._frontend.report(QueueMoved(record.vhost, record.name, record.group, target, is_moved))
 
     def _submit(self, uid: int, group: int, command: Callable[[int], Parts]) -> None:
-        self._run(self._ask, uid, group, command)
+        self._worker(uid).run(self._ask, group, command)
 
-    def _ask(
-        self, runner: Runner, uid: int, group: int, command: Callable[[int], Parts]
-    ) -> Generator[None, Any, Any]:
-        """A queue has one command in flight. If no reply comes, the script ends, and a later step begins anew."""
-        self._pending.add(uid)
+    def _worker(self, uid: int) -> Worker:
+        if uid not in self._workers:
+            self._workers[uid] = Worker(self._frontend.context.requests, repeats=False)
+        return self._workers[uid]
+
+    def _ask(self, runner: Runner, group: int, command: Callable[[int], Parts]) -> Generator[None, Any, Any]:
+        """If no reply comes, the script ends, and a later step begins anew."""
         self._frontend.context.node.submit(group, command(runner.request(group, has_deadline=True)))
-        try:
-            return (yield)
-        finally:
-            self._pending.discard(uid)
+        return (yield)

@@ -162,7 +162,7 @@ class DeadLetterForwarder:
         sync = self._context.metadata_sync
         try:
             while True:
-                if paused_ms := self._sender.paused_ms:
+                if paused_ms := self._sender.pause_left_ms():
                     yield from runner.sleep(paused_ms)
                 elif not sync.need():
                     yield from sync.await_current(runner)

@@ -73,12 +73,16 @@ class OutboxSender:
         self._report = report
         self._pause_ms = pause_ms
         self._resume_ms = 0
+        self._has_failed = False
         self._in_flight: deque[_Batch] = deque()
         self.in_flight_bytes = self.sent = 0
 
-    @property
-    def paused_ms(self) -> int:
-        """For how much longer nothing may be sent."""
+    def pause_left_ms(self) -> int:
+        """For how much longer nothing may be sent. Call this before each reading of the outbox."""
+        if self._has_failed:  # not at once, or a reading that is under way would go on behind the gap
+            self._has_failed = False
+            self.restart()
+            self.pause()
         return self._resume_ms and max(self._resume_ms - self._context.node.now_ms(), 0)
 
     def pause(self) -> None:
@@ -101,18 +105,20 @@ class OutboxSender:
 
     def _run(self, runner: Runner, batch: _Batch, script: Callable[[Runner], BatchScript]) -> Script:
         try:
-            outcome = yield from script(runner)
+            self._end(batch, (yield from script(runner)))
         except NoReply:
-            outcome = Outcome.INTERRUPTED
+            self._end(batch, Outcome.INTERRUPTED)
+        except Exception:
+            self._has_failed = True
+            raise
+
+    def _end(self, batch: _Batch, outcome: Outcome) -> None:
         if batch.outcome is not None:  # it was given up
             return
         batch.outcome = outcome
         if outcome is Outcome.INTERRUPTED:
             self.restart()
-        else:
-            self._settle()
-
-    def _settle(self) -> None:
+            return
         last = 0
         while self._in_flight and self._in_flight[0].outcome is Outcome.ARRIVED:
             batch = self._in_flight.popleft()

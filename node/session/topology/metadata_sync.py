@@ -17,6 +17,7 @@ from node.session.clients.connection import ClientConnection
 from node.session.clients.timers import Timers
 from node.session.interfaces import NodeInterface
 from node.session.pending_requests import AnyRunner, NoReply, PendingRequests, Runner, Script, Signal
+from node.session.worker import Worker
 
 LINGER_MS = 10_000
 """After the last client has left, the node stays subscribed to the metadata for so long: another may come soon."""
@@ -28,8 +29,8 @@ class MetadataSync:
     """Knows whether the metadata of this node is current and stays so. Clients wait here until it is."""
 
     __slots__ = (
-        "_awaits_barrier", "_became_current", "_is_current", "_is_sharing", "_needed_ms", "_next_passed", "_node",
-        "_passed", "_requests", "_sessions", "_timers", "timer_due_ms",
+        "_became_current", "_is_current", "_needed_ms", "_next_passed", "_node", "_sessions", "_sharing", "_syncing",
+        "_timers", "timer_due_ms",
     )  # fmt: skip
 
     def __init__(
@@ -41,16 +42,12 @@ class MetadataSync:
     ) -> None:
         self._is_current = False
         self._node = node
-        self._requests = requests
         self._timers = timers
         self._sessions = sessions  # of all connected clients
         self.timer_due_ms = NEVER_MS
         self._needed_ms = 0
-        self._awaits_barrier = False
-        self._became_current = Signal()
-        self._is_sharing = False  # a barrier of `await_latest` is in flight
-        # Of that barrier and of the next. They take turns.
-        self._passed, self._next_passed = Signal(), Signal()
+        self._syncing, self._became_current = Worker(requests), Signal()
+        self._sharing, self._next_passed = Worker(requests), Signal()  # the barriers of `await_latest`
 
     def await_current(self, script: AnyRunner) -> Script:
         if not self.need():
@@ -65,25 +62,23 @@ class MetadataSync:
         if self._node.lease_proves():
             return
         passed = self._next_passed
-        if not self._is_sharing:
-            self._requests.run(self._share_barrier)
+        self._sharing.run(self._share_barriers)
         yield from script.wait(passed, WAIT_MS_MAX)
 
-    def _share_barrier(self, runner: Runner) -> Script:
-        passed, self._is_sharing = self._next_passed, True
-        self._passed, self._next_passed = passed, self._passed
-        with suppress(NoReply):
-            yield from runner.barrier()
-        self._is_sharing = False
-        if self._next_passed.waits:
-            self._requests.run(self._share_barrier)
-        passed.fire()
+    def _share_barriers(self, runner: Runner) -> Script:
+        while True:
+            passed, self._next_passed = self._next_passed, Signal()
+            with suppress(NoReply):
+                yield from runner.barrier()
+            passed.fire()
+            if not self._next_passed.waits:
+                return
 
     def need(self) -> bool:
         """Whether the metadata is current. Call this before you route: if it is not current, it soon will be."""
         self._needed_ms = self._node.now_ms()
         if not self._is_current:
-            self._request_barrier()
+            self._syncing.run(self._become_current)
         return self._is_current and self._node.lease.is_valid
 
     def release(self) -> None:
@@ -107,18 +102,13 @@ class MetadataSync:
 
     def restart(self) -> None:
         """Request a new barrier: the node was cut off for long, so an old one will never pass."""
-        self._awaits_barrier = self._is_current = False
+        self._is_current = False
         if self._became_current.waits:
-            self._request_barrier()
-
-    def _request_barrier(self) -> None:
-        if not self._awaits_barrier:
-            self._requests.run(self._become_current)
+            self.need()
 
     def _become_current(self, runner: Runner) -> Script:
-        self._awaits_barrier = True
         self._node.subscribe_metadata(is_needed=True)
         yield from runner.barrier()
-        self._awaits_barrier, self._is_current = False, True
+        self._is_current = True
         self._timers.after(LINGER_MS, self)
         self.release()

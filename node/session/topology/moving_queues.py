@@ -5,7 +5,6 @@ queue drains. Invariant: from `stop_publishing` to the end of the move, this nod
 """
 
 from collections.abc import Callable, Iterable
-from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum, auto
 
@@ -14,8 +13,9 @@ from node.broker.queues import commands
 from node.broker.queues.moves import commands as moving
 from node.session.delivery.consumer import ClientConsumer, Consumers
 from node.session.interfaces import NodeInterface
-from node.session.pending_requests import NoReply, PendingRequests, Runner, Script, Signal
+from node.session.pending_requests import PendingRequests, Runner, Script, Signal
 from node.session.publishing.bundle import Bundle
+from node.session.worker import Worker
 
 
 class Progress(Enum):
@@ -30,11 +30,11 @@ class Progress(Enum):
 
 @dataclass(slots=True)
 class _LocalMove:
-    """This node's part in one move. `is_waiting`: for the reply to a command."""
+    """This node's part in one move. `worker` submits its commands."""
 
     move: Move
+    worker: Worker
     progress: Progress = Progress.NOTHING
-    is_waiting: bool = False
 
 
 class MovingQueues:
@@ -66,7 +66,7 @@ class MovingQueues:
     def step(self) -> None:
         for uid, move in self._node.metadata.moves.active.items():
             if uid not in self._local:
-                self._local[uid] = _LocalMove(move)
+                self._local[uid] = _LocalMove(move, Worker(self._requests, repeats=False))
         ended = [uid for uid, local in list(self._local.items()) if self._advance(uid, local)]
         for uid in ended:
             del self._local[uid]
@@ -84,10 +84,10 @@ class MovingQueues:
         is_ended = last.id != move.id or last.phase is Phase.ENDED
         if local.progress is Progress.CLAIMED or (record is not None and record.group == move.source):
             return is_ended
-        if local.is_waiting or not (node.has_group(move.source) and node.has_group(move.target)):
+        if local.worker.is_busy or not (node.has_group(move.source) and node.has_group(move.target)):
             return False
         if local.progress is not Progress.FLUSHED:
-            self._requests.run(self._reach, local, Progress.FLUSHED, move.source, commands.sync_point)
+            local.worker.run(self._reach, local, Progress.FLUSHED, move.source, commands.sync_point)
         elif record is not None:
             self._claim(uid, local, record.group)
         else:  # a sealed queue has been deleted, and no shard may know its consumers
@@ -99,19 +99,19 @@ class MovingQueues:
 
     def _stop_publishing(self, uid: int, local: _LocalMove) -> None:
         node, move = self._node, local.move
-        if local.progress not in (Progress.NOTHING, Progress.JOINED) or local.is_waiting:
+        if local.progress not in (Progress.NOTHING, Progress.JOINED) or local.worker.is_busy:
             return
         if any(uid in bundle.plan.uids for bundles in self.transactions.values() for bundle in bundles):
             return
         if not (node.has_group(move.source) and node.has_group(move.target)):
             return
         if local.progress is Progress.NOTHING:
-            self._requests.run(self._reach, local, Progress.JOINED, move.target, commands.sync_point)
+            local.worker.run(self._reach, local, Progress.JOINED, move.target, commands.sync_point)
             return
         for consumer in self._consumers_of(uid):
             assert consumer.writer is not None
             consumer.writer.join(move.target)  # the end of this node's epoch there ends the consumer
-        self._requests.run(
+        local.worker.run(
             self._reach,
             local,
             Progress.STOPPED,
@@ -121,7 +121,7 @@ class MovingQueues:
 
     def _claim(self, uid: int, local: _LocalMove, group: int) -> None:
         windows = [(consumer.id, consumer.move_to(group)) for consumer in self._consumers_of(uid)]
-        self._requests.run(
+        local.worker.run(
             self._reach,
             local,
             Progress.CLAIMED,
@@ -143,9 +143,6 @@ class MovingQueues:
         command: Callable[[int], commands.Parts],
     ) -> Script:
         """If the command is lost with its epoch, a later step repeats it."""
-        local.is_waiting = True
         self._consumers.submit_settlements(group)
-        with suppress(NoReply):
-            yield from runner.ask(group, command)
-            local.progress = goal
-        local.is_waiting = False
+        yield from runner.ask(group, command)
+        local.progress = goal

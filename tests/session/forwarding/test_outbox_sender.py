@@ -43,15 +43,15 @@ def test_refusal_keeps_its_batch_and_all_behind_it_for_after_a_pause() -> None:
     scene = Scene()
     for request_id, outcome in ((3, Outcome.ARRIVED), (2, Outcome.REFUSED), (1, Outcome.ARRIVED)):
         scene.requests.answer(request_id, outcome)
-    assert (scene.reports, scene.sender.sent, scene.sender.paused_ms) == ([10], 0, PAUSE_MS)
+    assert (scene.reports, scene.sender.sent, scene.sender.pause_left_ms()) == ([10], 0, PAUSE_MS)
     scene.now_ms = PAUSE_MS
-    assert not scene.sender.paused_ms
+    assert not scene.sender.pause_left_ms()
 
 
 def test_batch_that_was_given_up_does_not_disturb_its_repetition() -> None:
     scene = Scene()
     scene.requests.answer(1, Outcome.INTERRUPTED)
-    assert (scene.sender.sent, scene.sender.paused_ms) == (0, 0)
+    assert (scene.sender.sent, scene.sender.pause_left_ms()) == (0, 0)
     scene.sender.send(_ends_as_answered, last=10)
     scene.requests.answer(2, Outcome.INTERRUPTED)
     scene.requests.answer(3, Outcome.ARRIVED)

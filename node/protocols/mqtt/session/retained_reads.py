@@ -4,7 +4,7 @@ from collections.abc import Callable, Generator
 from typing import Any, Final
 
 from node.broker.queues.commands import Parts
-from node.session.pending_requests import AnyRunner, NoReply, Runner, Signal
+from node.session.pending_requests import AnyRunner, Runner, Signal
 
 READS_MAX: Final = 256
 """Of one node, in flight. A log entry answers only so much, and the reads beyond that have to be repeated."""
@@ -31,7 +31,7 @@ class RetainedReads:
         self._in_flight += 1
         try:
             page = yield from runner.ask(shard, command)
-        except NoReply:
+        except Exception:
             self._end_read()
             raise
         self._end_read()
@@ -39,4 +39,5 @@ class RetainedReads:
 
     def _end_read(self) -> None:
         self._in_flight -= 1
-        self._answered.fire_first()
+        while self._answered.waits and self._in_flight < READS_MAX:
+            self._answered.fire_first()
