@@ -108,7 +108,7 @@ class SessionContext:
         self.readers = Readers()
         self.tracer = Tracer(node)
         self.publish_notes = PublishNotes(node, self.tracer)
-        self.counters = NodeCounters(node.now_ms(), lambda: self.router.flush_counts())  # noqa: PLW0108 - it comes later
+        self.counters = NodeCounters(node.now_ms, lambda: self.router.flush_counts())  # noqa: PLW0108 - it comes later
         self.requests = PendingRequests(node, self.timers, options.request_timeout_ms)
         self.pressure = BackPressure(
             options.connection_bytes_max, options.node_bytes_max, sessions, self.outputs
@@ -148,7 +148,7 @@ class SessionContext:
         self.router: Router = Router(node, self.moves, self.queue_creator, self.counters)
         self.topics = self.router.topics
         self.events = EventPublisher(node, self._sender(EVENT_EXCHANGE), self.requests, self.metadata_sync)
-        self.firehose = Firehose(node, self._sender(TRACE_EXCHANGE))
+        self.firehose = Firehose(node, self._sender(TRACE_EXCHANGE), self.requests)
 
     def _sender(self, exchange: str) -> BoundedSender:
         return BoundedSender(exchange, self.router, self.requests, self.pressure, self.outputs)

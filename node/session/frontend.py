@@ -265,13 +265,9 @@ class Frontend:
             context.requests.readable.fire()
         if context.timers.due_ms <= now_ms:
             context.timers.tick()
-        self._revocation.tick()
-        context.events.tick()
-        if context.tracer.deleted:
+        if context.counters.due_ms <= now_ms:
+            context.requests.run(context.counters.sample)
             context.tracer.expire_deleted()
-        if context.firehose.was_used:
-            context.firehose.tick()
-        context.counters.tick(now_ms, self._node.metadata)
 
     def tick_due_ms(self) -> int:
         """When `tick` has work that somebody waits for. What it only cleans up or reports may wait for a later one."""
@@ -279,8 +275,7 @@ class Frontend:
         is_busy = (
             context.requests.deadlines or context.requests.readable.waits or self._held.waiting
             or context.memory.is_busy or context.windows.is_busy or context.consumers.is_busy
-            or self._revocation.is_busy or context.events.is_busy or context.firehose.is_busy
-            or context.counters.is_busy or self.lag_control.unread.by_uid
+            or self.lag_control.unread.by_uid
         )  # fmt: skip
         return 0 if is_busy else context.timers.due_ms
 
@@ -303,6 +298,8 @@ class Frontend:
         """Block publishers, because a node has a disk or memory alarm. None: unblock them."""
         self._context.pressure.is_low_on_memory = is_low_on_memory
         self._context.pressure.set_shortage(reason)
+        if reason is None:
+            self._context.events.sender.shortage_bytes = self._context.firehose.sender.shortage_bytes = 0
 
     def set_rooms(self, own: Room, of_peers: list[Room]) -> None:
         """Follow a measurement of memory. The budgets shrink with the room: they are shares of the whole limit."""

@@ -221,6 +221,10 @@ class Runner:
         """Wait for the first tick at which the time is over. For 0 ms, that is the next one."""
         return self.wait(Signal(), time_ms)
 
+    def next_tick(self) -> Script:
+        """Pause between two portions of work. A script that expects a change waits for its signal instead."""
+        return self.wait(Signal(), 0)
+
     def shield(
         self,
         script: "Callable[[Runner, *Args], Generator[None, Any, T]]",

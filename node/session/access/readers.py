@@ -43,13 +43,19 @@ class Readers:
     Attributes:
         by_user: those with stored permissions that have had a consumer.
         unconfirmed: those with subscriptions whose server's answers have expired, oldest first.
+        on_unconfirmed: is called when there is a new one.
     """
 
-    __slots__ = ("by_user", "unconfirmed")
+    __slots__ = ("by_user", "on_unconfirmed", "unconfirmed")
 
     def __init__(self) -> None:
         self.by_user: dict[str, dict[int, None]] = {}
         self.unconfirmed: dict[int, None] = {}
+        self.on_unconfirmed: Callable[[], None]
+
+    def add_unconfirmed(self, conn: int) -> None:
+        self.unconfirmed[conn] = None
+        self.on_unconfirmed()
 
     def remove(self, client: ClientConnection) -> None:
         self.unconfirmed.pop(client.conn, None)

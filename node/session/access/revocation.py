@@ -26,6 +26,7 @@ from node.session.clients.client import ClientSession
 from node.session.context import SessionContext
 from node.session.interfaces import RequestRefused
 from node.session.pending_requests import Runner, Script
+from node.session.worker import Worker
 
 ENDS_AT_ONCE_MAX: Final = 200
 CONFIRMATIONS_PER_S_MAX: Final = 200
@@ -42,7 +43,7 @@ def watch(session: ClientSession) -> None:
     if session.grant is None:
         readers.by_user.setdefault(session.user, {})[session.conn] = None
     elif isinstance(session.grant, RemoteGrant) and session.grant.timer_due_ms == NEVER_MS:
-        readers.unconfirmed[session.conn] = None
+        readers.add_unconfirmed(session.conn)
 
 
 def recheck(session: ClientSession) -> None:
@@ -53,14 +54,15 @@ def recheck(session: ClientSession) -> None:
 class Revocation:
     """Attributes: seen: the `Accounts.change_count` up to which the subscriptions are checked."""
 
-    __slots__ = ("_context", "_sessions", "_stopped", "has_news", "seen")
+    __slots__ = ("_context", "_sessions", "_stopped", "has_news", "seen", "timer_due_ms")
 
     def __init__(self, context: SessionContext, sessions: Mapping[int, ClientSession]) -> None:
         self._context = context
         self._sessions = sessions
         self._stopped: deque[Forbidden] = deque()
         self.has_news = False  # call `tell_clients` in this turn
-        self.seen = 0
+        self.seen, self.timer_due_ms = 0, NEVER_MS
+        context.readers.on_unconfirmed = partial(Worker(context.requests).run, self._confirm)
 
     def follow_accounts(self) -> None:
         """Stop the subscriptions that the last changes of the stored permissions forbid."""
@@ -77,17 +79,16 @@ class Revocation:
     def tell_clients(self) -> None:
         """It follows the effects of a turn: a deleted user or vhost closes its clients with its own reason."""
         self.has_news = False
+        if len(self._stopped) > ENDS_AT_ONCE_MAX:
+            self._context.timers.at(0, self)
         _end([self._stopped.popleft() for _ in range(min(len(self._stopped), ENDS_AT_ONCE_MAX))])
 
-    @property
-    def is_busy(self) -> bool:
-        """Whether `tick` has anything to do."""
-        return bool(self._stopped or self._context.readers.unconfirmed)
+    def on_timer(self, _now_ms: int) -> None:
+        self.has_news = True
 
-    def tick(self) -> None:
-        self.has_news = bool(self._stopped)
-        unconfirmed = self._context.readers.unconfirmed
-        if unconfirmed:
+    def _confirm(self, runner: Runner) -> Script:
+        while unconfirmed := self._context.readers.unconfirmed:
+            yield from runner.next_tick()
             for conn in list(islice(unconfirmed, CONFIRMATIONS_PER_S_MAX * TICK_MS // 1000)):
                 del unconfirmed[conn]
                 if (session := self._sessions.get(conn)) is not None:

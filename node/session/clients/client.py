@@ -256,7 +256,7 @@ class ClientSession(ClientConnection):
     def on_answers_expired(self) -> None:
         self.forget_permissions()
         if any(self.read_rights()):
-            self.context.readers.unconfirmed[self.conn] = None
+            self.context.readers.add_unconfirmed(self.conn)
 
     def watch_token(self) -> None:
         """Set the timer for the expiry of its token, if it has one. Call this again for a new token."""

@@ -15,6 +15,7 @@ from cluster.replication.histogram import Histogram
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import QueueRecord
 from node.session.monitoring.latencies import Latencies
+from node.session.pending_requests import Runner, Script
 
 Counts = tuple[int, ...]
 Counted = Mapping[str, tuple[int, float]]
@@ -111,29 +112,28 @@ class NodeCounters:
         forced_closes: clients that the node has closed because of its own state, by cause.
         sizes: of the published messages, with their headers, in bytes. Those of a run count with their mean.
         publishers: open channels that have published something, by `protocol_label`.
+        due_ms: when `sample` is. It is no timer, because an idle node need not wake up for it.
     """
 
     __slots__ = (
-        "_collect_routes", "_labelled", "_next_ms", "_now_ms", "_samples_per_tick", "_unsampled", "churn", "exchanges",
+        "_collect_routes", "_labelled", "_now_ms", "churn", "due_ms", "exchanges",
         "forced_closes", "protocols", "publishers", "queue_latencies", "queues", "sizes", "vhost_latencies", "vhosts",
     )  # fmt: skip
 
-    def __init__(self, now_ms: int, collect: Callable[[], None]) -> None:
+    def __init__(self, now_ms: Callable[[], int], collect: Callable[[], None]) -> None:
         self.vhosts: dict[str, Traffic] = {}
         self.exchanges: dict[tuple[str, str], Traffic] = {}
         self.queues: dict[int, Traffic] = {}
         self.queue_latencies: dict[int, Latencies] = {}
         self.vhost_latencies: defaultdict[str, Latencies] = defaultdict(Latencies)
-        self.churn = Churn(now_ms)
+        self.churn = Churn(now_ms())
         self.forced_closes = {"cut_off": 0, "session_expired": 0}
         self.sizes = Histogram(SIZES_BYTES)
         self.protocols: dict[str, Counter[str]] = {}
         self.publishers: Counter[str] = Counter()
         self._labelled: dict[tuple[str, str], Traffic] = {}  # by label and vhost, since the last `collect`
         self._collect_routes = collect
-        self._now_ms = self._next_ms = now_ms
-        self._unsampled: list[Traffic] = []
-        self._samples_per_tick = 0
+        self._now_ms, self.due_ms = now_ms, now_ms()
 
     def vhost(self, name: str) -> Traffic:
         return self._of(self.vhosts, name)
@@ -171,25 +171,20 @@ class NodeCounters:
         for uid in uids:
             self.queue(uid).publish += count
 
-    @property
-    def is_busy(self) -> bool:
-        """Whether a round of samples is under way."""
-        return bool(self._unsampled)
-
-    def tick(self, now_ms: int, metadata: MetadataMachine) -> None:
-        """Sample some counters. Every SAMPLE_MS, start over, and drop those of deleted queues and exchanges."""
-        self._now_ms = now_ms
-        if now_ms >= self._next_ms:
-            self._next_ms = now_ms + SAMPLE_MS
-            self.collect()
-            self._drop_deleted(metadata)
-            self.churn.sample(now_ms)
-            self._unsampled = [*self.vhosts.values(), *self.exchanges.values(), *self.queues.values()]
-            self._samples_per_tick = max(SAMPLES_PER_TICK_MIN, -(-len(self._unsampled) // SAMPLING_TICKS))
-        if self._unsampled:
-            for traffic in self._unsampled[-self._samples_per_tick :]:
+    def sample(self, runner: Runner) -> Script:
+        """Drop the counters of what is deleted, and sample all others."""
+        self.due_ms = self._now_ms() + SAMPLE_MS
+        self.collect()
+        self._drop_deleted(runner.requests.node.metadata)
+        self.churn.sample(self._now_ms())
+        unsampled = [*self.vhosts.values(), *self.exchanges.values(), *self.queues.values()]
+        count = max(SAMPLES_PER_TICK_MIN, -(-len(unsampled) // SAMPLING_TICKS))
+        for first in range(0, len(unsampled), count):
+            if first:
+                yield from runner.next_tick()
+            now_ms = self._now_ms()
+            for traffic in unsampled[first : first + count]:
                 traffic.sample(now_ms)
-            del self._unsampled[-self._samples_per_tick :]
 
     def _drop_deleted(self, metadata: MetadataMachine) -> None:
         for uid in [uid for uid in self.queues if metadata.topology.queue_by_uid(uid) is None]:
@@ -201,7 +196,7 @@ class NodeCounters:
     def _of(self, by_key: "dict[_Key, Traffic]", key: _Key) -> Traffic:
         traffic = by_key.get(key)
         if traffic is None:
-            traffic = by_key[key] = Traffic(self._now_ms)
+            traffic = by_key[key] = Traffic(self._now_ms())
         return traffic
 
 

@@ -7,6 +7,7 @@ and nobody waits for it. If the queues do not keep up, events are dropped, and t
 
 from collections import deque
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import NamedTuple
 
 from cluster.types import METADATA_GROUP
@@ -19,7 +20,9 @@ from node.session.interfaces import NodeInterface
 from node.session.monitoring.sender import BoundedSender
 from node.session.pending_requests import PendingRequests, Runner, Script, Waiter
 from node.session.publishing.route_cache import RoutePlan
+from node.session.publishing.router import NoPlanYet
 from node.session.topology.metadata_sync import MetadataSync
+from node.session.worker import Worker
 
 BACKLOG_ROWS_MAX = 200_000
 """While so many changed rows wait to become events, further changes are dropped."""
@@ -49,7 +52,8 @@ class EventPublisher:
         metadata_sync: MetadataSync,
     ) -> None:
         self._node = node
-        self._sender = sender
+        self.sender = sender
+        self._worker = Worker(requests)
         self._requests = requests
         self._metadata_sync = metadata_sync
         self._held: deque[tuple[str, BasicProperties]] = deque()  # with their routing keys
@@ -62,18 +66,21 @@ class EventPublisher:
         """Route an event and submit it to its queues. `time_ms` is when it happened; None: now."""
         key = event.routing_key
         properties = event_properties(event, self._node.now_ms() if time_ms is None else time_ms)
-        plan = self._sender.plan(EVENT_VHOST, key, properties)
-        if plan is not None and not (self._held and plan.groups):
-            self._submit(plan, key, properties)
-        elif len(self._held) < HELD_MAX:
+        with suppress(NoPlanYet):
+            plan = self.sender.plan(EVENT_VHOST, key, properties)
+            if not (self._held and plan.groups):
+                self._submit(plan, key, properties)
+                return
+        if len(self._held) < HELD_MAX:
             self._held.append((key, properties))
+            self._worker.run(self._catch_up)
         else:
-            self._sender.dropped += 1
+            self.sender.drop(1)
 
     def _submit(self, plan: RoutePlan, key: str, properties: BasicProperties) -> None:
         if plan.groups:
             packed = pack_record(EVENT_EXCHANGE, key, properties, b"")
-            self._sender.submit(plan, [packed], is_urgent=key.startswith("alarm."))
+            self.sender.submit(plan, [packed], is_urgent=key.startswith("alarm."))
 
     def on_rows_changed(self, changed: RowsChanged) -> None:
         """Publish the events of a command, as far as the bounds allow now. Its request must still be open."""
@@ -81,13 +88,14 @@ class EventPublisher:
         if changed.is_everywhere and not node.leads(METADATA_GROUP):
             return
         if self._backlog_rows >= BACKLOG_ROWS_MAX:
-            self._sender.dropped += len(changed.rows)
+            self.sender.drop(len(changed.rows))
             return
         events = events_of(changed.rows, node.metadata, node.node_name)
         actor = _actor(self._requests.waiter(changed.request_id))
         self._backlog.append(_Change(events, actor, changed.time_ms, len(changed.rows)))
         self._backlog_rows += len(changed.rows)
         self._drain()
+        self._worker.run(self._catch_up)
 
     def set_alarms(self, *, disk: bool, memory: bool) -> None:
         """Record which alarms this node has now, and publish what has changed."""
@@ -95,30 +103,23 @@ class EventPublisher:
             if is_set != self._alarms[source]:
                 self._alarms[source] = is_set
                 headers = {"node": self._node.node_name, "source": source}
-                self._requests.run(
-                    self._publish_when_current, Event("alarm.set" if is_set else "alarm.cleared", headers)
-                )
+                event = Event("alarm.set" if is_set else "alarm.cleared", headers)
+                Worker(self._requests).run(self._publish_when_current, event, self._node.now_ms())
 
-    def _publish_when_current(self, runner: Runner, event: Event) -> Script:
+    def _publish_when_current(self, runner: Runner, event: Event, time_ms: int) -> Script:
         """A node without clients may not know of the newest bindings, or of deleted queues."""
         if self._node.metadata.topology.has_event_bindings:
-            time_ms = self._node.now_ms()
             yield from self._metadata_sync.await_current(runner)
             self.publish(event, time_ms)
 
-    @property
-    def is_busy(self) -> bool:
-        """Whether events wait for a tick."""
-        return bool(self._held or self._backlog)
-
-    def tick(self) -> None:
-        """Continue with the backlog, and report dropped events."""
-        while self._held and (plan := self._sender.plan(EVENT_VHOST, *self._held[0])) is not None:
-            self._submit(plan, *self._held.popleft())
-        self._steps_left = STEPS_MAX
-        if self._backlog:
+    def _catch_up(self, runner: Runner) -> Script:
+        while self._held or self._backlog or self._steps_left < STEPS_MAX:
+            while self._held:
+                plan = yield from self.sender.await_plan(runner, EVENT_VHOST, *self._held[0])
+                self._submit(plan, *self._held.popleft())
+            yield from self.sender.await_turn(runner)
+            self._steps_left = STEPS_MAX
             self._drain()
-        self._sender.tick()
 
     def _drain(self) -> None:
         while self._backlog and not self._is_busy():
@@ -135,7 +136,7 @@ class EventPublisher:
             self._backlog_rows -= change.row_count
 
     def _is_busy(self) -> bool:
-        return bool(self._held) or self._steps_left <= 0 or self._sender.is_busy
+        return bool(self._held) or self._steps_left <= 0 or self.sender.is_busy
 
 
 def _actor(waiter: Waiter | None) -> str:

@@ -20,7 +20,10 @@ from node.message.properties import ORIGINAL_HEADER, BasicProperties, encode_hea
 from node.message.records import Record, head_of, read_record, stored_form
 from node.session.interfaces import NodeInterface
 from node.session.monitoring.sender import BoundedSender
+from node.session.pending_requests import PendingRequests, Runner, Script
 from node.session.publishing.route_cache import NOWHERE, RoutePlan
+from node.session.publishing.router import NoPlanYet
+from node.session.worker import Worker
 
 BACKLOG_BYTES_MAX = 16 << 20
 """Messages that wait to be copied. Further ones get no copy."""
@@ -58,17 +61,16 @@ class Firehose:
 
     Attributes:
         vhosts: those in which it is on. The message path calls nothing for any other.
-        was_used: it needs ticks.
     """
 
-    __slots__ = ("_backlog", "_backlog_bytes", "_node", "sender", "vhosts", "was_used")
+    __slots__ = ("_backlog", "_backlog_bytes", "_node", "_worker", "sender", "vhosts")
 
-    def __init__(self, node: NodeInterface, sender: BoundedSender) -> None:
+    def __init__(self, node: NodeInterface, sender: BoundedSender, requests: PendingRequests) -> None:
         self._node = node
         self._backlog: deque[_Waiting] = deque()
         self._backlog_bytes = 0
         self.sender = sender
-        self.was_used = False
+        self._worker = Worker(requests)
         self.vhosts = node.metadata.vhosts.traced
 
     def published(self, client: Client, exchange: str, plan: RoutePlan, packed: bytes) -> None:
@@ -81,7 +83,6 @@ class Firehose:
         key = cut_to_shortstr(key)
         if not self._node.metadata.topology.is_trace_key_bound(client.vhost, key):
             return
-        self.was_used = True
         for record in codec.split([packed]):
             if all(map(head_of(record).__contains__, _MARKS)):
                 continue
@@ -89,19 +90,22 @@ class Firehose:
                 self._backlog.append(_Waiting(client, key, detail, record))
                 self._backlog_bytes += len(record) + WAITING_BYTES
             else:
-                self.sender.dropped += 1
+                self.sender.drop(1)
+        if not self._worker.is_busy:
+            self._worker.run(self._copy_all)
 
-    @property
-    def is_busy(self) -> bool:
-        """Whether copies wait for a tick."""
-        return bool(self._backlog)
+    def _copy_all(self, runner: Runner) -> Script:
+        while self._backlog:
+            yield from self.sender.await_turn(runner)
+            yield from self._copy_portion(runner)
 
-    def tick(self) -> None:
-        """Make the next copies. Neighbours that go the same way are one command."""
+    def _copy_portion(self, runner: Runner) -> Script:
+        """Neighbours that go the same way are one command. A message that meets a bug is not tried again."""
         sender, backlog = self.sender, self._backlog
         plan, copies, size_bytes, work = NOWHERE, list[bytes](), 0, 0
         while backlog and work < COPIES_PER_TICK_MAX * COPY_WORK and not sender.is_busy:
-            client, key, detail, packed = backlog[0]
+            client, key, detail, packed = backlog.popleft()
+            self._backlog_bytes -= len(packed) + WAITING_BYTES
             headers: Table = {"node": self._node.node_name, **client._asdict()}
             if isinstance(detail, RoutePlan):
                 headers["routed_queues"] = [queue.name for queue in detail.records]
@@ -110,18 +114,21 @@ class Firehose:
                 headers["redelivered"] = int(detail)
             original, _ = read_record(packed, 0)
             properties, header = _described(original, headers)
-            if (following := sender.plan(client.vhost, key, properties)) is None:
-                break
+            try:
+                following = sender.plan(client.vhost, key, properties)
+            except NoPlanYet:
+                sender.submit(plan, copies)
+                plan, following = (
+                    NOWHERE,
+                    (yield from sender.await_plan(runner, client.vhost, key, properties)),
+                )
             if following is not plan or size_bytes >= RUN_BYTES_MAX_DEFAULT:
                 sender.submit(plan, copies)
                 plan, copies, size_bytes = following, [], 0
             copies.append(stored_form(Record(TRACE_EXCHANGE, key, header, original.body)))
             size_bytes += len(copies[-1])
             work += COPY_WORK + len(original.header) // 32
-            backlog.popleft()
-            self._backlog_bytes -= len(packed) + WAITING_BYTES
         sender.submit(plan, copies)
-        sender.tick()
 
 
 def _described(original: Record, headers: Table) -> tuple[BasicProperties, bytes]:

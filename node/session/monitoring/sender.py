@@ -3,17 +3,19 @@
 If their queues do not keep up, messages are dropped, and the log says how many.
 """
 
-from collections.abc import Sequence
+from collections.abc import Generator, Sequence
+from typing import Any
 
 from node.broker.effects import ALL_REFUSED, Overflowed
 from node.broker.exchanges.routable import DecodedMessage
 from node.broker.queues import commands
+from node.limits import NEVER_MS
 from node.message.properties import BasicProperties
 from node.session.flow_control.backpressure import BackPressure
 from node.session.interfaces import EventsDropped, Output
-from node.session.pending_requests import NoReply, PendingRequests, Runner, Script
+from node.session.pending_requests import PendingRequests, Runner, Script, Signal
 from node.session.publishing.route_cache import RoutePlan
-from node.session.publishing.router import NoPlanYet, Router
+from node.session.publishing.router import MetadataBehind, QueueMoving, Router
 
 IN_FLIGHT_BYTES_MAX = 8 << 20
 """Messages that are submitted and not stored yet. What can wait does so at half of this; others are dropped at it."""
@@ -27,7 +29,8 @@ class BoundedSender:
     """One for each exchange, so that the messages of one do not crowd out those of another.
 
     Attributes:
-        dropped: since the node has started. Its user adds what it drops itself.
+        dropped: since the node has started.
+        shortage_bytes: sent since the present alarm of disk or memory has begun.
     """
 
     def __init__(
@@ -44,9 +47,9 @@ class BoundedSender:
         self._requests = requests
         self._pressure = pressure
         self._outputs = outputs
-        self._in_flight_bytes = self._shortage_bytes = 0
-        self._report_ms = self._reported = 0
-        self.dropped = 0
+        self._stored = Signal()
+        self._in_flight_bytes = self._report_ms = self._reported = self.dropped = self.shortage_bytes = 0
+        self.timer_due_ms = NEVER_MS
 
     @property
     def is_busy(self) -> bool:
@@ -55,13 +58,31 @@ class BoundedSender:
     def is_at_quota(self, vhost: str) -> bool:
         return vhost in self._pressure.full_vhosts
 
-    def plan(self, vhost: str, key: str, properties: BasicProperties) -> RoutePlan | None:
-        """None: the message must wait, as while one of its queues moves to another shard."""
+    def await_turn(self, runner: Runner) -> Script:
+        """Wait until the next portion may be sent."""
+        yield from runner.next_tick()
+        while self.is_busy:
+            yield from runner.wait(self._stored)
+
+    def plan(
+        self, vhost: str, key: str, properties: BasicProperties, *, is_current: bool = False
+    ) -> RoutePlan:
+        """Raises NoPlanYet."""
         router, message = self._router, DecodedMessage(properties, self._node.random_bytes)
-        try:
-            return router.plan(router.node_plans(vhost), self._exchange, (key,), message, is_current=False)
-        except NoPlanYet:
-            return None
+        return router.plan(router.node_plans(vhost), self._exchange, (key,), message, is_current=is_current)
+
+    def await_plan(
+        self, runner: Runner, vhost: str, key: str, properties: BasicProperties
+    ) -> Generator[None, Any, RoutePlan]:
+        is_current = False
+        while True:
+            try:
+                return self.plan(vhost, key, properties, is_current=is_current)
+            except QueueMoving:
+                yield from runner.wait(self._router.moves.ended)
+            except MetadataBehind:
+                yield from runner.barrier()
+                is_current = True
 
     def submit(self, plan: RoutePlan, records: Sequence[bytes], *, is_urgent: bool = False) -> None:
         """Submit messages as one command for each group of their plan, or drop them."""
@@ -69,7 +90,7 @@ class BoundedSender:
             return
         size_bytes = sum(map(len, records))
         if not self._admit(size_bytes, is_urgent=is_urgent):
-            self.dropped += len(records)
+            self.drop(len(records))
             return
         for group, targets in zip(plan.groups, plan.targets, strict=True):
             self._requests.run(self._enqueue, group, targets, records, size_bytes)
@@ -79,27 +100,31 @@ class BoundedSender:
             return False
         if self._pressure.shortage is None or is_urgent:
             return True
-        self._shortage_bytes += size_bytes
-        return self._shortage_bytes <= SHORTAGE_BYTES_MAX
+        self.shortage_bytes += size_bytes
+        return self.shortage_bytes <= SHORTAGE_BYTES_MAX
 
     def _enqueue(
         self, runner: Runner, group: int, targets: bytes, records: Sequence[bytes], size_bytes: int
     ) -> Script:
-        count = len(records)
         self._in_flight_bytes += size_bytes
-        self._node.submit(group, commands.enqueue(runner.request(group), targets, count, records))
         try:
-            reply = yield
-        except NoReply:
-            reply = ALL_REFUSED
-        if isinstance(reply, Overflowed):
-            self.dropped += sum([min(last + 1, count) - first for first, last in reply.ranges])
-        self._in_flight_bytes -= size_bytes
+            reply = yield from runner.ask(group, commands.enqueue, targets, len(records), records)
+        except Exception:
+            self._answered(ALL_REFUSED, len(records), size_bytes)
+            raise
+        self._answered(reply, len(records), size_bytes)
 
-    def tick(self) -> None:
-        """Report dropped messages."""
-        if self._pressure.shortage is None:
-            self._shortage_bytes = 0
-        if self.dropped > self._reported and self._node.now_ms() >= self._report_ms:
-            self._outputs.append(EventsDropped(self.dropped - self._reported, self._exchange))
-            self._reported, self._report_ms = self.dropped, self._node.now_ms() + REPORT_MS
+    def _answered(self, reply: object, count: int, size_bytes: int) -> None:
+        self._in_flight_bytes -= size_bytes
+        if isinstance(reply, Overflowed):
+            self.drop(sum([min(last + 1, count) - first for first, last in reply.ranges]))
+        self._stored.fire()
+
+    def drop(self, count: int) -> None:
+        """Count messages that are lost, and report them soon."""
+        self.dropped += count
+        self._requests.timers.at(self._report_ms, self)
+
+    def on_timer(self, now_ms: int) -> None:
+        self._outputs.append(EventsDropped(self.dropped - self._reported, self._exchange))
+        self._reported, self._report_ms = self.dropped, now_ms + REPORT_MS

@@ -46,13 +46,13 @@ class MetadataBehind(NoPlanYet):
 class Router:
     """One for each node. It has the route caches of the node."""
 
-    __slots__ = ("_counters", "_creator", "_moves", "_plans", "_token_plans", "node", "topics")
+    __slots__ = ("_counters", "_creator", "_plans", "_token_plans", "moves", "node", "topics")
 
     def __init__(
         self, node: NodeInterface, moves: MovingQueues, creator: QueueCreator, counters: NodeCounters
     ) -> None:
         self.node = node
-        self._moves = moves
+        self.moves = moves
         self._creator = creator
         self._counters = counters
         self._plans: dict[tuple[str, str, str], PlanCache] = {}  # by vhost, user and label: all are few
@@ -110,7 +110,7 @@ class Router:
         self, plans: PlanCache, queues: Sequence[QueueRecord], inboxes: Sequence[Inbox] = ()
     ) -> RoutePlan:
         """The plan for a message whose queues are known. Raises QueueMoving."""
-        if self._moves.is_any_moving(queue.uid for queue in queues):
+        if self.moves.is_any_moving(queue.uid for queue in queues):
             raise QueueMoving
         for queue in queues:
             self._creator.ensure(queue)
