@@ -47,7 +47,7 @@ from node.session.delivery.stream_reader import with_offsets
 from node.session.flow_control import charges
 from node.session.flow_control.accounting import EVENT_BYTES, charged_bytes
 from node.session.monitoring.counters import Traffic
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Runner, Script, Signal
 from node.session.publishing.named import NamedPublisher
 from node.session.publishing.numbering import Numbering
 from node.session.publishing.outcomes import Outcomes
@@ -70,10 +70,10 @@ class ClientChannel(Sequencer[ChannelEvent]):
     """
 
     __slots__ = (
-        "_awaits_move", "_deferred_bytes", "_holders_max", "_is_leaving", "_on_end", "_start", "attaching",
-        "checked_get", "consumers", "free_rate", "getters", "groups", "holders", "id", "in_flight", "is_silenced",
-        "last_link", "limit", "method", "numbering", "outcomes", "prefetch", "reply_consumer", "traffic", "transaction",
-        "wire",
+        "_awaits_move", "_confirmed", "_deferred_bytes", "_holders_max", "_is_leaving", "_on_end", "_start",
+        "attaching", "checked_get", "consumers", "free_rate", "getters", "groups", "holders", "id", "in_flight",
+        "is_silenced", "last_link", "limit", "method", "numbering", "outcomes", "prefetch", "reply_consumer", "traffic",
+        "transaction", "wire",
     )  # fmt: skip
 
     def __init__(
@@ -107,6 +107,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
         )
         self.groups: dict[int, None] = {}  # the groups that hold state for this channel
         self.in_flight = 0  # outstanding replies of groups, to publishes or to the close
+        self._confirmed: Signal | None = None
         self.free_rate: TokenBucket | None = None
         self._deferred_bytes = 0  # bytes of the burst that waits for the topology
         self._awaits_move = False  # True: only publishes wait, for a queue that moves
@@ -284,10 +285,15 @@ class ClientChannel(Sequencer[ChannelEvent]):
             self.send_returned(count, packed)
 
     def answer_received(self) -> None:
-        """Count down `in_flight`, and resume a close that waits for it."""
         self.in_flight -= 1
-        if self._is_leaving and not self.in_flight and self.is_busy:
-            self.answered(None)
+        if self._confirmed is not None and not self.in_flight:
+            self._confirmed.fire()
+
+    def await_confirms(self, runner: Runner) -> Script:
+        """Wait until nothing is in flight."""
+        if self.in_flight:
+            self._confirmed = self._confirmed or Signal()
+            yield from runner.wait(self._confirmed)
 
     # As a writer
 
@@ -484,8 +490,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
     def _await_in_flight(self) -> Script:
         """The channel must end next."""
         self._is_leaving = True
-        if self.in_flight:
-            yield
+        return self.await_confirms(self)
 
     def _finish(self) -> None:
         self.wire.finish()

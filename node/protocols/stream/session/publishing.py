@@ -92,9 +92,8 @@ class PublisherChannel(StreamChannel):
 
     def _end_when_confirmed(self, runner: Runner, error: AmqpError) -> Script:
         """The client must declare it again. Messages from before the refusal get their confirms first."""
-        yield from runner.sleep(0)
-        while self.in_flight and not self.is_silenced:
-            yield from runner.sleep(0)
+        yield from runner.next_tick()  # the rest of the burst goes first
+        yield from self.await_confirms(runner)
         if not (self.is_silenced or self._is_leaving):
             self.fail(error)
 
