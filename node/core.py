@@ -9,7 +9,6 @@ import itertools
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
-from operator import attrgetter
 from typing import NamedTuple, TypeVar
 
 from cluster.cluster_time import TICK_MS
@@ -60,8 +59,6 @@ RECONCILE_TICKS = 1_000 // TICK_MS
 QUOTA_CHECK_TICKS = 250 // TICK_MS
 
 S = TypeVar("S", bound=Service)
-
-_needs_ticks = attrgetter("needs_ticks")
 
 
 class _Query(NamedTuple):
@@ -384,8 +381,6 @@ class NodeCore:
             self.frontend.tick()
             if self.sightings.is_busy:
                 self.sightings.tick()
-            for service in self._services:
-                service.tick()
         except Exception as error:  # noqa: BLE001 - the boundary
             self._faults.contain(None, error)
         if not host.is_resting:
@@ -395,7 +390,7 @@ class NodeCore:
     def plan_tick(self, now_ms: int, *, may_sleep: bool) -> int:
         """When the next tick is due; see cluster/multiraft/rest.py."""
         self.set_clock(now_ms)
-        may_sleep = may_sleep and not (self.sightings.is_busy or any(map(_needs_ticks, self._services)))
+        may_sleep = may_sleep and not self.sightings.is_busy
         return self.host.rest.plan_sleep(self.frontend.tick_due_ms() if may_sleep else 0)
 
     def _follow_health(self) -> None:
@@ -407,6 +402,8 @@ class NodeCore:
             drain_clients(host.health, host.membership, host.handles, frontend)
         if has_news:
             propagate_alarms(host.health, host.membership, frontend)
+            for service in self._services:
+                self._faults.guard(None, service.on_contacts)
         if has_news or self.relay.is_busy:
             self.relay.tick()
 

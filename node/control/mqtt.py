@@ -4,8 +4,7 @@ A session and its queue are in two groups, and so are a vhost and its retained m
 die before it has changed the other.
 """
 
-from collections.abc import Iterator, Mapping
-from itertools import islice
+from collections.abc import Mapping
 
 from cluster.multiraft.directory import GroupDirectory
 from node.broker.metadata.machine import MetadataMachine
@@ -16,8 +15,9 @@ from node.broker.topics.subscriptions import SubscriberQueue
 from node.control.jobs import Job, JobKind
 from node.protocols.mqtt.session.publishing.wills import send_wills
 from node.protocols.mqtt.session.service import MqttService
-from node.session.pending_requests import Script
+from node.session.pending_requests import Runner, Script
 from node.session.service import Service
+from node.session.worker import Worker
 
 SWEPT_MAX = 100
 """Queues that one tick looks at."""
@@ -44,7 +44,7 @@ class MqttLeader(Service):
         self._metadata = metadata
         self._shards = shards
         self._service = service
-        self._sweep: Iterator[SubscriberQueue] | None = None
+        self._sweeping = Worker(service.context.requests, repeats=False)
         self._unused: dict[int, None] = {}  # the shared subscriptions without a consumer in this sweep
         self._unused_before: dict[int, None] = {}
 
@@ -57,18 +57,11 @@ class MqttLeader(Service):
             for uid in machine.state_of(MqttState).vhosts() if self._directory.handles[gid].leads else ():
                 if uid <= metadata.revision and metadata.vhosts.name_of(uid) is None:
                     self._directory[gid].submit(mqtt_commands.drop_vhost(uid))
-        if self._sweep is None:
-            self._sweep, self._unused_before, self._unused = metadata.subscribers.queues(), self._unused, {}
-            self.needs_ticks = True
+        self._sweeping.run(self._sweep)
 
-    def tick(self) -> None:
-        if self._sweep is None:
-            self.needs_ticks = False  # only now, because the service takes the last suspects a tick later
-            return
-        queues = list(islice(self._sweep, SWEPT_MAX))
-        if len(queues) < SWEPT_MAX:
-            self._sweep = None
-        for queue in queues:
+    def _sweep(self, runner: Runner) -> Script:
+        self._unused_before, self._unused = self._unused, {}
+        for number, queue in enumerate(self._metadata.subscribers.queues(), 1):
             record = self._metadata.topology.queue_by_uid(queue.uid)
             if (
                 record is not None
@@ -76,6 +69,8 @@ class MqttLeader(Service):
                 and self._directory.handles[record.group].leads
             ):
                 self._check(queue, record.group)
+            if number % SWEPT_MAX == 0:
+                yield from runner.next_tick()
 
     def _check(self, queue: SubscriberQueue, gid: int) -> None:
         """A session that this replica has not applied yet has a higher uid than all that it has."""

@@ -7,10 +7,9 @@ class Service:
     Attributes:
         is_active: turns call `step` and `has_pending_work` only if this is set. So a protocol that nobody speaks costs
             a turn nothing.
-        needs_ticks: `tick` has work that must not wait while an idle node sleeps, for up to half a second.
     """
 
-    is_active = needs_ticks = False
+    is_active = False
 
     def step(self) -> None:
         """Once a turn, before the output is taken."""
@@ -19,14 +18,14 @@ class Service:
         """Whether `step` needs another turn, even without input."""
         return False
 
-    def tick(self) -> None:
-        """With each tick of the node, after the sessions' own."""
-
     def start_pass(self) -> None:
         """About once a second, when the reconciler begins its pass."""
 
     def on_metadata(self) -> None:
         """The metadata has changed. Nothing is routed by the new state before this call."""
+
+    def on_contacts(self) -> None:
+        """`NodeInterface.reachable_peers` may have changed."""
 
     def on_group_reset(self, group: int) -> None:
         """This node's epoch in a group has ended. The clients that had something there are closed already."""

@@ -92,9 +92,6 @@ def test_a_node_floods_a_peer_that_has_joined_while_it_was_down() -> None:
     fleet.kept("other").subscribe(("t", 1))
     fleet.world.rules[2, 3].delay_ms = (200, 200)
     fleet.world.start(3)
-    fleet.cores[3].service(MqttService).interest.tick = lambda: (
-        None
-    )  # all that follows may happen between two ticks
     answers(fleet, 3, wire.connect("publisher"), wire.publish("t", b"x", qos=1))
     fleet.wait(500)
     assert subscriber.messages() == [("t", b"x")]

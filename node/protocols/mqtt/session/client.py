@@ -18,7 +18,7 @@ from node.session.clients.connection import Flushable
 from node.session.clients.sequencer import Sequencer
 from node.session.context import SessionContext
 from node.session.flow_control import charges
-from node.session.pending_requests import Script
+from node.session.pending_requests import Script, Signal
 
 T = TypeVar("T")
 
@@ -36,10 +36,12 @@ class MqttClient(ClientSession):
         is_kept: its messages go through a queue, and its QoS 2 state is in the home shard.
         has_will: the end of the connection makes the will due.
         read_count: how often bytes have come from the client.
+        changed: for a script that waits for the end of the connection, of its session, of an alarm, or of the copies
+            of retained messages. The first such script makes it.
     """
 
     __slots__ = (
-        "expiry_s", "generation", "has_will", "home", "is_kept", "is_websocket", "mqtt",
+        "changed", "expiry_s", "generation", "has_will", "home", "is_kept", "is_websocket", "mqtt",
         "read_count", "script", "service", "uid",
     )  # fmt: skip
 
@@ -63,6 +65,7 @@ class MqttClient(ClientSession):
         self.client_id = ""
         self.home = self.uid = self.generation = self.expiry_s = self.read_count = 0
         self.is_kept = self.has_will = False
+        self.changed: Signal | None = None
 
     @property
     def protocol(self) -> str:
@@ -125,6 +128,15 @@ class MqttClient(ClientSession):
             self.leave(taken_over())
             return False
         return not self.ended
+
+    def note_change(self) -> None:
+        if self.changed is not None:
+            self.changed.fire()
+
+    def notify_blocked(self, reason: str | None) -> bool:
+        if reason is None:
+            self.note_change()
+        return self.changed is not None
 
     def stall(self, waiting: Flushable) -> None:
         """Flush again when the client has read its output, or in the next turn if only this one's budget is spent."""

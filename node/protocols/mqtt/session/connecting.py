@@ -9,7 +9,6 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
-from cluster.cluster_time import TICK_MS
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection, SessionOpened
 from node.broker.metadata.audit.commands import Detail, note
@@ -131,14 +130,12 @@ def _await_shards(session: MqttClient, vhost: str) -> Script:
     """A cluster that has just started needs a moment to commit its version."""
     service, node = session.service, session.node
     deadline_ms = node.now_ms() + HANDSHAKE_TIMEOUT_MS
-    while not (
-        service.has_joined()
-        and service.is_ready(service.shard_of(vhost, session.client_id))
-        and service.is_ready(service.shard_of(vhost))
+    while signal := service.obstacle() or service.obstacle(
+        service.shard_of(vhost, session.client_id), service.shard_of(vhost)
     ):
-        if node.now_ms() > deadline_ms:
+        if node.now_ms() >= deadline_ms:
             raise Refusal(Reason.SERVER_BUSY, NOT_UPGRADED)
-        yield from session.script.wait(service.joined, TICK_MS)
+        yield from session.script.wait(signal, deadline_ms - node.now_ms())
     session.home = service.shard_of(vhost, session.client_id)
 
 

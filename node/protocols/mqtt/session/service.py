@@ -1,12 +1,12 @@
 """What the MQTT sessions of a node share: its place in the cluster, the fan-out, and the counters."""
 
 import zlib
+from collections import defaultdict
 from collections.abc import Mapping
 from typing import Final, Protocol
 
 from cluster.types import METADATA_GROUP, owner_of
 from node.broker.effects import Announced, AskedToLeave, Inbound, TakenOver
-from node.broker.metadata.mqtt import changes as mqtt_changes
 from node.broker.topics.subscriptions import Subscription
 from node.broker.version import Behaviour
 from node.protocols.mqtt.options import MqttOptions
@@ -19,7 +19,7 @@ from node.protocols.mqtt.session.subscribing.queue_expiry import QueueExpiry
 from node.protocols.mqtt.session.system_metrics import SystemMetrics
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.frontend import Frontend
-from node.session.pending_requests import Runner, Script, Signal
+from node.session.pending_requests import Signal
 from node.session.service import Service
 
 SESSION_DELETED: Final = "an operator has deleted the session"
@@ -53,7 +53,7 @@ class MqttService(Service):
     Attributes:
         sessions: those that have asked their home shard for a session, by `ClientSession.id`.
         lines: by vhost, user and client id, the connections that want one session: the signal that resumes each.
-        joined: `has_joined` has become true.
+        metadata_changed: fires for each change.
         next_turn: a script that waits for it lets other clients go first.
         subscription_count: of the clean sessions of this node.
     """
@@ -72,8 +72,8 @@ class MqttService(Service):
         self.queue_expiry = QueueExpiry(context)
         self.system_metrics = SystemMetrics(context, self.sessions.values())
         self.queue_arguments = {"x-max-length": options.session_messages_max}
-        self._is_joining = False
-        self.joined, self.next_turn = Signal(), Signal()
+        self.metadata_changed, self.next_turn = Signal(), Signal()
+        self._unready: defaultdict[int, Signal] = defaultdict(Signal)  # by group
         frontend.effect_handlers |= {
             Announced: self.interest.receive,
             AskedToLeave: self._on_asked_to_leave,
@@ -95,32 +95,24 @@ class MqttService(Service):
         """Whether a group takes MQTT's commands."""
         return self.node.has_group(group) and self.node.has_version(group, Behaviour.RELEASE_0_4)
 
-    def has_joined(self) -> bool:
-        """Whether the metadata lists this node as one with MQTT clients. If not, it soon will."""
-        self.is_active = True  # each client asks this before it does anything
-        if not (self.interest.join_uid or self._is_joining) and self.is_ready(METADATA_GROUP):
-            self.context.requests.run(self._join)
-        return self.interest.join_uid > 0
-
-    def _join(self, runner: Runner) -> Script:
-        self._is_joining = True
-        uid = yield from runner.ask(METADATA_GROUP, mqtt_changes.join_mqtt, self.node.shard_count)
-        assert isinstance(uid, int), uid
-        self._is_joining = False
-        self.interest.begin(uid)
-        self.joined.fire()
+    def obstacle(self, *shards: int) -> Signal | None:
+        """What a client must wait for before it uses these shards; None: nothing. Each asks this first."""
+        self.is_active = True
+        for group in shards if self.interest.join_uid else (METADATA_GROUP,):
+            if not self.is_ready(group):
+                return self._unready[group]
+        return None if self.interest.join_uid else self.interest.join()
 
     # For the node
-
-    def tick(self) -> None:
-        self.interest.tick()
-        self.queue_expiry.tick()
 
     def has_pending_work(self) -> bool:
         may_fan_out = self.fan_out.pending and self.node.lease.is_valid
         return bool(may_fan_out or self.interest.has_changes or self.next_turn.waits)
 
     def step(self) -> None:
+        if self._unready:  # a group gets a new version only in a turn
+            for group in list(filter(self.is_ready, self._unready)):
+                self._unready.pop(group).fire()
         if self.next_turn.waits:
             self.next_turn.fire()
         if self.fan_out.sent or self.fan_out.pending:
@@ -130,11 +122,14 @@ class MqttService(Service):
 
     def on_metadata(self) -> None:
         self.interest.catch_up()
+        self.metadata_changed.fire()
+
+    def on_contacts(self) -> None:
+        self.interest.follow_peers()
 
     def on_group_reset(self, group: int) -> None:
         """The end of this node's epoch in the metadata has ended its join."""
         if group == METADATA_GROUP:
-            self._is_joining = False
             self.interest.begin(0)
 
     def on_proxy_restarted(self, group: int) -> None:

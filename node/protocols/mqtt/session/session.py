@@ -364,6 +364,7 @@ class MqttSession(MqttClient):
             client_events.connection_closed(self)
             self.service.counters.connections[self.protocol] -= 1
         super().end()
+        self.note_change()
 
     def lose(self) -> None:
         self.context.timers.drop(self)
@@ -409,6 +410,7 @@ class MqttSession(MqttClient):
         if self.may_own:
             self.close_in_metadata()
         self._break_cycles()
+        self.note_change()
 
     def _break_cycles(self) -> None:
         """A node hardly ever collects cycles (`tune_gc`). Replies on their way keep the parts that wait for them."""

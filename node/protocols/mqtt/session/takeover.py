@@ -9,7 +9,6 @@ session too, and at a deadline the newcomer takes it by force.
 from collections.abc import Callable, Generator
 from typing import Any, Final
 
-from cluster.cluster_time import TICK_MS
 from node.broker.effects import AskedToLeave, Rejection
 from node.limits import RELEASE_TIMEOUT_MS
 from node.protocols.mqtt.session.client import MqttClient
@@ -18,6 +17,8 @@ from node.session.pending_requests import Runner, Script, Signal
 
 QUICK_ATTEMPTS: Final = 3
 """Without a pause. An owner whose client has said DISCONNECT needs no more rounds than that."""
+QUIET_MS: Final = 50
+"""An owner whose client has sent nothing for so long has read it all."""
 TALK_MS_MAX: Final = 500
 """An owner whose client goes on sending is read for so long."""
 BLOCKED_MS_MAX: Final = 3_000
@@ -79,22 +80,22 @@ def stays_for(session: MqttClient, asked: AskedToLeave) -> bool:
 
 
 def step_down(runner: Runner, session: MqttClient, give_up: Callable[[], None]) -> Script:
-    """Close when the socket has been read and quiet for a tick: a DISCONNECT may be in it, or behind a backlog.
+    """Close when the socket has been read and quiet for a while: a DISCONNECT may be in it, or behind a backlog.
 
     `give_up` frees the session without waiting for its requests.
     """
     node = session.node
-    asked_ms = read_ms = heard_ms = node.now_ms()  # since when the socket is read, and since when it is quiet
-    while session.uid:
+    asked_ms = read_ms = node.now_ms()  # since when the socket is read
+    while not (session.ended or session.mqtt.closing):
         read_count = session.read_count
-        yield from runner.sleep(0)
-        now_ms = node.now_ms()
-        if session.mqtt.reading_paused or session.has_input:
-            read_ms = heard_ms = now_ms
-        elif session.read_count != read_count:
-            heard_ms = now_ms
-        is_read = now_ms - heard_ms >= TICK_MS or now_ms - read_ms >= TALK_MS_MAX
-        if is_read or now_ms - asked_ms >= BLOCKED_MS_MAX:
+        yield from runner.sleep(QUIET_MS)
+        now_ms, is_blocked = node.now_ms(), session.mqtt.reading_paused or session.has_input
+        read_ms = now_ms if is_blocked else read_ms
+        is_quiet = session.read_count == read_count and not is_blocked
+        if is_quiet or now_ms - read_ms >= TALK_MS_MAX or now_ms - asked_ms >= BLOCKED_MS_MAX:
             session.leave(taken_over())
-        if session.uid and now_ms - asked_ms >= RELEASE_TIMEOUT_MS:
-            give_up()
+    session.changed = session.changed or Signal()
+    while session.uid and (left_ms := asked_ms + RELEASE_TIMEOUT_MS - node.now_ms()) > 0:
+        yield from runner.wait(session.changed, left_ms)
+    if session.uid:
+        give_up()

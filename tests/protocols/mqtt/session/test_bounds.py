@@ -11,6 +11,7 @@ from node.broker.metadata import changes
 from node.broker.queues.mqtt import queries
 from node.broker.queues.mqtt.state import MqttState
 from node.broker.topics.topic_tree import TopicTree
+from node.limits import NEVER_MS
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.delivery import backlog, fan_out
 from node.protocols.mqtt.session.publishing.batch import BATCH_RUNS_MAX
@@ -138,6 +139,29 @@ def test_during_an_alarm_retained_messages_are_copied_as_they_are_taken(
     device.socket.set_writable(is_writable=True)
     fleet.wait(1_000)
     assert sorted(each.kind for each in device.take()) == ["PUBLISH"] * 6 + ["SUBACK"]
+
+
+@pytest.mark.parametrize("end", ["alarm", "connection"])
+def test_copying_that_waits_for_the_client_takes_no_ticks_and_ends_with(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch, end: str
+) -> None:
+    monkeypatch.setattr(queries, "PAGE_ITEMS_MAX", 2)
+    fleet.connect().send(*[wire.publish(f"r/{number}", b"x", retain=True) for number in range(6)])
+    device, core = fleet.kept("a"), fleet.cores[1]
+    set_alarm(fleet, Health.LOW_ON_DISK)
+    device.socket.set_writable(is_writable=False)
+    device.send(wire.subscribe(1, ("#", 1)))
+    fleet.wait(500)
+    (wait,) = [wait for waits in core.frontend.context.requests.waits.values() for wait in waits]
+    assert wait.due_ms == NEVER_MS
+    if end == "alarm":
+        set_alarm(fleet, Health(0))
+    else:
+        device.drop()
+    fleet.wait(500)
+    (record,) = core.metadata.topology.queues()
+    stored = sum(core.shards[record.group].counts(record.uid)[:2])
+    assert (stored, core.frontend.open_requests) == (6 if end == "alarm" else 2, 0)
 
 
 def test_memory_alarm_admits_no_new_kept_session(fleet: Fleet) -> None:

@@ -173,6 +173,7 @@ class SessionConsumer(QueueConsumer):
         self.copies = max(self.copies - len(payloads), 0)
         if not self.copies:
             self._reads, self._live = (), {}
+            self.session.note_change()
         return is_overtaken
 
     def _withhold(self, topic: str, first: int, last: int) -> None:

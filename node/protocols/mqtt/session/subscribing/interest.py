@@ -10,6 +10,7 @@ node joins anew. That is a change of the metadata, which the peer cannot miss, a
 
 import json
 from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Final, NamedTuple
 
 from cluster.types import METADATA_GROUP, transient_group_of
@@ -21,6 +22,7 @@ from node.broker.version import Behaviour
 from node.protocols.mqtt.session.pages import pages
 from node.session.context import SessionContext
 from node.session.pending_requests import AnyRunner, Runner, Script, Signal
+from node.session.worker import Worker
 
 PAGE_FILTERS_MAX: Final = 2_000
 PAGE_SIZE_MAX: Final = 256 << 10
@@ -34,7 +36,7 @@ class Announcement(NamedTuple):
     """It travels as a JSON array.
 
     Args:
-        join_uid: the sender's; see `MqttService.has_joined`.
+        join_uid: the sender's; see `Interest.join`.
         is_first, is_last: of the pages of a whole table.
         revision: the metadata has the sender's new kept subscriptions from here on. Only nodes without leases need it.
     """
@@ -86,21 +88,30 @@ class Interest:
         self._pages: dict[int, Iterator[list[Change]]] = {}  # what each of them still lacks of the table
         self._tables: dict[int, int] = {}  # by peer, the join to which its table here belongs
         self._incomplete: dict[int, None] = {}
-        self._outdated: dict[
-            int, int
-        ] = {}  # the boot epochs of the peers that have the table, and miss changes
-        self._rejoined = Signal()
-        self._is_rejoining = False
+        self._outdated: dict[int, int] = {}  # the boot epochs of those that have it, and miss changes
+        self._joining, self._paging = Worker(context.requests), Worker(context.requests)
+        self._joined = Signal()
 
     # Sending
 
+    def join(self) -> Signal:
+        """Have the metadata list this node, or list it anew, as one with MQTT clients. The signal fires then."""
+        self._joining.run(self._join)
+        return self._joined
+
+    def _join(self, runner: Runner) -> Script:
+        uid = yield from runner.ask(METADATA_GROUP, join_mqtt, self._node.shard_count)
+        assert isinstance(uid, int), uid
+        self.begin(uid)
+
     def begin(self, join_uid: int) -> None:
-        self.join_uid, self._is_rejoining = join_uid, True
-        for peer in list(self._followers):
-            self.forget(peer)
-        self._outdated, self._is_rejoining = {}, False
-        self._follow_peers()
-        self._rejoined.fire()
+        """All earlier tables are void, so nobody waits for their changes."""
+        self.join_uid, self._followers, self._pages, self._outdated = join_uid, {}, {}, {}
+        ended, self._in_flight = self._in_flight, {}
+        self.follow_peers()
+        for sent in ended:
+            sent.arrived.fire()
+        self._joined.fire()
 
     def change(self, vhost: str, topic_filter: str, *, is_wanted: bool) -> None:
         """The first clean session of this node has subscribed to a filter, or the last has left it."""
@@ -122,10 +133,8 @@ class Interest:
         """Wait until the peers route by all changes so far."""
         self.has_changes = True
         yield from script.wait(self._round.arrived)
-        while self._is_rejoining or (self._outdated and self._has_leases):
-            if not self._is_rejoining:
-                self._requests.run(self._rejoin)
-            yield from script.wait(self._rejoined)
+        while self._outdated and self._has_leases:
+            yield from script.wait(self.join())
         self._node.await_peers(script.request(METADATA_GROUP), self.join_uid)
         yield
 
@@ -135,17 +144,17 @@ class Interest:
 
     def send(self) -> None:
         sent, self._round, self.has_changes = self._round, _Round(), False
-        self._follow_peers()
+        self.follow_peers()
         changes = [(*key, is_wanted) for key, is_wanted in sent.changes.items()]
         if changes or sent.revision or self._in_flight:  # a filter of an earlier round may be what is awaited
             sent.awaited = dict.fromkeys(self._followers)
         *earlier, last = list(_paged(changes)) or [[]]
+        self._in_flight[sent] = None
         for peer in list(sent.awaited):
             for page in earlier:
                 self._announce(peer, Announcement(self.join_uid, page))
             announcement = Announcement(self.join_uid, last, revision=sent.revision)
             self._requests.run(self._await_arrival, sent, peer, announcement)
-        self._in_flight[sent] = None
         self._arrived(sent, 0)
 
     def forget(self, peer: int) -> None:
@@ -162,12 +171,7 @@ class Interest:
             del self._in_flight[sent]
             sent.arrived.fire()
 
-    def _rejoin(self, runner: Runner) -> Script:
-        """If no reply comes, the node's epoch has ended, and `begin` is called for that."""
-        self._is_rejoining = True
-        self.begin((yield from runner.ask(METADATA_GROUP, join_mqtt, self._node.shard_count)))
-
-    def _follow_peers(self) -> None:
+    def follow_peers(self) -> None:
         reachable = self._node.reachable_peers() if self.join_uid else {}
         if reachable == self._followers:
             return
@@ -184,7 +188,16 @@ class Interest:
                     for each in trie.filters()
                 ]
                 self._pages[peer] = _paged(table)
-                self._send_page(peer, is_first=True)
+                with self._or_forget(peer):
+                    self._send_page(peer, is_first=True)
+        self._paging.run(self._send_pages)
+
+    def _send_pages(self, runner: Runner) -> Script:
+        while self._pages:
+            yield from runner.next_tick()
+            for peer in list(self._pages):
+                with self._or_forget(peer):
+                    self._send_page(peer)
 
     def _send_page(self, peer: int, *, is_first: bool = False) -> None:
         page, local = next(self._pages[peer], []), self._topics.local
@@ -197,9 +210,19 @@ class Interest:
         self._announce(peer, Announcement(self.join_uid, changes, is_first, is_last))
 
     def _await_arrival(self, runner: Runner, sent: _Round, peer: int, announcement: Announcement) -> Script:
-        self._announce(peer, announcement, runner.request(transient_group_of(peer)))
-        yield
+        with self._or_forget(peer):
+            self._announce(peer, announcement, runner.request(transient_group_of(peer)))
+            yield
         self._arrived(sent, peer)
+
+    @contextmanager
+    def _or_forget(self, peer: int) -> Iterator[None]:
+        """A peer that may have missed an announcement must not trust its table."""
+        try:
+            yield
+        except Exception:
+            self.forget(peer)
+            raise
 
     def _announce(self, peer: int, announcement: Announcement, request_id: int = 0) -> None:
         self._node.submit(transient_group_of(peer), announce(request_id, json.dumps(announcement).encode()))
@@ -241,14 +264,7 @@ class Interest:
         missing = {peer for peer in joined if peer not in self._tables and peer != self._node.node_id}
         topics.flood(tuple(sorted(missing.union(self._incomplete))))
 
-    def tick(self) -> None:
-        for peer in list(self._pages):
-            self._send_page(peer)
-        if self.join_uid:
-            self._follow_peers()
-        self.catch_up()
-
     def catch_up(self) -> None:
-        """Call this also when the metadata has changed: messages are routed by it before the next tick."""
+        """Call this when the metadata has changed, before any message is routed by it."""
         if self._tables or self._node.metadata.subscribers.shard_count:
             self._follow_metadata()

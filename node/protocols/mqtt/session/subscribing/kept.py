@@ -4,7 +4,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from typing import Final
 
-from cluster.cluster_time import TICK_MS
 from cluster.interfaces import RepairPending
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection, SessionOpened
@@ -24,7 +23,7 @@ from node.protocols.mqtt.session.retained import RetainedScan
 from node.protocols.mqtt.session.subscribing.subscriptions import Requested, Subscriptions, is_shared
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.flow_control import charges
-from node.session.pending_requests import Script
+from node.session.pending_requests import Script, Signal
 
 QUEUE_DELETED: Final = "the queue of the session is deleted"
 
@@ -240,8 +239,7 @@ class KeptSubscriptions(Subscriptions):
             while self._consumer.copies and session.context.pressure.has_alarm(session):
                 if session.ended:
                     return
-                self.begin()
-                yield from session.script.sleep(TICK_MS)
+                yield from self._await_copies(self._consumer)
             packed, count = list[bytes](), 0
             for header, payloads, options in (yield from scan.read_page(session.script)):
                 if not self.outbound.readable.allows(header.topic):
@@ -254,6 +252,15 @@ class KeptSubscriptions(Subscriptions):
                 self._consumer.expect_copies(count, read_after)
                 targets = commands.targets([self.queue_uid])
                 yield from session.script.ask(session.home, commands.enqueue, targets, count, packed)
+
+    def _await_copies(self, consumer: SessionConsumer) -> Script:
+        session = self.session
+        self.begin()
+        if consumer.copies and not session.ended:
+            session.changed = session.changed or Signal()
+            session.context.pressure.notify(session, "an alarm")
+            yield from session.script.wait(session.changed)
+            yield from session.script.wait(session.service.next_turn)  # not in the middle of a delivery
 
     def consumers(self) -> Iterator[QueueConsumer]:
         if self._consumer is not None:

@@ -1,9 +1,8 @@
 """The shared subscriptions of one connection. Each is a consumer of the queue that all members have in common."""
 
 from collections.abc import Generator
-from typing import Any
+from typing import Any, Final
 
-from cluster.cluster_time import TICK_MS
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection
 from node.broker.metadata.mqtt import changes as mqtt_changes
@@ -18,6 +17,9 @@ from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.flow_control import charges
 from node.session.pending_requests import Script
+
+DELETION_MS_MAX: Final = 500
+"""For so long a member waits for the leader to delete a queue that its shard has ended."""
 
 
 class Shares:
@@ -53,7 +55,8 @@ class Shares:
                 self.by_filter.pop(share).end()
                 if rejection is not Rejection.NO_QUEUE:
                     raise Refusal(Reason.QUOTA_EXCEEDED, f"queue '{record.name}' has an exclusive consumer")
-                yield from session.script.sleep(TICK_MS)  # its leader deletes it meanwhile
+                if session.node.metadata.topology.queue_by_uid(record.uid) is not None:
+                    yield from session.script.wait(session.service.metadata_changed, DELETION_MS_MAX)
         yield from session.service.interest.await_metadata(session.script)
 
     def _declare(self, share: str) -> Generator[None, Any, QueueRecord]:
@@ -61,8 +64,8 @@ class Shares:
         node, shard = session.node, service.shard_of(session.vhost, share)
         while True:
             record = node.metadata.topology.queue(session.vhost, share_queue_name(share))
-            if not service.is_ready(shard):
-                yield from session.script.sleep(TICK_MS)
+            if signal := service.obstacle(shard):
+                yield from session.script.wait(signal)
             elif record is None or node.metadata.subscribers.queue(record.uid) is None:
                 error = yield from session.script.ask(
                     METADATA_GROUP, mqtt_changes.declare_share, session.vhost, share,
