@@ -534,7 +534,8 @@ class NodeCore:
     def _follow_metadata(self, effects: list[object]) -> None:
         for effect in effects:
             if isinstance(effect, QueueDeleted) and self._reconciler.on_queue_deleted(effect.record):
-                self.frontend.count_deleted_queue()  # by its leader only, so that the cluster counts it once
+                # By its leader only, so that the cluster counts it once.
+                self.frontend.context.counters.churn.queue_deleted += 1
             elif isinstance(effect, Audited):
                 self.auditor.on_audited(effect)
 

@@ -86,7 +86,7 @@ class LinkManager:
         self._leftovers.tick(now_ms)
         self._serve_budget(now_ms)
         # Also for running links: a lazy follower would lose its lease at each change.
-        if self._core.frontend.metadata_sync.need() and self._waiting:
+        if self._core.frontend.context.metadata_sync.need() and self._waiting:
             self._start_some()
         for link, instance in list(self._instances.items()):
             instance.tick(now_ms)

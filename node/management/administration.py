@@ -368,14 +368,14 @@ class Administration:
         """Wait until this node has its lease, and follows the metadata closely. False: the time is over."""
         try:
             async with asyncio.timeout(timeout_s):
-                await self.run(self._core.frontend.metadata_sync.await_current)
+                await self.run(self._core.frontend.context.metadata_sync.await_current)
         except TimeoutError:
             return False
         return True
 
     async def read_barrier(self) -> bool:
         """Like `catch_up`, but it writes nothing, and returns False soon if no quorum responds."""
-        self._core.frontend.metadata_sync.need()  # a lazy follower would get what it lacks with a heartbeat
+        self._core.frontend.context.metadata_sync.need()  # a lazy follower would get what it lacks with a heartbeat
         return await self._try_read(METADATA_GROUP, self._core.barrier)
 
     async def queue_barrier(self, record: QueueRecord) -> None:

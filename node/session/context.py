@@ -115,7 +115,7 @@ class SessionContext:
         )
         self.transactions: Budget[Any] = Budget(options.node_bytes_max, sessions)  # of `Transaction`
         self.memory = MemoryGuard(self.pressure, self.requests)
-        self.metadata_sync = MetadataSync(node, self.requests, self.timers, sessions)
+        self.metadata_sync = MetadataSync(self.requests, sessions)
         self.channel_counts: dict[str, int] = {}  # open channels of each user
         self.input_budget = InputBudget(
             options.budget_bytes_max, sessions, self.pressure, self.timers, self.memory
@@ -142,13 +142,13 @@ class SessionContext:
         )
         self.windows = Windows(self.consumers, self.memory)
         self.successions = Successions(self.consumers, options.request_timeout_ms)
-        self.moves = MovingQueues(node, self.requests, self.consumers)
+        self.moves = MovingQueues(self.requests, self.consumers)
         self.queue_creator = QueueCreator(node)
         self.queue_watchers = QueueWatchers()
         self.router: Router = Router(node, self.moves, self.queue_creator, self.counters)
         self.topics = self.router.topics
-        self.events = EventPublisher(node, self._sender(EVENT_EXCHANGE), self.requests, self.metadata_sync)
-        self.firehose = Firehose(node, self._sender(TRACE_EXCHANGE), self.requests)
+        self.events = EventPublisher(self._sender(EVENT_EXCHANGE), self.requests, self.metadata_sync)
+        self.firehose = Firehose(self._sender(TRACE_EXCHANGE), self.requests)
 
     def _sender(self, exchange: str) -> BoundedSender:
         return BoundedSender(exchange, self.router, self.requests, self.pressure, self.outputs)

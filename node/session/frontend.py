@@ -56,13 +56,11 @@ from node.session.interfaces import (
     LocalEnd,
     NodeInterface,
     Output,
-    QueueMoved,
     RequestRefused,
     Write,
 )
 from node.session.monitoring.counters import NodeCounters
 from node.session.service import Service
-from node.session.topology.metadata_sync import MetadataSync
 
 CUT_OFF = "the node is cut off from its cluster; connect to another node"
 GROUP_RESET = "the node lost its place in the cluster; connect again"
@@ -240,13 +238,6 @@ class Frontend:
     def context(self) -> SessionContext:
         return self._context
 
-    @property
-    def metadata_sync(self) -> MetadataSync:
-        return self._context.metadata_sync
-
-    def report(self, moved: QueueMoved) -> None:
-        self._context.outputs.append(moved)
-
     def tick(self) -> None:
         """Run timeouts, timers and batched work. Call this a few times a second."""
         context, now_ms = self._context, self._node.now_ms()
@@ -360,10 +351,6 @@ class Frontend:
         self._context.counters.collect()
         return self._context.counters
 
-    def count_deleted_queue(self) -> None:
-        """Count a deleted queue, whatever the cause. Only the leader of its group does."""
-        self._context.counters.churn.queue_deleted += 1
-
     def close(self, conn: int, text: str) -> None:
         """Close a connection with 320, once its messages are back in their queues. Confirms that wait go first."""
         self.lag_control.release_all()
@@ -426,11 +413,6 @@ class Frontend:
     def waiting_count(self) -> int:
         """Number of connections that are not read until others have finished their messages."""
         return len(self._context.input_budget.waiting.owners)
-
-    @property
-    def budget_bytes_max(self) -> int:
-        """The input budget: memory for messages that clients have begun to send."""
-        return self._context.options.budget_bytes_max
 
     @property
     def overdraft_bytes(self) -> int:

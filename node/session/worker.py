@@ -5,7 +5,7 @@ from functools import partial
 from typing import Final
 
 from cluster.backoff import Backoff
-from node.limits import NEVER_MS
+from node.session.clients.timers import Timer
 from node.session.pending_requests import Args, PendingRequests, Runner, Script
 
 RETRY_MS_MIN: Final = 50
@@ -18,15 +18,13 @@ class Worker:
     With `repeats=False` the backoff only ends `is_busy`. That is for a caller who looks in each turn what is due.
     """
 
-    __slots__ = ("_backoff", "_repeats", "_requests", "_retry", "is_busy", "timer_due_ms")
+    __slots__ = ("_backoff", "_repeats", "_requests", "is_busy")
 
     def __init__(self, requests: PendingRequests, *, repeats: bool = True) -> None:
         self._requests = requests
         self._repeats = repeats
         self._backoff = Backoff(RETRY_MS_MIN, RETRY_MS_MAX)
-        self._retry: Callable[[], None] | None = None
         self.is_busy = False
-        self.timer_due_ms = NEVER_MS
 
     def run(self, script: Callable[[Runner, *Args], Script], *args: *Args) -> None:
         """Do nothing while `is_busy`. So a script looks for more work before it returns."""
@@ -38,12 +36,11 @@ class Worker:
         try:
             yield from script(runner, *args)
         except Exception:
-            self._retry = partial(self.run, script, *args) if self._repeats else None
-            self._requests.timers.after(self._backoff.grow(), self)
+            self._requests.timers.after(self._backoff.grow(), Timer(partial(self._retry, script, args)))
             raise
         self.is_busy, self._backoff.delay_ms = False, 0
 
-    def on_timer(self, _now_ms: int) -> None:
-        retry, self._retry, self.is_busy = self._retry, None, False
-        if retry is not None:
-            retry()
+    def _retry(self, script: Callable[..., Script], args: tuple[object, ...]) -> None:
+        self.is_busy = False
+        if self._repeats:
+            self.run(script, *args)

@@ -51,7 +51,7 @@ def test_clients_that_read_nothing_hold_up_no_other(start) -> None:
         client.link.set_reading(is_reading=False)
     publisher.publish("large", LARGE)
     frontend = broker.cores[1].frontend
-    assert frontend.unread_bytes > 2 * frontend.budget_bytes_max
+    assert frontend.unread_bytes > 2 * frontend.context.options.budget_bytes_max
     publisher.publish(body=bytes(1_000), count=50)
     assert (len(reading.messages), all(client.is_open for client in stuck)) == (50, True)
 

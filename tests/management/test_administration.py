@@ -197,6 +197,6 @@ def test_request_waits_for_the_metadata_but_not_for_ever(monkeypatch: pytest.Mon
     alone = SingleNode()
     cut_off = Administration(alone.core, lambda: None)
     asyncio.run(cut_off.await_metadata())
-    assert not alone.core.frontend.metadata_sync.need()
+    assert not alone.core.frontend.context.metadata_sync.need()
     asyncio.run(Administration(alone.core, alone.turn).await_metadata())
-    assert alone.core.frontend.metadata_sync.need()
+    assert alone.core.frontend.context.metadata_sync.need()

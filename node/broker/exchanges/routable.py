@@ -19,20 +19,25 @@ class RoutableMessage(Protocol):
 
 
 class DecodedMessage:
-    def __init__(self, properties: BasicProperties, draw: Callable[[int], bytes]) -> None:
-        """Args: draw: returns so many random bytes."""
+    """Args: properties: or what decodes them on demand. draw: returns so many random bytes."""
+
+    def __init__(
+        self, properties: BasicProperties | Callable[[], BasicProperties], draw: Callable[[int], bytes]
+    ) -> None:
         self._properties = properties
         self._draw = draw
+        self.was_inspected = False  # the route depends on more than the routing key
         self.is_drawn = False  # the route was chosen at random, so it must not be cached
 
     def headers(self) -> Mapping[str, Any]:
-        return self._properties.headers or {}
+        return self.properties().headers or {}
 
     def properties(self) -> BasicProperties:
-        return self._properties
+        self.was_inspected = True
+        return self._properties if isinstance(self._properties, BasicProperties) else self._properties()
 
     def random_below(self, bound: int) -> int:
-        self.is_drawn = True
+        self.was_inspected = self.is_drawn = True
         return random_integer(self._draw, bound)
 
 

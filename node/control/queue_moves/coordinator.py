@@ -189,7 +189,9 @@ class MoveCoordinator:
     def _report(self, record: QueueRecord, target: int, *, is_moved: bool) -> None:
         self.moved += is_moved
         self.aborted += not is_moved
-        self._frontend.report(QueueMoved(record.vhost, record.name, record.group, target, is_moved))
+        self._frontend.context.outputs.append(
+            QueueMoved(record.vhost, record.name, record.group, target, is_moved)
+        )
 
     def _submit(self, uid: int, group: int, command: Callable[[int], Parts]) -> None:
         self._worker(uid).run(self._ask, group, command)

@@ -40,7 +40,7 @@ async def read_content(http: web.Request, resource: Resource, request: ApiReques
     advice = ""
     if resource.is_bulk:
         # An export grows with what the cluster holds, and that grows with the memory of its nodes.
-        share_bytes = request.node.core.frontend.budget_bytes_max
+        share_bytes = request.node.core.frontend.context.options.budget_bytes_max
         bytes_max = max(bytes_max, share_bytes)
         values_max = max(values_max, share_bytes // BULK_BYTES_PER_VALUE)
         advice = IN_PARTS

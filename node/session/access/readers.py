@@ -4,7 +4,6 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from node.errors import AmqpError
-from node.limits import NEVER_MS
 from node.session.clients.connection import ClientConnection
 from node.session.delivery.consumer import ClientConsumer
 
@@ -24,17 +23,6 @@ class ReadRight(NamedTuple):
     check: Callable[[], AmqpError | None]
     end: Callable[[AmqpError], None]
     consumer: ClientConsumer | None = None
-
-
-class TokenTimer:
-    __slots__ = ("on_expiry", "timer_due_ms")
-
-    def __init__(self, on_expiry: Callable[[], None]) -> None:
-        self.on_expiry = on_expiry
-        self.timer_due_ms = NEVER_MS
-
-    def on_timer(self, _now_ms: int) -> None:
-        self.on_expiry()
 
 
 class Readers:

@@ -14,10 +14,11 @@ from node.connection.lifecycle import ENDING, LOGGING_IN, ProtocolConnection
 from node.errors import AccessRefused, AmqpError, InternalError
 from node.limits import NEVER_MS, RELEASE_TIMEOUT_MS
 from node.message.field_types import Table, shown
-from node.session.access.readers import RENEWAL_GRACE_MS, ReadRight, TokenTimer
+from node.session.access.readers import RENEWAL_GRACE_MS, ReadRight
 from node.session.access.remote_grant import RemoteGrant
 from node.session.access.token_scopes import Grant, Identity
 from node.session.clients.connection import ClientConnection
+from node.session.clients.timers import Timer
 from node.session.context import SessionContext
 from node.session.delivery.consumer import ClientConsumer
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
@@ -103,7 +104,7 @@ class ClientSession(ClientConnection):
         self.waiting_login: Waiter | None = None
         self.held_bytes = 0
         self._reply_bytes = 0  # bytes of replies that were sent while its socket was full
-        self._token_timer: TokenTimer | None = None
+        self._token_timer: Timer | None = None
 
     # What the subclass of a protocol does
 
@@ -261,7 +262,7 @@ class ClientSession(ClientConnection):
     def watch_token(self) -> None:
         """Set the timer for the expiry of its token, if it has one. Call this again for a new token."""
         if isinstance(self.grant, Grant) and not self.ended:
-            timer = self._token_timer = self._token_timer or TokenTimer(self._on_token_expired)
+            timer = self._token_timer = self._token_timer or Timer(self._on_token_expired)
             self.context.timers.drop(timer)
             self.context.timers.at(
                 self.grant.ends_s * 1000 + self.renews_tokens * RENEWAL_GRACE_MS, timer, self

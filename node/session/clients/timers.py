@@ -4,6 +4,7 @@ A tick opens only the buckets that are due. So an idle connection costs nothing 
 many connections there are.
 """
 
+from collections.abc import Callable
 from heapq import heappop, heappush
 from typing import Final, Protocol
 
@@ -29,6 +30,19 @@ class TimerTarget(Protocol):
 
     def on_timer(self, now_ms: int) -> None:
         """The timer has fired. To be called again, the target must set it again."""
+
+
+class Timer:
+    """A `TimerTarget` that calls a function."""
+
+    __slots__ = ("_fire", "timer_due_ms")
+
+    def __init__(self, fire: Callable[[], object]) -> None:
+        self._fire = fire
+        self.timer_due_ms = NEVER_MS
+
+    def on_timer(self, _now_ms: int) -> None:
+        self._fire()
 
 
 class Timers:

@@ -40,6 +40,3 @@ class AckBatcher:
             for holder, ranges in self.by_group.pop(group).items():
                 parts += commands.settle(holder, ranges)
         return tuple(parts)
-
-    def groups(self) -> list[int]:
-        return list(self.by_group)

@@ -204,8 +204,7 @@ class ClientCredit:
             self._end_drain(consumer)
 
     def _query_pending(self, runner: Runner, consumer: ClientConsumer) -> Generator[None, Any, Pending]:
-        self._session.node.submit(consumer.group, query_pending(runner.request(consumer.group), consumer.id))
-        return Pending((yield))
+        return Pending((yield from runner.ask(consumer.group, query_pending, consumer.id)))
 
     def _guess_pending(self, runner: Runner, consumer: ClientConsumer) -> Generator[None, Any, Pending]:
         """For a group of release 0.5. More may come unless a round brings nothing.

@@ -172,7 +172,7 @@ class Consumers:
                 consumer.return_read_ahead()
         for getter in list(self.getters.values()):
             getter.tick(now_ms)
-        for group in self.ack_batcher.groups():
+        for group in list(self.ack_batcher.by_group):
             self.node.submit_background(group, self.ack_batcher.take(group))
         self.resume_awaiting()
 
@@ -216,8 +216,8 @@ class ClientConsumer:
     """
 
     __slots__ = (
-        "_ack_rate", "_batched_acks", "_consumers", "_depth", "_large_id", "_low_water", "_rewinds", "_runs",
-        "_settled_count", "cap", "group", "head", "id", "is_ordered", "no_ack", "prefetch", "progress",
+        "_ack_rate", "_batched_acks", "_consumers", "_large_id", "_low_water", "_rewinds", "_runs",
+        "_settled_count", "cap", "depth", "group", "head", "id", "is_ordered", "no_ack", "prefetch", "progress",
         "read_ahead", "state", "tag", "uid", "unacked", "window", "writer",
     )  # fmt: skip
 
@@ -256,16 +256,12 @@ class ClientConsumer:
         self.is_ordered = False
         self.read_ahead = ReadAheadBuffer()
         self.progress = Progress(consumers.stopwatch)
-        self._depth = 0  # of the read-ahead, as last submitted to the group
+        self.depth = 0  # of the read-ahead, as last submitted to the group
         self._low_water = 0  # when the buffer has fallen to so many messages, the group must refill it
         self._batched_acks = 0  # number of acks that may still be batched
         self._rewinds = 0  # number of `commands.rewind` that the group has not applied yet
         self._settled_count = 0
         self._ack_rate = AckRate(consumers.node.now_ms())
-
-    @property
-    def depth(self) -> int:
-        return self._depth
 
     @property
     def is_rewinding(self) -> bool:
@@ -446,7 +442,7 @@ class ClientConsumer:
             return False
         held = self.read_ahead.count + self.unacked + self._batched_acks  # as the group counts them
         # A client that has run dry has a right to the read-ahead of others, so its window alone counts.
-        if held * 2 >= window + (self._depth if left >= 0 else 0) or self.state is NO_CREDIT:
+        if held * 2 >= window + (self.depth if left >= 0 else 0) or self.state is NO_CREDIT:
             self._batched_acks, self._low_water = 0, max(left, 0) // 2
             return True
         return False
@@ -464,7 +460,7 @@ class ClientConsumer:
         """
         self.unacked -= count
         self._settled_count += count
-        if is_returned and (self._depth or not self.unacked) and self.read_ahead.count <= RETURN_BUFFER_MAX:
+        if is_returned and (self.depth or not self.unacked) and self.read_ahead.count <= RETURN_BUFFER_MAX:
             # The next message must be the returned one, and not one that was read ahead.
             self._submit(self._rewind(0))
 
@@ -487,7 +483,7 @@ class ClientConsumer:
 
     def _rewind(self, kept: int) -> commands.Parts:
         """Make the command that returns all but `kept` unsent messages, and all that are in flight to this node."""
-        self._depth = self._low_water = 0
+        self.depth = self._low_water = 0
         self._rewinds += 1
         return commands.rewind(self.id, self.read_ahead.keep(kept))
 
@@ -495,7 +491,7 @@ class ClientConsumer:
         """Make the commands that change the window and return all but `kept` unsent messages."""
         # When the window changes, the group resets the read-ahead. So return these messages first.
         # Otherwise the group would answer a waiting basic.get with get-empty.
-        before = self._rewind(kept) if self._depth else ()
+        before = self._rewind(kept) if self.depth else ()
         return before + change + self._rewind(kept)
 
     def _submit(self, command: commands.Parts) -> None:
@@ -518,7 +514,7 @@ class ClientConsumer:
         if self.state is not ACTIVE:
             return
         is_changed = self.capped_window != before
-        if self._depth and (is_changed or self.window + self._depth > cap):
+        if self.depth and (is_changed or self.window + self.depth > cap):
             self.return_read_ahead(needs_reply=True)
         if is_changed:
             self._submit(commands.resize(self.id, self.capped_window or commands.UNLIMITED_WINDOW))
@@ -538,7 +534,7 @@ class ClientConsumer:
         kept = max(size - self.unacked, 0)
         resize = commands.resize(self.id, size if size < self.cap else self.cap)
         self._submit(
-            self._with_rewind(resize, kept) if self.read_ahead.count > kept or self._depth else resize
+            self._with_rewind(resize, kept) if self.read_ahead.count > kept or self.depth else resize
         )
 
     def _set_depth(self, count: int) -> None:
@@ -546,15 +542,15 @@ class ClientConsumer:
         if self.window + count > self.cap:
             count = max(self.cap - self.window, 0)
         if (
-            count == self._depth
+            count == self.depth
             or self.state is NO_CREDIT
             or not node.has_version(self.group, Behaviour.RELEASE_0_3)
         ):
             return
         if count:
             # A client without read-ahead needs it soon: its next ack should find a message here.
-            node.submit(self.group, commands.set_read_ahead(self.id, count), is_deferred=self._depth > 0)
-            self._depth = count
+            node.submit(self.group, commands.set_read_ahead(self.id, count), is_deferred=self.depth > 0)
+            self.depth = count
         else:
             self.return_read_ahead(needs_reply=True)
 
@@ -565,7 +561,7 @@ class ClientConsumer:
         """
         assert self.writer is not None
         self.group = group
-        self._depth = self._low_water = self._batched_acks = self._rewinds = 0
+        self.depth = self._low_water = self._batched_acks = self._rewinds = 0
         self.writer.moved(self)
         return 0 if self.state is NO_CREDIT else self.capped_window or commands.UNLIMITED_WINDOW
 
@@ -594,7 +590,7 @@ class ClientConsumer:
         meanwhile. But the window stays open if the consumer reads ahead: when a window changes, the group loses
         track of which messages were read ahead. A consumer without acks gets all that came before its end.
         """
-        return () if self._depth or self.no_ack else commands.resize(self.id, 0)
+        return () if self.depth or self.no_ack else commands.resize(self.id, 0)
 
     def detaching(self, request_id: int) -> commands.Parts:
         """Make the commands that end the consumer and return its unsent messages, also those in flight.

@@ -104,7 +104,7 @@ class FilteredReader(StreamReader):
         self._session.budget_bytes -= STEP_BYTES
         self._misses += misses.count
         has_run_dry = self.window and not self.no_ack and not self.read_ahead.count
-        if has_run_dry and self._search_depth >= 2 * self._depth:
+        if has_run_dry and self._search_depth >= 2 * self.depth:
             self._set_depth(self._search_depth)
         self.unacked += misses.count
         self.ack(*misses.ids)

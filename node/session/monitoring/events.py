@@ -16,7 +16,6 @@ from node.broker.metadata.effects import RowsChanged
 from node.broker.metadata.events import events_of
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
-from node.session.interfaces import NodeInterface
 from node.session.monitoring.sender import BoundedSender
 from node.session.pending_requests import PendingRequests, Runner, Script, Waiter
 from node.session.publishing.route_cache import RoutePlan
@@ -44,14 +43,8 @@ class _Change(NamedTuple):
 class EventPublisher:
     """Routes events and submits them to their queues, within the limits above and those of its sender."""
 
-    def __init__(
-        self,
-        node: NodeInterface,
-        sender: BoundedSender,
-        requests: PendingRequests,
-        metadata_sync: MetadataSync,
-    ) -> None:
-        self._node = node
+    def __init__(self, sender: BoundedSender, requests: PendingRequests, metadata_sync: MetadataSync) -> None:
+        self._node = requests.node
         self.sender = sender
         self._worker = Worker(requests)
         self._requests = requests

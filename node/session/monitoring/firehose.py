@@ -18,7 +18,6 @@ from node.message import codec
 from node.message.field_types import FieldValue, Table, cut_to_shortstr
 from node.message.properties import ORIGINAL_HEADER, BasicProperties, encode_header
 from node.message.records import Record, head_of, read_record, stored_form
-from node.session.interfaces import NodeInterface
 from node.session.monitoring.sender import BoundedSender
 from node.session.pending_requests import PendingRequests, Runner, Script
 from node.session.publishing.route_cache import NOWHERE, RoutePlan
@@ -65,8 +64,8 @@ class Firehose:
 
     __slots__ = ("_backlog", "_backlog_bytes", "_node", "_worker", "sender", "vhosts")
 
-    def __init__(self, node: NodeInterface, sender: BoundedSender, requests: PendingRequests) -> None:
-        self._node = node
+    def __init__(self, sender: BoundedSender, requests: PendingRequests) -> None:
+        self._node = node = requests.node
         self._backlog: deque[_Waiting] = deque()
         self._backlog_bytes = 0
         self.sender = sender

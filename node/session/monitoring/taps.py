@@ -11,9 +11,8 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from node.errors import ResourceError
-from node.limits import NEVER_MS
 from node.message.records import Record, destination_of, read_truncated
-from node.session.clients.timers import Timers
+from node.session.clients.timers import Timer, Timers
 from node.session.interfaces import NodeInterface
 
 TAPS_MAX: Final = 16
@@ -59,15 +58,14 @@ class Reading(NamedTuple):
     is_new: bool
 
 
-class _Tap:
-    __slots__ = ("copies", "end", "size_bytes", "skipped", "target", "timer_due_ms")
+class _Tap(Timer):
+    __slots__ = ("copies", "size_bytes", "skipped", "target")
 
     def __init__(self, target: Target, end: Callable[[], object]) -> None:
+        super().__init__(end)
         self.target = target
-        self.end = end
         self.copies: list[Copy] = []
         self.size_bytes = self.skipped = 0
-        self.timer_due_ms = NEVER_MS
 
     def add(self, at_ms: int, count: int, read: Callable[[], Iterable[Truncated]]) -> None:
         self.skipped += count
@@ -79,9 +77,6 @@ class _Tap:
             self.size_bytes += len(record.header) + len(record.body)
             if self.size_bytes >= COPIED_BYTES_MAX:
                 return
-
-    def on_timer(self, _now_ms: int) -> None:
-        self.end()
 
 
 class Taps:

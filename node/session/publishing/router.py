@@ -6,11 +6,11 @@ moving, and each is created in its group before the next command. A cached plan 
 Permissions are the caller's to check.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
-from node.broker.exchanges.routable import RoutableMessage, random_integer
+from node.broker.exchanges.routable import DecodedMessage, RoutableMessage
 from node.broker.metadata.records import QueueRecord
 from node.broker.topics.names import record_key_of, topic_of
 from node.message.properties import BasicProperties
@@ -181,7 +181,7 @@ class TopicPlans:
         entry = plans.known(router.node.metadata.routes_version).get(key)
         if entry is not None and sender not in entry.plan.uids:
             return entry.plan
-        message = _LazyMessage(properties, router.node.random_bytes)
+        message = DecodedMessage(properties, router.node.random_bytes)
         plan = router.plan(
             plans, TOPIC_EXCHANGE, (record_key_of(topic),), message,
             is_current=is_current, topic=topic, sender=sender, is_local=self._is_local,
@@ -201,25 +201,3 @@ class TopicPlans:
             entry.count += count
         else:
             self._plans.sent(TOPIC_EXCHANGE, plan, count)
-
-
-class _LazyMessage:
-    """A `RoutableMessage` that has no properties until they are read."""
-
-    __slots__ = ("_random_bytes", "_read", "was_inspected")
-
-    def __init__(self, read: Callable[[], BasicProperties], random_bytes: Callable[[int], bytes]) -> None:
-        self._read = read
-        self._random_bytes = random_bytes
-        self.was_inspected = False
-
-    def properties(self) -> BasicProperties:
-        self.was_inspected = True
-        return self._read()
-
-    def headers(self) -> Mapping[str, Any]:
-        return self.properties().headers or {}
-
-    def random_below(self, bound: int) -> int:
-        self.was_inspected = True
-        return random_integer(self._random_bytes, bound)

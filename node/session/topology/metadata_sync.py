@@ -14,8 +14,6 @@ from contextlib import suppress
 
 from node.limits import NEVER_MS
 from node.session.clients.connection import ClientConnection
-from node.session.clients.timers import Timers
-from node.session.interfaces import NodeInterface
 from node.session.pending_requests import AnyRunner, NoReply, PendingRequests, Runner, Script, Signal
 from node.session.worker import Worker
 
@@ -33,16 +31,9 @@ class MetadataSync:
         "_timers", "timer_due_ms",
     )  # fmt: skip
 
-    def __init__(
-        self,
-        node: NodeInterface,
-        requests: PendingRequests,
-        timers: Timers,
-        sessions: Mapping[int, ClientConnection],
-    ) -> None:
+    def __init__(self, requests: PendingRequests, sessions: Mapping[int, ClientConnection]) -> None:
         self._is_current = False
-        self._node = node
-        self._timers = timers
+        self._node, self._timers = requests.node, requests.timers
         self._sessions = sessions  # of all connected clients
         self.timer_due_ms = NEVER_MS
         self._needed_ms = 0

@@ -7,12 +7,12 @@ queue drains. Invariant: from `stop_publishing` to the end of the move, this nod
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from enum import Enum, auto
+from functools import partial
 
 from node.broker.metadata.records import Move, Phase
 from node.broker.queues import commands
 from node.broker.queues.moves import commands as moving
 from node.session.delivery.consumer import ClientConsumer, Consumers
-from node.session.interfaces import NodeInterface
 from node.session.pending_requests import PendingRequests, Runner, Script, Signal
 from node.session.publishing.bundle import Bundle
 from node.session.worker import Worker
@@ -48,8 +48,8 @@ class MovingQueues:
 
     __slots__ = ("_consumers", "_local", "_node", "_requests", "ended", "has_work", "transactions")
 
-    def __init__(self, node: NodeInterface, requests: PendingRequests, consumers: Consumers) -> None:
-        self._node = node
+    def __init__(self, requests: PendingRequests, consumers: Consumers) -> None:
+        self._node = requests.node
         self._requests = requests
         self._consumers = consumers
         self._local: dict[int, _LocalMove] = {}
@@ -78,13 +78,15 @@ class MovingQueues:
         """Take the next step. Returns whether the queue may be used again."""
         node, move = self._node, local.move
         record, last = node.metadata.topology.queue_by_uid(uid), node.metadata.moves.last(uid)
+        may_submit = not local.worker.is_busy and node.has_group(move.source) and node.has_group(move.target)
         if last.id == move.id and last.phase is Phase.DRAINING:
-            self._stop_publishing(uid, local)
+            if may_submit and local.progress in (Progress.NOTHING, Progress.JOINED):
+                self._stop_publishing(uid, local)
             return False
         is_ended = last.id != move.id or last.phase is Phase.ENDED
         if local.progress is Progress.CLAIMED or (record is not None and record.group == move.source):
             return is_ended
-        if local.worker.is_busy or not (node.has_group(move.source) and node.has_group(move.target)):
+        if not may_submit:
             return False
         if local.progress is not Progress.FLUSHED:
             local.worker.run(self._reach, local, Progress.FLUSHED, move.source, commands.sync_point)
@@ -98,12 +100,8 @@ class MovingQueues:
         return False
 
     def _stop_publishing(self, uid: int, local: _LocalMove) -> None:
-        node, move = self._node, local.move
-        if local.progress not in (Progress.NOTHING, Progress.JOINED) or local.worker.is_busy:
-            return
+        move = local.move
         if any(uid in bundle.plan.uids for bundles in self.transactions.values() for bundle in bundles):
-            return
-        if not (node.has_group(move.source) and node.has_group(move.target)):
             return
         if local.progress is Progress.NOTHING:
             local.worker.run(self._reach, local, Progress.JOINED, move.target, commands.sync_point)
@@ -111,23 +109,13 @@ class MovingQueues:
         for consumer in self._consumers_of(uid):
             assert consumer.writer is not None
             consumer.writer.join(move.target)  # the end of this node's epoch there ends the consumer
-        local.worker.run(
-            self._reach,
-            local,
-            Progress.STOPPED,
-            move.source,
-            lambda number: moving.stop_publishing(number, uid, move.id),
-        )
+        command = partial(moving.stop_publishing, uid=uid, move=move.id)
+        local.worker.run(self._reach, local, Progress.STOPPED, move.source, command)
 
     def _claim(self, uid: int, local: _LocalMove, group: int) -> None:
         windows = [(consumer.id, consumer.move_to(group)) for consumer in self._consumers_of(uid)]
-        local.worker.run(
-            self._reach,
-            local,
-            Progress.CLAIMED,
-            group,
-            lambda number: moving.claim_consumers(number, uid, local.move.id, windows),
-        )
+        command = partial(moving.claim_consumers, uid=uid, move=local.move.id, windows=windows)
+        local.worker.run(self._reach, local, Progress.CLAIMED, group, command)
 
     def _consumers_of(self, uid: int) -> list[ClientConsumer]:
         return [

@@ -109,10 +109,6 @@ class MqttClient(ClientSession):
     def asked_to_leave(self, asked: AskedToLeave) -> None:
         """Another connection waits for its session; see takeover.py."""
 
-    def request(self, group: int) -> int:
-        """Open a request of the running script."""
-        return self.script.request(group)
-
     def decided(self, check: Callable[[], T]) -> Generator[None, Any, T]:
         """The result of a check of permissions. The running script waits if a server decides them."""
         return decided(self.script, self, check)

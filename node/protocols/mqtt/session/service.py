@@ -121,7 +121,7 @@ class MqttService(Service):
             self.interest.send()
 
     def on_metadata(self) -> None:
-        self.interest.catch_up()
+        self.interest.follow_metadata()
         self.metadata_changed.fire()
 
     def on_contacts(self) -> None:

@@ -262,7 +262,7 @@ class Publishing:
             watermark.release(packet_ids)
             self._received.update(dict.fromkeys(packet_ids, ROUTED))
             for packet_id in packet_ids:
-                request_id = session.request(session.home) if packet_id == packet_ids[-1] else 0
+                request_id = session.script.request(session.home) if packet_id == packet_ids[-1] else 0
                 command = mqtt_commands.receive_qos2(request_id, session.id, session.uid, ROUTED, [packet_id])
                 session.node.submit(session.home, command)
             if (yield) is Rejection.TAKEN_OVER:
@@ -276,7 +276,9 @@ class Publishing:
         if not latest:
             return
         shard = service.shard_of(session.vhost)
-        session.node.submit(shard, store_command(service, session.request(shard), session.vhost, latest))
+        session.node.submit(
+            shard, store_command(service, session.script.request(shard), session.vhost, latest)
+        )
         self._is_storing = True
         reply = yield
         self._is_storing = False
@@ -313,7 +315,7 @@ class Publishing:
                 packet_ids += run.packet_ids
         if packet_ids:
             self._next_number += len(packet_ids)
-            request_id = session.request(session.home)
+            request_id = session.script.request(session.home)
             command = mqtt_commands.receive_qos2(request_id, session.id, session.uid, first, packet_ids)
             session.node.submit(session.home, command)
             if (yield) is Rejection.TAKEN_OVER:
@@ -492,7 +494,7 @@ class Publishing:
         session = self.session
         self.release(packet_ids)
         if session.is_kept:
-            session.node.submit(session.home, commands.sync_point(session.request(session.home)))
+            session.node.submit(session.home, commands.sync_point(session.script.request(session.home)))
             yield
 
     def release(self, packet_ids: list[int]) -> None:

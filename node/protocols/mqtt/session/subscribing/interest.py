@@ -250,9 +250,9 @@ class Interest:
             topics.changed(vhost, topic_filter)
         if announcement.is_last:
             self._incomplete.pop(peer, None)
-        self._follow_metadata()
+        self.follow_metadata()
 
-    def _follow_metadata(self) -> None:
+    def follow_metadata(self) -> None:
         """Drop the tables of joins that have ended, and flood the nodes whose tables are missing."""
         metadata, topics = self._node.metadata, self._topics
         joined = metadata.subscribers.nodes
@@ -263,8 +263,3 @@ class Interest:
                 topics.evict_all()
         missing = {peer for peer in joined if peer not in self._tables and peer != self._node.node_id}
         topics.flood(tuple(sorted(missing.union(self._incomplete))))
-
-    def catch_up(self) -> None:
-        """Call this when the metadata has changed, before any message is routed by it."""
-        if self._tables or self._node.metadata.subscribers.shard_count:
-            self._follow_metadata()
