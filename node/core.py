@@ -284,6 +284,10 @@ class NodeCore:
         machine = self.queues.get(group)
         return group not in self.relayed if machine is None else machine.has_queue(uid)
 
+    def knows_name(self, group: int, uid: int, name: bytes, *, is_publisher: bool) -> bool:
+        stream = self.shards[group].stream(uid) if group in self.shards else None
+        return stream is not None and name in (stream.marks if is_publisher else stream.offsets)
+
     def is_empty(self, group: int, uid: int) -> bool:
         return group in self.shards and self.shards[group].is_empty(uid)
 

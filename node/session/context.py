@@ -27,6 +27,7 @@ from node.session.flow_control.input_budget import InputBudget
 from node.session.flow_control.memory_guard import MemoryGuard
 from node.session.flow_control.output_budget import OutputBudget
 from node.session.flow_control.publish_rate_limit import Throttles
+from node.session.flow_control.stream_names import StreamNames
 from node.session.flow_control.windows import Windows
 from node.session.interfaces import NodeInterface, Output
 from node.session.monitoring.counters import NodeCounters
@@ -88,8 +89,8 @@ class SessionContext:
         "channel_counts", "closes", "consumers", "counters", "dirty", "events", "expansions", "faults", "firehose",
         "input_budget", "lag_control", "local_transient", "locator", "memory", "metadata_sync", "moves", "node",
         "options", "output_budget", "outputs", "pressure", "publish_notes", "queue_creator", "queue_watchers",
-        "readers", "requests", "router", "stalled", "stopwatch", "successions", "taps", "throttles", "tickets",
-        "timers", "topics", "tracer", "transactions", "windows",
+        "readers", "requests", "router", "stalled", "stopwatch", "stream_names", "successions", "taps", "throttles",
+        "tickets", "timers", "topics", "tracer", "transactions", "windows",
     )  # fmt: skip
 
     def __init__(
@@ -115,6 +116,7 @@ class SessionContext:
         )
         self.transactions: Budget[Any] = Budget(options.node_bytes_max, sessions)  # of `Transaction`
         self.memory = MemoryGuard(self.pressure, self.requests)
+        self.stream_names = StreamNames(self.requests, self.memory)
         self.metadata_sync = MetadataSync(self.requests, sessions)
         self.channel_counts: dict[str, int] = {}  # open channels of each user
         self.input_budget = InputBudget(

@@ -291,6 +291,8 @@ class Frontend:
         self._context.pressure.set_shortage(reason)
         if reason is None:
             self._context.events.sender.shortage_bytes = self._context.firehose.sender.shortage_bytes = 0
+        if not is_low_on_memory:
+            self._context.memory.relieved.fire()
 
     def set_rooms(self, own: Room, of_peers: list[Room]) -> None:
         """Follow a measurement of memory. The budgets shrink with the room: they are shares of the whole limit."""

@@ -109,6 +109,9 @@ class NodeInterface(Protocol):
         Only the number of commands depends on this. A node without a replica of a shard is never sure.
         """
 
+    def knows_name(self, group: int, uid: int, name: bytes, *, is_publisher: bool) -> bool:
+        """Whether the local replica of a stream has a stored offset, or a publisher, of this name. False: unknown."""
+
     def is_empty(self, group: int, uid: int) -> bool:
         """Whether a basic.get would find nothing and change nothing, by the local replica of a shard. False: unknown.
 

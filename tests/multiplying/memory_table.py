@@ -118,7 +118,8 @@ def _amqp091() -> Iterator[Row]:
         "named reader": {"x-stream-consumer": "name"},
         "filtered reader": {"x-stream-filter": ["a", "b"]},
     }.items():
-        yield Row(name, partial(_consumer, queue=STREAM, arguments=arguments), {"consumer", "assigned run"})
+        charges = {"consumer", "assigned run"} | ({"name of a stored offset"} if "named" in name else set())
+        yield Row(name, partial(_consumer, queue=STREAM, arguments=arguments), charges)
     yield Row("unacked message of a reader", _read, RUN, count=RUNS)
     yield Row("unacked message of a replay", _replay, RUN, count=RUNS)
     yield Row("unacked message of basic.get", _get, RUN, count=RUNS)
@@ -426,8 +427,11 @@ def _in_stomp(command: str, headers: Callable[[int], dict[str, Any]], scene: Sce
 
 
 def _stream() -> Iterator[Row]:
-    for name, reference in (("stream publisher", ""), ("named stream publisher", "name-{}")):
-        yield Row(name, partial(_in_stream, partial(_stream_publisher, reference)), {"publisher"})
+    yield Row("stream publisher", partial(_in_stream, partial(_stream_publisher, "")), {"publisher"})
+    named = partial(_in_stream, partial(_stream_publisher, "name-{}"))
+    yield Row("named stream publisher", named, {"publisher", "name of a publisher"})
+    stored = partial(_in_stream, lambda number: stream.store_offset(f"{number:0255}", "s", 1))
+    yield Row("stored offset", stored, {"name of a stored offset"}, ("stream_names",))
     filters = {f"filter.{number}": f"value-{number}" for number in range(100)}
     for name, properties in {
         "subscription to a stream": {},

@@ -138,6 +138,10 @@ class Loopback:
         """Whether the group has the queue, as far as this node may know."""
         return group not in self.machines or self.machines[group].has_queue(uid)
 
+    def knows_name(self, group: int, uid: int, name: bytes, *, is_publisher: bool) -> bool:
+        stream = self.machines[group].stream(uid) if group not in self.relayed else None
+        return stream is not None and name in (stream.marks if is_publisher else stream.offsets)
+
     def is_empty(self, group: int, uid: int) -> bool:
         return group <= SHARDS and group not in self.relayed and self.machines[group].is_empty(uid)
 

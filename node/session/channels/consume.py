@@ -103,6 +103,8 @@ def _start_consumer(
         if options.link and record.settings.is_stream:  # by this text, the link learns that it is one
             raise PreconditionFailed(f"invalid arg 'x-warren-link' for {arguments.queue}: it is a stream")
         reading = _reading(record, options, arguments)
+        if reading is not None and reading.name and reading.partition is None:  # a group stores no offset
+            yield from session.context.stream_names.admit(channel, record, reading.name)
     limit = channel.limit.prefetch if channel.limit is not None else 0
     no_ack = options.no_ack and not isinstance(channel.limit, ClientCredit)
     consumer = _consumer_class(channel, options, reading)(

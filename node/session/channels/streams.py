@@ -60,6 +60,7 @@ def query_stream(
     script: Sequencer[Any], record: QueueRecord, name: bytes = b"", place: Seek = commands.NEXT
 ) -> Generator[None, Any, StreamFacts]:
     """It sees all that was confirmed, and all that this node has submitted."""
+    yield from script.session.context.stream_names.await_offset(script, record, name)
     script.session.node.query_stream(record.group, record.uid, script.request(record.group), name, place)
     reply = yield
     if isinstance(reply, Rejection):
@@ -79,14 +80,17 @@ def store_last_offset(session: ClientSession, record: QueueRecord, name: bytes, 
 
 
 def _store(runner: Runner, session: ClientSession, record: QueueRecord, name: bytes, offset: int) -> Script:
+    latest = yield from session.context.stream_names.admit_offset(runner, record, name, offset, session.log)
+    if latest is None:
+        return
     session.charge(_STORE_BYTES)
     try:
-        reply = yield from runner.ask(record.group, commands.store_last_offset, record.uid, name, offset)
+        reply = yield from runner.ask(record.group, commands.store_last_offset, record.uid, name, latest)
     except NoReply:
         reply = None
     session.release(_STORE_BYTES)
     if isinstance(reply, Rejection):
-        session.log(f"offset {offset} is not stored: {rejection_error(session, reply, record.name).text}")
+        session.log(f"offset {latest} is not stored: {rejection_error(session, reply, record.name).text}")
 
 
 def declare_publisher(
@@ -94,6 +98,7 @@ def declare_publisher(
 ) -> Generator[None, Any, NamedPublisher]:
     """From now on, the channel publishes under this name."""
     _check_name(name)
+    yield from channel.session.context.stream_names.admit(channel, record, name, is_publisher=True)
     reply = yield from channel.ask(record.group, commands.declare_publisher, record.uid, name)
     if isinstance(reply, Rejection):
         raise rejection_error(channel.session, reply, record.name)

@@ -72,6 +72,10 @@ KEPT_FILTER: Final = Charge("filter of a kept session", Need.GROWTH, 3 << 10)
 LARGE_SESSION: Final = Charge("session with a large will or client id", Need.OPTIONAL, SESSION.size_bytes)
 """It does not take from the reserve that consumers need."""
 RETAINED: Final = Charge("retained message", Need.GROWTH, 3 << 10)
+READER_NAME: Final = Charge("name of a stored offset", Need.GROWTH, 512)
+PUBLISHER_NAME: Final = Charge("name of a publisher", Need.GROWTH, READER_NAME.size_bytes)
+WAITING_OFFSET: Final = Charge("waiting offset", Need.OPTIONAL, 4 << 10)
+"""One with a new name, during an alarm."""
 SETTING: Final = Charge("setting", Need.ESSENTIAL, 16 << 10)
 """Any small change of an operator: a vhost, a user, a policy or the like. It is paced, but never refused."""
 LARGE_SETTING: Final = Charge("large setting", Need.GROWTH, 0)

@@ -16,7 +16,6 @@ Messages in queues are not charged. They are on disk, and back-pressure bounds t
 
 from collections import deque
 from collections.abc import Generator, Hashable
-from contextlib import suppress
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
@@ -172,16 +171,19 @@ class MemoryGuard:
         own_room: as last measured.
         is_low_here: this node's own alarm. `BackPressure` knows whether any node has one.
         is_holding_back: the node's last process ran out of memory, so links and the readers of streams wait.
+        relieved: fires when no node has the alarm any more.
     """
 
     __slots__ = (
         "_accounts",
         "_by_kind",
+        "_paused",
         "_pressure",
         "_requests",
         "is_holding_back",
         "is_low_here",
         "own_room",
+        "relieved",
     )
 
     def __init__(self, pressure: BackPressure, requests: PendingRequests) -> None:
@@ -189,6 +191,8 @@ class MemoryGuard:
         self._requests = requests
         self.is_low_here = self.is_holding_back = False
         self.own_room = UNMEASURED
+        self.relieved = Signal()
+        self._paused: set[ClientConnection] = set()
         needs = (Need.ESSENTIAL, Need.GROWTH, Need.ELASTIC)
         self._by_kind = {(each, need): _Account(is_shared=each) for each in (False, True) for need in needs}
         self._accounts = list(self._by_kind.values())
@@ -252,14 +256,28 @@ class MemoryGuard:
         """Charge what a publisher has sent already. If that was too much, its socket is not read for a while."""
         account = self._account(charge)
         account.spend(charge.size_bytes)
-        if account.must_wait:
+        if account.must_wait and session not in self._paused:
             self._requests.run(self._pause, session, charge, session=session)
 
     def _pause(self, runner: Runner, session: ClientConnection, charge: Charge) -> Script:
         end_pause = self._pressure.pause_for_a_while(session)
-        with suppress(NoReply):
+        self._paused.add(session)
+        try:
             yield from runner.wait(self._account(charge).measured)
-        end_pause()
+        finally:
+            self._paused.remove(session)
+            end_pause()
+
+    def await_relief(self, runner: Runner, charge: Charge) -> Script:
+        """Wait until no alarm concerns a charge. Raises NoReply if the script's connection ends first."""
+        while self.is_low(charge):
+            if runner.session is not None and runner.session.ended:
+                raise NoReply(is_expired=False)
+            yield from runner.wait(self.relieved)
+
+    def is_low(self, charge: Charge) -> bool:
+        """Whether an alarm concerns it."""
+        return self._is_low(is_shared=charge.is_shared)
 
     def release(self, session: ClientConnection, charge: Charge) -> None:
         """The connection has given up what it was charged for."""

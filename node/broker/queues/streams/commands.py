@@ -122,6 +122,8 @@ class StreamFacts(NamedTuple):
         last_offset: the one before that at which the readers of the name go on. None: there is none.
         last_id: the highest that the stream has taken from the publishers of the name. None: there is none.
         offset: of the place that the query has named.
+        has_reader, has_publisher: the stream keeps the name for one, if only without an offset or an id. They take the
+            place of the missing number, which 1.0 leaves at 0 and does not read.
     """
 
     start: int
@@ -129,15 +131,22 @@ class StreamFacts(NamedTuple):
     last_offset: int | None
     last_id: int | None
     offset: int
+    has_reader: bool = False
+    has_publisher: bool = False
 
     def pack(self) -> bytes:
-        start, end, stored, mark, offset = self
-        return _FACTS.pack(start, end, stored is not None, stored or 0, mark is not None, mark or 0, offset)
+        start, end, stored, mark, offset, has_reader, has_publisher = self
+        of_reader = (False, has_reader) if stored is None else (True, stored)
+        of_publisher = (False, has_publisher) if mark is None else (True, mark)
+        return _FACTS.pack(start, end, *of_reader, *of_publisher, offset)
 
     @classmethod
     def unpack(cls, packed: bytes) -> "StreamFacts":
         start, end, is_stored, stored, has_mark, mark, offset = _FACTS.unpack(packed)
-        return cls(start, end, stored if is_stored else None, mark if has_mark else None, offset)
+        numbers = (stored if is_stored else None, mark if has_mark else None, offset)
+        return cls(
+            start, end, *numbers, has_reader=is_stored or stored > 0, has_publisher=has_mark or mark > 0
+        )
 
 
 def query_stream(request_id: int, uid: int, name: bytes, place: Seek = NEXT) -> Parts:

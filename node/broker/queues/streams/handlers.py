@@ -69,7 +69,8 @@ def facts_of(engine: Engine, uid: int, name: bytes, place: Seek) -> bytes | Reje
     last_offset = stored.offset - 1 if stored and stored.offset else None
     last_id = mark.last_id if mark and mark.last_id >= 0 else None
     offset = readers.offset_of(stream.history, place, engine.now)
-    return StreamFacts(stream.history.start, stream.history.end, last_offset, last_id, offset).pack()
+    numbers = (stream.history.start, stream.history.end, last_offset, last_id, offset)
+    return StreamFacts(*numbers, has_reader=stored is not None, has_publisher=mark is not None).pack()
 
 
 def store_last_offset(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:

@@ -87,6 +87,7 @@ class StreamReader(Resource, path="queues/{vhost}/{queue}/readers/{name}"):
         name, body = _name(request), request.body(ReaderBody)
         place = _either(body.offset, body.since_ms, "offset or since_ms")
         await _check_reached(request, _stream(record), place)
+        await request.node.changes.run(request.node.core.frontend.context.stream_names.admit, record, name)
         offset = await _submit(
             request,
             record,

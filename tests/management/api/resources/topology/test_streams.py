@@ -251,3 +251,11 @@ def test_consumers_show_their_lag_and_a_standby_is_not_active(api: ApiDriver) ->
     ]
     stream = api("GET", LOG).json["stream"]
     assert (stream["max_lag"], stream["max_consumer_lag"]) == (3, 6)
+
+
+def test_reader_needs_a_known_name_during_a_memory_alarm(api: ApiDriver) -> None:
+    assert api("PUT", f"{LOG}/readers/old", {"offset": 0}).status == 200
+    api.core.frontend.set_shortage("low on memory", is_low_on_memory=True)
+    refused = api("PUT", f"{LOG}/readers/new", {"offset": 1})
+    assert (refused.status, "no new name of a stored offset" in refused.json["reason"]) == (503, True)
+    assert api("PUT", f"{LOG}/readers/old", {"offset": 1}).json == {"offset": 1}
