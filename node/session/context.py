@@ -30,6 +30,7 @@ from node.session.flow_control.publish_rate_limit import Throttles
 from node.session.flow_control.stream_names import StreamNames
 from node.session.flow_control.windows import Windows
 from node.session.interfaces import NodeInterface, Output
+from node.session.leftovers import drop_leftovers
 from node.session.monitoring.counters import NodeCounters
 from node.session.monitoring.events import EventPublisher
 from node.session.monitoring.firehose import Firehose
@@ -109,7 +110,11 @@ class SessionContext:
         self.readers = Readers()
         self.tracer = Tracer(node)
         self.publish_notes = PublishNotes(node, self.tracer)
-        self.counters = NodeCounters(node.now_ms, lambda: self.router.flush_counts())  # noqa: PLW0108 - it comes later
+        self.counters: NodeCounters = NodeCounters(
+            node.now_ms,
+            lambda: self.router.flush_counts(),  # noqa: PLW0108 - it comes later
+            lambda: drop_leftovers(node, sessions, self.router, self.counters),
+        )
         self.requests = PendingRequests(node, self.timers, options.request_timeout_ms)
         self.pressure = BackPressure(
             options.connection_bytes_max, options.node_bytes_max, sessions, self.outputs

@@ -304,7 +304,7 @@ class Frontend:
     def set_alarms(self, *, disk: bool, memory: bool) -> None:
         """Record this node's own alarms. Each change is published as an event."""
         if memory and not self._context.memory.is_low_here:
-            self._context.topics.evict_all()  # only new messages would displace the routes of old topics
+            self._context.router.evict_all()
         self._context.memory.is_low_here = memory
         self._context.events.set_alarms(disk=disk, memory=memory)
 

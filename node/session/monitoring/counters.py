@@ -6,8 +6,8 @@ seconds. Those of a channel are taken only when it is queried, because a node ma
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Hashable, Mapping
-from operator import attrgetter
+from collections.abc import Callable, Collection, Hashable, Mapping
+from operator import add, attrgetter
 from typing import ClassVar, Final, TypeVar
 
 from cluster.cluster_time import TICK_MS
@@ -56,6 +56,15 @@ class Counters:
         if now_ms - self._newer[0] >= SAMPLE_MS:
             self.sample(now_ms)
 
+    def absorb(self, other: "Counters") -> None:
+        """Add the totals of another, without raising the rates."""
+        counts = other.read(other)
+        for kind, count in zip(self.kinds, counts, strict=True):
+            setattr(self, kind, getattr(self, kind) + count)
+        self._older, self._newer = [
+            (ms, tuple(map(add, then, counts))) for ms, then in (self._older, self._newer)
+        ]
+
     def counted(self, now_ms: int) -> Counted:
         """Total and rate of each counter that is not 0."""
         since_ms, before = self._older
@@ -100,9 +109,10 @@ class NodeCounters:
 
     Args:
         collect: flushes the counts of the route caches into `published`.
+        drop_leftovers: is called before each round of samples.
 
     Attributes:
-        vhosts: by name. All messages of the node are in one of them.
+        vhosts: by name. All messages of the node are in one of them; those of deleted vhosts in "".
         protocols: the part of them that each `protocol_label` has.
         exchanges: by vhost and name.
         queues: by uid.
@@ -116,11 +126,13 @@ class NodeCounters:
     """
 
     __slots__ = (
-        "_collect_routes", "_labelled", "_now_ms", "churn", "due_ms", "exchanges",
+        "_collect_routes", "_drop_leftovers", "_labelled", "_now_ms", "churn", "due_ms", "exchanges",
         "forced_closes", "protocols", "publishers", "queue_latencies", "queues", "sizes", "vhost_latencies", "vhosts",
     )  # fmt: skip
 
-    def __init__(self, now_ms: Callable[[], int], collect: Callable[[], None]) -> None:
+    def __init__(
+        self, now_ms: Callable[[], int], collect: Callable[[], None], drop_leftovers: Callable[[], None]
+    ) -> None:
         self.vhosts: dict[str, Traffic] = {}
         self.exchanges: dict[tuple[str, str], Traffic] = {}
         self.queues: dict[int, Traffic] = {}
@@ -132,7 +144,7 @@ class NodeCounters:
         self.protocols: dict[str, Counter[str]] = {}
         self.publishers: Counter[str] = Counter()
         self._labelled: dict[tuple[str, str], Traffic] = {}  # by label and vhost, since the last `collect`
-        self._collect_routes = collect
+        self._collect_routes, self._drop_leftovers = collect, drop_leftovers
         self._now_ms, self.due_ms = now_ms, now_ms()
 
     def vhost(self, name: str) -> Traffic:
@@ -176,6 +188,7 @@ class NodeCounters:
         self.due_ms = self._now_ms() + SAMPLE_MS
         self.collect()
         self._drop_deleted(runner.requests.node.metadata)
+        self._drop_leftovers()
         self.churn.sample(self._now_ms())
         unsampled = [*self.vhosts.values(), *self.exchanges.values(), *self.queues.values()]
         count = max(SAMPLES_PER_TICK_MIN, -(-len(unsampled) // SAMPLING_TICKS))
@@ -192,6 +205,20 @@ class NodeCounters:
             self.queue_latencies.pop(uid, None)
         for key in [key for key in self.exchanges if metadata.topology.exchange(*key) is None]:
             del self.exchanges[key]
+
+    def vhost_names(self) -> set[str]:
+        return {*self.vhosts, *self.vhost_latencies}
+
+    def drop_vhosts(self, names: Collection[str]) -> None:
+        """Call it right after `collect`. The sums over all vhosts stay, because metrics must not fall."""
+        for name in names:
+            if (traffic := self.vhosts.pop(name, None)) is not None:
+                self.vhost("").absorb(traffic)
+            if (latencies := self.vhost_latencies.pop(name, None)) is not None:
+                rest = self.vhost_latencies[""]
+                rest.numbers = list(map(add, rest.numbers, latencies.numbers))
+        for key in [key for key in self._labelled if key[1] in names]:
+            del self._labelled[key]
 
     def _of(self, by_key: "dict[_Key, Traffic]", key: _Key) -> Traffic:
         traffic = by_key.get(key)

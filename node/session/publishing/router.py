@@ -6,7 +6,7 @@ moving, and each is created in its group before the next command. A cached plan 
 Permissions are the caller's to check.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from typing import Final
 
@@ -55,7 +55,7 @@ class Router:
         self.moves = moves
         self._creator = creator
         self._counters = counters
-        self._plans: dict[tuple[str, str, str], PlanCache] = {}  # by vhost, user and label: all are few
+        self._plans: dict[tuple[str, str, str], PlanCache] = {}  # by vhost, user and label
         self._token_plans: dict[int, PlanCache] = {}  # of the connections with a grant
         self.topics = TopicRoutes(node, self._clear_plans)
 
@@ -153,6 +153,31 @@ class Router:
     def flush_counts(self) -> None:
         for plans in (*self._plans.values(), *self._token_plans.values()):
             plans.account()
+
+    def owners(self) -> list[tuple[str, str]]:
+        """The vhost and the user of each shared cache."""
+        return [key[:2] for key in self._plans]
+
+    def drop_plans(self, owners: Collection[tuple[str, str]]) -> None:
+        """Drop the shared caches of these `owners`. No connection may have one of them."""
+        keys = [key for key in self._plans if key[:2] in owners]
+        for key in keys:
+            self._plans.pop(key).clear()
+        if keys and self.topics.is_watching:
+            self.topics.evict_all()
+
+    def clear_stale_plans(self) -> None:
+        """A cache clears itself only when it is used. Until then its plans would keep the records of deleted queues."""
+        version = self.node.metadata.routes_version
+        if version != self._cleared_version:
+            self._cleared_version = version
+            for plans in (*self._plans.values(), *self._token_plans.values()):
+                plans.known(version)
+
+    def evict_all(self) -> None:
+        """Free the memory of all caches. Only new messages would displace their plans."""
+        self._clear_plans()
+        self.topics.evict_all()
 
     def _clear_plans(self) -> None:
         for plans in (*self._plans.values(), *self._token_plans.values()):

@@ -136,6 +136,10 @@ class TopicRoutes:
 
     # Cached plans
 
+    @property
+    def is_watching(self) -> bool:
+        return bool(self._watched)
+
     def watch(self, vhost: str, topic: str, plans: PlanCache, key: Hashable) -> bool:
         """Evict `key` from `plans` when a filter of the topic changes. False: do not cache it now."""
         if self.is_behind:
