@@ -254,6 +254,11 @@ def _attach_link(
     node, group = channel.session.node, consumer.group
     if not node.has_version(group, Behaviour.RELEASE_0_5):
         raise PreconditionFailed(NEEDS_UPGRADE)
+    guard, key = channel.session.context.memory, (consumer.uid, link)
+    guard.replace(charges.LINK_CONSUMER, key)
+    if refusal := (yield from guard.admit(channel, charges.LINK_CONSUMER)):
+        raise ResourceError(refusal)
+    guard.leave_behind(channel.session, charges.LINK_CONSUMER, key)
     channel.join(group)
     channel.session.context.consumers.submit_settlements(group)
     ids = (channel.request(group), channel.id, consumer.id, consumer.uid)

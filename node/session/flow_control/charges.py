@@ -53,6 +53,8 @@ CHANNEL: Final = Charge("channel", Need.ESSENTIAL, 4 << 10, is_shared=False)
 PUBLISHER: Final = Charge("publisher", Need.OPTIONAL, 6 << 10, is_shared=False)
 """Of the stream protocol."""
 CONSUMER: Final = Charge("consumer", Need.ESSENTIAL, 6 << 10)
+LINK_CONSUMER: Final = Charge("consumer of a link", Need.OPTIONAL, 2 << 10)
+"""What stays of it when it leaves with unsettled messages, which the queue reserves for its link."""
 GETTER: Final = Charge("getter", Need.ESSENTIAL, 6 << 10)
 """The first basic.get of a channel from a queue."""
 SESSION: Final = Charge("session", Need.ESSENTIAL, 1 << 10)

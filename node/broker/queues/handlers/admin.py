@@ -13,7 +13,7 @@ from node.broker.queues.commands.admin import (
 from node.broker.queues.commands.forgetting import Remembered, decode_forget
 from node.broker.queues.commands.framing import MalformedCommand, decode_head, decode_pair
 from node.broker.queues.engine import Engine
-from node.broker.queues.handlers import message_ops, reconfigure
+from node.broker.queues.handlers import message_ops, numbered, reconfigure
 from node.broker.queues.kinds import kind_for
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.queue import Queue
@@ -136,7 +136,7 @@ def forget(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None
         return
     count = 0
     if what is Remembered.DEDUP_IDS:
-        count = queue.dedup_window.clear()
+        count = queue.dedup_window.clear() + numbered.forget_sequences(engine, queue)
     elif (stream := stream_of(queue)) is not None:
         if what is Remembered.STORED_OFFSETS:
             count = stream.offsets.forget_unused(before_ms, queue.consumers.by_name)

@@ -59,6 +59,18 @@ def _evict_sequences(engine: Engine, queue: Queue, now: int) -> None:
     for at, (used_ts, uid) in enumerate(by_age):
         if len(by_age) - at < SEQUENCES_MAX and now - used_ts < SEQUENCE_MS:
             break
-        del queue.sources[uid]
-        engine.remove_target(queue, uid)
-        queue.dirty_sources[uid] = None
+        _drop_sequence(engine, queue, uid)
+
+
+def forget_sequences(engine: Engine, queue: Queue) -> int:
+    """Forget which messages of links the queue has taken. Returns the number of their sequences."""
+    uids = sorted([uid for uid in queue.sources if uid & LINKED == LINKED])
+    for uid in uids:
+        _drop_sequence(engine, queue, uid)
+    return len(uids)
+
+
+def _drop_sequence(engine: Engine, queue: Queue, uid: int) -> None:
+    del queue.sources[uid]
+    engine.remove_target(queue, uid)
+    queue.dirty_sources[uid] = None

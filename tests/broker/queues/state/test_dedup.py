@@ -11,6 +11,7 @@ from node.broker.queues.checkpoint.export import export_queue
 from node.broker.queues.checkpoint.layout import DEDUP
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.commands.forgetting import Remembered, forget
+from node.broker.queues.commands.special_ids import LINKED
 from node.broker.queues.moves import commands as moves
 from node.broker.queues.state.dedup import IDS_MAX, DedupWindow, digests_of
 from node.broker.queues.state.queue import Queue
@@ -133,3 +134,16 @@ def test_forgotten_ids_leave_the_store_also_if_as_many_follow(later: int) -> Non
     driver.machines[1] = driver.restored()
     assert stored(driver, ids) == 300
     assert state_bytes(driver.machine) == state_bytes(driver.machines[2])
+
+
+def test_the_numbers_of_links_are_forgotten_with_the_ids_but_not_those_of_dead_letters() -> None:
+    driver = Driver()
+    driver.queue()
+    numbered = [enqueue_with([7], 1, source_uid=uid, source_seq=1, source_low=1) for uid in (LINKED | 5, 8)]
+    driver.run(*numbered, *numbered)
+    driver.checkpoint()
+    assert replies(driver.run(forget(1, 7, Remembered.DEDUP_IDS))) == [1]
+    driver.checkpoint()
+    assert driver.restored().source_uids() == [8]
+    driver.run(*numbered)
+    assert driver.machine.counts(7)[0] == 3

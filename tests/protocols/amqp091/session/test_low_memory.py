@@ -5,6 +5,9 @@ from typing import Any
 import pytest
 
 from node.protocols.amqp091.wire import methods as m
+from node.protocols.amqp091.wire.link_methods import LINK_ARGUMENT
+from node.session.flow_control import charges
+from node.session.flow_control.memory_guard import Room
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import ready
@@ -57,3 +60,23 @@ def test_what_exists_can_be_declared_again_and_removed() -> None:
     )
     client.call(m.QueuePurge(queue="q"), m.QueuePurgeOk)
     assert client.call(m.QueueDelete(queue="q"), m.QueueDeleteOk).message_count == 0
+
+
+def test_consumers_of_links_that_outlast_their_connections_are_bounded() -> None:
+    """One link may come again and again, because it takes over what it has left."""
+    broker, reserve_bytes = Loopback(), 128 << 10
+    ready(broker).publish("q", *[b"m"] * 100)
+    broker.frontend.set_shortage("low on memory", is_low_on_memory=True)
+    broker.frontend.set_alarms(disk=False, memory=True)
+    broker.frontend.set_rooms(Room(0, reserve_bytes), [])
+
+    def is_served(link: int) -> bool:
+        client = broker.connect().login().open()
+        client.call(m.BasicQos(prefetch_count=1), m.BasicQosOk)
+        client.send(1, m.BasicConsume(queue="q", arguments={LINK_ARGUMENT: link}))
+        is_served = isinstance(client.take_methods()[0], m.BasicConsumeOk)
+        broker.lose(client)
+        return is_served
+
+    assert all([is_served(1) for _ in range(80)])
+    assert sum(map(is_served, range(1, 81))) == reserve_bytes // charges.LINK_CONSUMER.size_bytes
