@@ -39,8 +39,8 @@ class Behaviour(IntEnum):
     A stream has the marks of named publishers, offsets that clients store, readers that get the times of their
     messages, and groups of single active consumers. A consumer can drop deliveries as expired or forbidden."""
     RELEASE_1_1 = version.RELEASE_1_1
-    """A queue saves digests in place of its deduplication ids. An operator can make queues forget these ids, and
-    streams their stored offsets and the names of their publishers.
+    """A queue saves digests in place of its deduplication ids. An operator can make queues forget these ids and
+    the sequences of links, and streams their stored offsets and the names of their publishers.
     Each user has its own sections of the audit trail, which knows who has made each queue, exchange and binding."""
 
 

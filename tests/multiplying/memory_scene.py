@@ -52,7 +52,9 @@ class Peer:
 class Speaker:
     """A client of any dialect. Each request must succeed."""
 
-    def __init__(self, scene: "Scene", dialect: Dialect, name: str, user: str = "guest", vhost: str = "/") -> None:
+    def __init__(
+        self, scene: "Scene", dialect: Dialect, name: str, user: str = "guest", vhost: str = "/"
+    ) -> None:
         self.driver, self._scene, self._events = dialect.new_driver(), scene, []
         self._peer = Peer(
             scene, dialect.protocol, lambda data: self._events.extend(self.driver.receive(data))

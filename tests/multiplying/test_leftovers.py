@@ -11,8 +11,8 @@ from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from node.session.monitoring.counters import SAMPLE_MS
 from node.session.tracing.tracer import DELETED_MS
-from tests.multiplying.memory_scene import Scene, Speaker
 from tests.contract.drivers import main_dialects
+from tests.multiplying.memory_scene import Scene, Speaker
 from tests.session.client import Client
 
 BOUNDED = {"AuditTrail", "MetadataRows", "NoteRing", "Allowances", "TimerHeap", "Accounts"}
@@ -60,12 +60,16 @@ def _use(scene: Scene, user: str, vhost: str, name: str) -> None:
     client = Client(0, lambda each, data: scene.here.receive(each.conn, data))
     client.conn = scene.here.accept(client)
     client.login(user=user, vhost=vhost).open()
-    scene.call(client, m.ExchangeDeclare(exchange=name, type="topic"), m.QueueDeclare(queue=name, durable=True))
+    scene.call(
+        client, m.ExchangeDeclare(exchange=name, type="topic"), m.QueueDeclare(queue=name, durable=True)
+    )
     scene.call(client, m.QueueBind(queue=name, exchange=name, routing_key="#"), m.BasicConsume(queue=name))
     client.publish("key", b"m", exchange=name, properties=BasicProperties(headers={"x-dedup-id": "1"}))
     client.send(1, m.BasicAck(1))
     for dialect in main_dialects():
-        if dialect.has_topics and (dialect.variant != "persistent" or vhost != "/"):  # it would outlive its user
+        if dialect.has_topics and (
+            dialect.variant != "persistent" or vhost != "/"
+        ):  # it would outlive its user
             speaker = Speaker(scene, dialect, f"{dialect.variant}-{user == vhost}", user, vhost)
             speaker.driver.subscribe("t")
             speaker.finish()

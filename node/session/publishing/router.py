@@ -46,7 +46,16 @@ class MetadataBehind(NoPlanYet):
 class Router:
     """One for each node. It has the route caches of the node."""
 
-    __slots__ = ("_counters", "_creator", "_plans", "_token_plans", "moves", "node", "topics")
+    __slots__ = (
+        "_cleared_version",
+        "_counters",
+        "_creator",
+        "_plans",
+        "_token_plans",
+        "moves",
+        "node",
+        "topics",
+    )
 
     def __init__(
         self, node: NodeInterface, moves: MovingQueues, creator: QueueCreator, counters: NodeCounters
@@ -54,6 +63,7 @@ class Router:
         self.node = node
         self.moves = moves
         self._creator = creator
+        self._cleared_version = -1
         self._counters = counters
         self._plans: dict[tuple[str, str, str], PlanCache] = {}  # by vhost, user and label
         self._token_plans: dict[int, PlanCache] = {}  # of the connections with a grant

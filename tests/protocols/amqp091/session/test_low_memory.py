@@ -78,5 +78,5 @@ def test_consumers_of_links_that_outlast_their_connections_are_bounded() -> None
         broker.lose(client)
         return is_served
 
-    assert all([is_served(1) for _ in range(80)])
+    assert all(is_served(1) for _ in range(80))
     assert sum(map(is_served, range(1, 81))) == reserve_bytes // charges.LINK_CONSUMER.size_bytes
