@@ -297,7 +297,7 @@ def _left(core: NodeCore) -> Iterator[str]:
         "rounds": service.interest._in_flight,
         "backlog": service.counters.backlog_bytes
         or service.fan_out.pending
-        or service.fan_out._pending_bytes,
+        or service.fan_out._budget.size_bytes,
         "consumers": [
             each for each in core.frontend.context.consumers.by_id.values() if hasattr(each, "is_held")
         ],
