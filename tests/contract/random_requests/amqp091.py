@@ -207,6 +207,7 @@ class AmqpClient(RandomClient):
         ends = {"source": self.name(*EXCHANGES), "destination": self.name(*EXCHANGES), "routing_key": "t.a"}
         methods = (
             *[m.ExchangeDeclare(exchange=name, type=kind, auto_delete=self.is_odd())] * 2,
+            m.ExchangeDeclare(exchange="e2", arguments={"alternate-exchange": self.name(*EXCHANGES)}),
             m.ExchangeDeclare(exchange=self.name(*EXCHANGES), passive=True, **self._flags("no_wait")),
             m.ExchangeDelete(exchange=self.name("e1"), **self._flags("if_unused", "no_wait")),
             m.ExchangeBind(**ends, **self._flags("no_wait")),
@@ -260,13 +261,18 @@ class AmqpClient(RandomClient):
         """Publish with an address for direct replies, or answer to one that may be gone."""
         channel = self._channel()
         if self._addresses and self.chance():
-            self._publish(channel, self.pick(self._addresses))
+            address = self.pick(self._addresses)
+            if self.chance():
+                self._ask(channel, m.QueueDeclare(queue=address, passive=True))
+            self._publish(channel, address)
         else:
             self._consume(channel, REPLIES)
             self._publish(channel, "q1", REPLIES)
 
     def settle(self) -> None:
-        channel = self._channel()
+        self._settle(self._channel())
+
+    def _settle(self, channel: _Channel) -> None:
         if channel.tags:
             tag, is_multiple, requeue = self.pick(channel.tags), self.chance(0.3), self.chance()
             methods = (m.BasicAck(tag, is_multiple), m.BasicNack(tag, is_multiple, requeue))
@@ -289,6 +295,7 @@ class AmqpClient(RandomClient):
             channel.is_transactional = True
             self._ask(channel, m.TxSelect())
             for _ in range(self.pick((0, 1, 2))):
+                self._settle(channel)
                 self._publish(channel)
             self._ask(channel, self.pick((m.TxCommit(), m.TxCommit(), m.TxRollback())))
 

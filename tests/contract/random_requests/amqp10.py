@@ -115,7 +115,9 @@ class Amqp10Client(RandomClient):
         self.note("sends", *self._client.output)
 
     def _message(self, _rng: Random) -> bytes:
-        properties = sections.Properties(to=self.pick(TARGETS, ODD_ADDRESSES), subject="t.a")
+        properties = sections.Properties(
+            to=self.pick((*TARGETS, "q5", "q6"), (*ODD_ADDRESSES, c.FORBIDDEN)), subject="t.a"
+        )
         annotations = self.pick(
             ({}, {}, {Symbol("x-stream-filter-value"): "a"}, {Symbol("x-opt-jms-dest"): 0})
         )
@@ -134,7 +136,7 @@ class Amqp10Client(RandomClient):
 
     def attach_sender(self) -> None:
         targets = (
-            p.Target(),
+            *[p.Target()] * 2,
             p.Target(self.pick(TARGETS, ODD_ADDRESSES)),
             p.Target("t.a", capabilities=("topic",)),
             p.Target(dynamic=True, capabilities=self.pick(((), ("temporary-topic",)))),
@@ -194,7 +196,7 @@ class Amqp10Client(RandomClient):
             )
         )
 
-    requests = {step: 20, attach_sender: 1, attach_receiver: 1, manage: 4}  # noqa: RUF012 - a class variable of the base
+    requests = {step: 20, attach_sender: 2, attach_receiver: 1, manage: 4}  # noqa: RUF012 - a class variable of the base
 
 
 def _is_live(link: Link) -> bool:

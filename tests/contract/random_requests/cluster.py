@@ -8,8 +8,12 @@ from typing import Any
 from cluster.replication.group import Group
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
+from node.broker.version import NEWEST, Behaviour
 from node.config.settings import Config, load
 from node.core import NodeCore
+from node.protocols.mqtt.session import retained_reads
+from node.protocols.mqtt.session.publishing import batch
+from node.protocols.stream.connection import unpacking
 from node.runtime.protocols import services_of
 from node.session.access.remote_grant import RemoteGrant
 from node.session.access.token_scopes import ACTIONS, Grant, Identity, TokenScope
@@ -33,14 +37,32 @@ LASTING_STREAM = "log"
 QUEUES: dict[str, dict[str, Any]] = {
     "q1": {},
     "q2": {"x-dead-letter-exchange": "amq.fanout", "x-max-length": 3, "x-delivery-limit": 1},
+    "tight": {"x-max-length": 1, "x-overflow": "reject-publish"},
     "s1": {"x-queue-type": "stream"},
     LASTING_STREAM: {"x-queue-type": "stream"},
     FORBIDDEN: {"x-queue-type": "stream"},
 }
 """With their arguments. They exist when the clients come."""
+BINDINGS = (("q1", "amq.fanout"), ("tight", "amq.fanout"), ("q1", "amq.topic"), ("q2", "amq.topic"))
 SHORT_TIMEOUT_MS = 150
 LONG_TIMEOUT_MS = 60_000
 """Longer than any seed, so that no timeout hides a request that is never answered."""
+
+
+def draw_limits(rng: Random) -> Limits:
+    """Small bounds make the few requests of a seed wait where otherwise only a flood would."""
+    bounds = (
+        (retained_reads, "READS_MAX", 1),
+        (batch, "BATCH_RUNS_MAX", 2),
+        (unpacking, "STEP_BYTES", 1_000),
+    )
+    return Limits(
+        constants=[bound for bound in bounds if rng.random() < 0.25],
+        silent_ms_max=1_000,
+        request_timeout_ms=SHORT_TIMEOUT_MS if rng.random() < 0.2 else LONG_TIMEOUT_MS,
+        connection_bytes_max=rng.choice((3_000, 8 << 20, 8 << 20)),
+        output_bytes_max=rng.choice((500, 1 << 20)),
+    )
 
 
 class _HeldGroup(Group):
@@ -61,24 +83,23 @@ class LateCluster(SimCluster):
     has_refused_all: at some time, the cluster may have refused or dropped what it otherwise takes.
     """
 
-    def __init__(
-        self, seed: int, nodes: int, *, has_short_timeout: bool, faults: list[Fault] | None = None
-    ) -> None:
+    def __init__(self, seed: int, limits: Limits, faults: list[Fault] | None) -> None:
         self.config = _config()
         self.rng = rng = Random(f"cluster of {seed}")
         self.faults = faults
-        self.has_short_timeout = self.has_refused_all = has_short_timeout
+        self.has_short_timeout = self.has_refused_all = limits.request_timeout_ms == SHORT_TIMEOUT_MS
         self.deleted: list[str] = []
         self.client_ids = Counter[str]()
-        self._held: dict[Group, int] = {}  # until when
-        limits = Limits(
-            election_ticks=10 if nodes > 1 else 3,
-            heartbeat_ticks=2 if nodes > 1 else 1,
-            request_timeout_ms=SHORT_TIMEOUT_MS if has_short_timeout else LONG_TIMEOUT_MS,
-            connection_bytes_max=rng.choice((3_000, 8 << 20, 8 << 20)),
-            output_bytes_max=rng.choice((500, 1 << 20)),
+        self._held: set[Group] = set()
+        self._budget_bytes_max = rng.choice((20_000, 1 << 30, 1 << 30, 1 << 30))
+        nodes = rng.choices((1, 2, 3), (90, 6, 4))[0]
+        if nodes == 1:
+            limits.election_ticks, limits.heartbeat_ticks = 3, 1
+        version = rng.choices((NEWEST, Behaviour.RELEASE_1_0, Behaviour.RELEASE_0_5), (90, 5, 5))[0]
+        replicas = rng.choice((1, nodes, nodes))
+        super().__init__(
+            seed, nodes, SHARDS, limits, is_upgraded=True, old_version=version, replicas=replicas
         )
-        super().__init__(seed, nodes, SHARDS, limits, replicas=rng.choice((1, nodes, nodes)))
         while not all(handle.leader for core in self.cores.values() for handle in core.host.handles.values()):
             self.world.run(steps=10)
         self.furnish()
@@ -91,6 +112,7 @@ class LateCluster(SimCluster):
             connection_bytes_max=limits.connection_bytes_max,
             output_bytes_max=limits.output_bytes_max,
             request_timeout_ms=limits.request_timeout_ms,
+            budget_bytes_max=self._budget_bytes_max,
             takes_tokens=True,
             has_remote_users=True,
         )
@@ -125,7 +147,7 @@ class LateCluster(SimCluster):
         for number, (name, arguments) in enumerate(QUEUES.items()):
             group = 1 + number % SHARDS
             self.change(changes.declare_queue(0, VHOST, name, arguments=arguments, group=group, **flags))
-        for name, exchange in (("q1", "amq.fanout"), ("q1", "amq.topic"), ("q2", "amq.topic")):
+        for name, exchange in BINDINGS:
             self.change(changes.bind_queue(0, VHOST, name, exchange, "t.a", {}, session=0))
 
     # Late groups
@@ -135,14 +157,14 @@ class LateCluster(SimCluster):
         group = self.cores[node].host.groups.get(gid)
         if group is not None and group not in self._held:
             group.__class__ = _HeldGroup
-            self._held[group] = self.world.now_ms + time_ms
+            self._held.add(group)
             self.world.after(time_ms, partial(self._release, node, group))
 
     def _release(self, node: int, group: Group) -> None:
-        del self._held[group]
+        self._held.remove(group)
         group.__class__ = Group
-        self.wake(node)
-        group.touch()
+        if self.wake(node).host.groups.get(group.id) is group:  # the replica may have left the node
+            group.touch()
 
     @property
     def is_holding(self) -> bool:

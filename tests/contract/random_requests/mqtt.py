@@ -10,7 +10,7 @@ from tests.protocols.mqtt import client as wire
 
 CLIENT_IDS = ("a", "a", "b", "c", "d", "")
 TOPICS = ("t/a", "t/a", "t/b", "u")
-FILTERS = ("t/a", "t/+", "t/#", "#", "u", "$share/g/t/a", "$share/g/t/#", "$share/h/u", "$SYS/broker/#")
+FILTERS = ("t/a", "t/+", "t/#", "#", "u", "$share/g/t/a", "$share/g/t/#", "$share/h/#", "$SYS/broker/#")
 OPTIONS = (0, 0, 0, wire.NO_LOCAL, wire.RETAIN_AS_PUBLISHED, wire.RETAINED_IF_NEW, wire.NO_RETAINED)
 PROPERTIES: tuple[dict[str, Any], ...] = (
     *[{}] * 5,
@@ -102,7 +102,9 @@ class MqttClient(RandomClient):
     def _take_answer(self, packet: wire.Packet) -> None:
         self.require(packet.kind == "CONNACK" or not self._expected["CONNACK"], "an answer before CONNACK")
         expected = self._expected[packet.kind]
-        self.require(expected and expected.popleft() == packet.packet_id, "an answer out of turn", packet)
+        allowed = list(expected) if packet.kind == "PUBCOMP" else list(expected)[:1]  # that has no order
+        self.require(packet.packet_id in allowed, "an answer out of turn", packet)
+        expected.remove(packet.packet_id)
         if packet.kind == "CONNACK" and packet.reason:
             self._is_told = self.is_leaving = True
         elif packet.kind == "PUBREC" and packet.reason < UNSPECIFIED:
@@ -161,11 +163,15 @@ class MqttClient(RandomClient):
         self._expected["PUBCOMP"] += self._unreleased
         self._replies, self._unreleased = deque(), deque()
 
+    def release_again(self) -> None:
+        """As after a new connection, for a message that the node may have forgotten."""
+        self.output.append(wire.ack("PUBREL", self._ask("PUBCOMP")))
+
     def ping(self) -> None:
         self._expected["PINGRESP"].append(0)
         self.output.append(wire.PINGREQ)
 
-    requests = {publish: 5, subscribe: 4, unsubscribe: 2, reply: 3, ping: 1}  # noqa: RUF012 - a class variable of the base
+    requests = {publish: 5, subscribe: 4, unsubscribe: 2, reply: 3, release_again: 1, ping: 1}  # noqa: RUF012 - a class variable of the base
 
 
 CLIENT = MqttClient

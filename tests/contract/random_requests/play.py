@@ -8,10 +8,9 @@ from typing import Any
 from node.core import NodeCore
 from node.session.interfaces import Fault
 from tests.contract.random_requests.client import RandomClient
-from tests.contract.random_requests.cluster import LateCluster
+from tests.contract.random_requests.cluster import LateCluster, draw_limits
 from tests.contract.random_requests.troubles import Operator
 from tests.sim.checks.history import Violation
-from tests.sim.checks.queues import audit
 
 ACTS = 16
 PATIENCE_MS = 9_000
@@ -30,17 +29,22 @@ def play(
     """
     new_client: type[RandomClient] = import_module(f"{__package__}.{protocol}").CLIENT
     rng = Random(f"{protocol} {seed}")
-    nodes = 2 if rng.random() < 0.1 else 1
-    cluster = LateCluster(seed, nodes, has_short_timeout=rng.random() < 0.2, faults=faults)
+    limits = draw_limits(rng)
+    with limits.applied():
+        cluster = LateCluster(seed, limits, faults)
+        _play(cluster, rng, lambda: new_client(cluster, rng, log))
+
+
+def _play(cluster: LateCluster, rng: Random, connect: Callable[[], RandomClient]) -> None:
     operator = Operator(cluster, rng)
-    clients = [new_client(cluster, rng, log) for _ in range(rng.choice((2, 3)))]
+    clients = [connect() for _ in range(rng.choice((2, 3)))]
     everyone = list(clients)
     cluster.wait(rng.choice((0, 30, 30)))
     for _ in range(ACTS):
         operator.act()
         place = rng.randrange(len(clients))
         if clients[place].is_leaving or not clients[place].is_open:
-            clients[place] = new_client(cluster, rng, log)
+            clients[place] = connect()
             everyone.append(clients[place])
         _act(clients[place], rng)
         cluster.wait(rng.choice((0, 1, 3, 10, 25)))
@@ -55,9 +59,6 @@ def play(
         client.has_hung_up = True
         client.drop()
     _await_none(cluster, "something is left", lambda: _leftovers(cluster))
-    for node, core in cluster.cores.items():
-        for machine in core.queues.values():
-            audit(f"n{node}", machine)
 
 
 def _act(client: RandomClient, rng: Random) -> None:

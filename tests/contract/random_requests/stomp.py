@@ -126,6 +126,8 @@ class StompClient(RandomClient):
             mode = "client"
             headers |= {"prefetch-count": 2, "x-stream-offset": "first"}
             headers |= self.pick(({}, {"x-stream-filter": "a"}, {"x-stream-consumer": "app"}))
+        elif destination.endswith("q3") and self.is_odd():
+            headers |= {"durable": "false"}
         elif "queue" not in destination:
             headers |= self.pick(OF_TOPICS)
         self._subscriptions[name] = mode

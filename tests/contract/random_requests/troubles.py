@@ -122,6 +122,15 @@ class Operator:
         cluster.wake(node).frontend.set_rooms(Room(self._rng.choice((20_000, 200_000)), 1 << 20), [])
         self._repairs.append(lambda: cluster.wake(node).frontend.set_rooms(UNMEASURED, []))
 
+    def cut_off(self) -> None:
+        """Its leases lapse, and after a longer time it loses its place in the groups."""
+        cluster, node = self._cluster, self._node()
+        if len(cluster.cores) > 1:
+            cluster.has_refused_all = True
+            cluster.world.isolate(node)
+            cluster.wait(self._rng.choice((0, 300, 600, 2_500)))
+            self._repairs.append(lambda: cluster.world.reconnect(node))
+
     def trace(self) -> None:
         self._cluster.change(
             changes.set_tracing(0, VHOST, is_on=True),
@@ -138,6 +147,7 @@ TROUBLES: dict[Callable[[Operator], None], float] = {
     Operator.close_connection: 0.1,
     Operator.raise_alarm: 0.1,
     Operator.shrink_room: 0.08,
+    Operator.cut_off: 0.5,
     Operator.trace: 0.05,
 }
 """The share of the seeds that have each."""
