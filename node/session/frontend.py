@@ -161,12 +161,9 @@ class Frontend:
 
     def disconnect(self, conn: int) -> None:
         """End the session of a socket that is gone, for whatever reason. The shell also calls this after a Close."""
-        self._undecided.pop(conn, None)
-        session = self._sessions.pop(conn, None)
-        if session is not None:
+        if conn in self._sessions:
             self._context.dirty.pop(conn, None)
-            self._context.stalled.pop(conn, None)
-            self._context.faults.guard(session, session.lose)
+            self._remove(self._sessions[conn])
 
     def receive(self, conn: int, data: bytes) -> None:
         """Handle bytes from a client. With b"", resume with the buffered ones: its socket is read again."""
@@ -584,6 +581,7 @@ class Frontend:
         self._undecided.pop(session.conn, None)
         self._context.stalled.pop(session.conn, None)
         self._context.faults.guard(session, session.lose)
+        self._context.output_budget.remove(session)  # its socket reports unread bytes also after `end`
         return Close(session.conn, session.core.client_closes_first)
 
     def _flush_stalled(self) -> None:

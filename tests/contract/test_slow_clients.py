@@ -42,6 +42,19 @@ def test_client_that_reads_nothing_is_cut_off_when_memory_is_short(start, sees, 
     assert "reads none" in caplog.text
 
 
+def test_client_that_is_closed_and_reads_nothing_leaves_no_unread_bytes(broker: Broker) -> None:
+    stuck, publisher, frontend = broker.subscriber(), broker.client(), broker.cores[1].frontend
+    stuck.link.set_reading(is_reading=False)
+    publisher.publish(body=LARGE)
+    assert frontend.unread_bytes > len(LARGE)
+    frontend.close(frontend.sessions()[0].conn, "closed by an operator")
+    broker.shells[1].listener.poll()
+    broker.wait()
+    stuck.link.reset()
+    broker.wait()
+    assert (frontend.connection_count, frontend.unread_bytes) == (1, 0)
+
+
 @pytest.mark.parametrize("dialect", main_dialects(), ids=str)
 def test_clients_that_read_nothing_hold_up_no_other(start) -> None:
     broker = start(**SMALL_NODE)
