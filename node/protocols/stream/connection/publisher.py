@@ -96,6 +96,11 @@ class Publisher(Handle):
             self._has_refused = True
             self._shared.events.append(Request(self, EntryRefused(error)))
 
+    def turn_away(self, ids: bytes) -> None:
+        """Answer the entries of a frame that were not unpacked yet when it ended."""
+        shared = self._shared
+        shared.chunks += frames.publish_outcomes(self.number, ids, Code.NO_PUBLISHER, shared.frame_max)
+
     def confirm(
         self, ranges: list[tuple[int, int]], *, ok: bool = True, code: Code = Code.INTERNAL_ERROR
     ) -> None:

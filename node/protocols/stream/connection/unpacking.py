@@ -43,9 +43,9 @@ class Unpacker:
         self, publisher: Publisher, frame: bytes, version: int, may_expand: Callable[[int], bool]
     ) -> Steps:
         """Publish or refuse each entry of a frame. Raises FrameError, behind the entries before the fault."""
-        burst = _Burst(publisher)
+        burst, entries = _Burst(publisher), read_entries(frame, version)
         try:
-            for entry in read_entries(frame, version):
+            for entry in entries:
                 self.work_bytes += ENTRY_BYTES
                 try:
                     check_claims(entry)
@@ -61,11 +61,12 @@ class Unpacker:
                         burst.emit()
                     publisher.refuse(entry.packed_id, error)
                     error.drop_traceback()
+                if publisher.is_ended:  # during a wait, before which all earlier entries were emitted
+                    publisher.turn_away(b"".join([each.packed_id for each in (entry, *entries)]))
+                    return
                 if self.work_bytes > STEP_BYTES:
                     burst.emit()
                     yield 0, 0
-                if publisher.is_ended:
-                    return
         except FrameError:
             burst.emit()
             raise

@@ -180,6 +180,21 @@ def test_batches_wait_packed_and_leave_nothing_unpacked_behind() -> None:
     assert peer.core.has_backlog and peer.core.wanted_bytes > 4_000_000 and kept_bytes < 100_000
 
 
+@pytest.mark.parametrize("messages", [1, 30], ids=["between entries", "within an entry"])
+def test_rest_of_a_frame_is_refused_when_its_publisher_ends(
+    monkeypatch: pytest.MonkeyPatch, messages: int
+) -> None:
+    monkeypatch.setattr(unpacking, "STEP_BYTES", 1000)
+    peer, entry = Peer().open(), f.sub_entry([bytes(1_000)] * messages, "gzip")
+    publisher = peer.publisher()
+    peer.send(f.publish(1, [(1, entry), (2, entry), (3, entry)]))
+    publisher.fail(AccessRefused("no"))
+    while peer.core.has_backlog:
+        peer.send()
+    errors = [frame.value[1] for frame in peer.take() if frame.key == f.PUBLISH_ERROR]
+    assert [number for pairs in errors for number, _ in pairs] == [1, 2, 3]
+
+
 def test_the_end_of_the_connection_drops_its_backlog(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(unpacking, "STEP_BYTES", 1000)
     peer = Peer().open()
