@@ -10,7 +10,7 @@ BATCHES = [range(first, first + 100) for first in range(0, 2_000, 100)] if IS_WH
 
 
 @pytest.mark.parametrize("seeds", BATCHES, ids=lambda seeds: f"{seeds[0]}-{seeds[-1]}")
-@pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if each != "stream"])
+@pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_random_requests_are_answered_and_leave_nothing(protocol: str, seeds: range) -> None:
     for seed in seeds:
         try:
@@ -20,7 +20,7 @@ def test_random_requests_are_answered_and_leave_nothing(protocol: str, seeds: ra
             raise
 
 
-@pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if each != "stream"])
+@pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_same_seed_gives_the_same_run(protocol: str) -> None:
     logs: list[list[str]] = [[], []]
     for log in logs:

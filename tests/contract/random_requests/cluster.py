@@ -103,7 +103,7 @@ class LateCluster(SimCluster):
         while not all(handle.leader for core in self.cores.values() for handle in core.host.handles.values()):
             self.world.run(steps=10)
         self.furnish()
-        while not all(core.metadata.topology.queue(VHOST, FORBIDDEN) for core in self.cores.values()):
+        while not all(map(_is_ready, self.cores.values())):
             self.wait(5)
 
     def session_options(self) -> SessionOptions:
@@ -212,6 +212,11 @@ class LateCluster(SimCluster):
             for question in request.questions
         }
         self.wake(node).frontend.access_result(request.request_id, answers, 0)
+
+
+def _is_ready(core: NodeCore) -> bool:
+    is_cut_off = core.host.health.availability.readiness.is_cut_off
+    return not is_cut_off and core.metadata.topology.queue(VHOST, FORBIDDEN) is not None
 
 
 @cache

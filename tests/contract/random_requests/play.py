@@ -8,7 +8,7 @@ from typing import Any
 from node.core import NodeCore
 from node.session.interfaces import Fault
 from tests.contract.random_requests.client import RandomClient
-from tests.contract.random_requests.cluster import LateCluster, draw_limits
+from tests.contract.random_requests.cluster import SHARDS, LateCluster, draw_limits
 from tests.contract.random_requests.troubles import Operator
 from tests.sim.checks.history import Violation
 
@@ -77,12 +77,24 @@ def _await_answers(cluster: LateCluster, clients: list[RandomClient]) -> None:
         for client in waiting:
             client.wind_up()
             client.flush()
-        return {f"client {client.conn}": owed for client in waiting if (owed := client.unanswered())}
+        owed = {f"client {client.conn}": client.unanswered() for client in waiting}
+        owed |= {f"cancels at n{node}": _orphans(core) for node, core in cluster.cores.items()}
+        return {whose: what for whose, what in owed.items() if what}
 
     for client in clients:
         if not client.is_writable:
             client.set_writable(is_writable=True)
     _await_none(cluster, "no answer", unanswered)
+
+
+def _orphans(core: NodeCore) -> list[int]:
+    """The consumers that still wait for messages of a shard's queue that is deleted."""
+    return [
+        consumer.id
+        for consumer in core.frontend.context.consumers.by_id.values()
+        if consumer.writer is not None and consumer.group <= SHARDS
+        if core.metadata.topology.queue_by_uid(consumer.uid) is None
+    ]
 
 
 def _await_none(cluster: LateCluster, name: str, find: Callable[[], dict[str, Any]]) -> None:
