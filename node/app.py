@@ -31,6 +31,7 @@ from node.management.alarms import LocalAlarm
 from node.management.api.request import ManagedNode, OpenPort
 from node.management.backups import Backups
 from node.management.http.server import AdminServer, build, build_metrics
+from node.management.memory_holders import MemoryHolders
 from node.management.queries import Queries
 from node.management.served_queries import serve_queries
 from node.management.stats.cluster import ClusterStats
@@ -75,7 +76,7 @@ from node.storage.data_directory import StartupError
 from node.storage.errors import DamagedStore, StoreError
 from node.storage.writer import Writer
 from node.system.file_descriptors import clients_max
-from node.system.memory import tune_gc, usable_bytes
+from node.system.memory import tune_gc, usable_bytes, usage
 from node.system.restart import restart
 
 logger = logging.getLogger(__name__)
@@ -145,6 +146,7 @@ class Node:
         self._participant: Participant | None = None
         self._last_steps = contextlib.AsyncExitStack()  # of the shutdown, when the store is closed
         self._tasks: list[asyncio.Task[None]] = []  # cancelled at shutdown
+        self._program_bytes = usage().resident
         self._out_of_memory = OutOfMemory(resources.directory.path)
         self._bootstrap = Bootstrap(config, resources.directory, resources.tls)
         self._other_site: OtherSite | None = None
@@ -247,13 +249,14 @@ class Node:
         self._writer = Writer(store, loop, driver.persisted, self._fail)
         self._prefetcher = store.prefetcher
         self._prefetcher.start(loop.call_soon_threadsafe, driver.prefetched, self._fail)
+        self._holders = MemoryHolders(core, root=self, program_bytes=self._program_bytes)
         self._alarms = ResourceAlarms(
             config,
             core,
             store,
             self._writer,
             out_of_memory=self._out_of_memory,
-            links_bytes=lambda: self._links.manager.budget.held_bytes,
+            holders=self._holders,
         )
         self._queries = Queries(core.node_id, core.names, self._query_peer)
         self._build_network()
@@ -337,7 +340,7 @@ class Node:
             local_alarms=[
                 LocalAlarm("disk", lambda: self._alarms.disk),
                 LocalAlarm("memory", lambda: self._alarms.memory),
-                LocalAlarm("out_of_memory", lambda: self._out_of_memory.alarm(self._alarms.recent_holders)),
+                LocalAlarm("out_of_memory", lambda: self._out_of_memory.alarm(self._holders.recent)),
                 LocalAlarm("descriptors", self._listener.alarm),
                 LocalAlarm("certificate", self._resources.tls.alarm),
                 LocalAlarm("link_stalled", lambda: self._links.alarm),
@@ -346,6 +349,7 @@ class Node:
             refusals=self._network.refusals,
             cluster_id=self._resources.directory.identity.cluster_id,
             flushes_ms=self._writer.flushes_ms,
+            holders=self._holders,
             warnings=lambda: self._guest.active() + (self._other_site.warnings() if self._other_site else []),
         )
         self._administration = Administration(core, self._driver.wake, self._queries)
@@ -369,7 +373,7 @@ class Node:
             links=self._links.manager,
             amqp_options=amqp_options(config),
         )
-        serve_queries(managed, self._driver.wake)
+        serve_queries(managed, self._driver.wake, self._holders)
         self._http_server = AdminServer(
             build(self._status, managed, trusts_loopback=config.trust_loopback), self._driver.rouse
         )
@@ -557,7 +561,7 @@ class Node:
     def _fail(self, error: Exception) -> None:
         """Nothing more can be made durable, so nothing more may be promised: the process ends."""
         if isinstance(error, MemoryError):
-            error = StartupError(self._out_of_memory.fail(self._alarms.holders))
+            error = StartupError(self._out_of_memory.fail(self._holders.present))
         logger.error("%s; this node stops", str(error) or type(error).__name__)
         self._failure = error
         self._driver.stop()

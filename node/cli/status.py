@@ -13,6 +13,9 @@ from node.management.alarm_table import ALARMS, Severity
 
 TIMEOUT_S = 10.0
 QUEUES_SHOWN_MAX = 50
+HOLDERS_SHOWN_MAX = 5
+HOLDER_BYTES_MIN = 1 << 20
+AGE_SHOWN_S_MIN = 10
 COUNTS = ("ready", "unacked", "delayed", "letters", "consumers")
 
 Json = Mapping[str, "str | int | float | bool | list[Json] | None"]
@@ -84,7 +87,41 @@ def render(status: Json) -> str:
         parts.append(f"... and {count - len(shown)} more queues (--json shows the first {len(queues)})")
     if any(queue["ready"] is None for queue in shown):
         parts.append("?: no replica of the shard responds")
-    return "\n".join([*parts, "", *_warnings(status), *_alarms(status)])
+    return "\n".join([*parts, "", *_memory(status), *_warnings(status), *_alarms(status)])
+
+
+def _memory(status: Json) -> list[str]:
+    """A node of an older release reports none."""
+    lines = []
+    for process in cast("list[Item]", status.get("memory", [])):
+        holders = [
+            each for each in process["holders"][:HOLDERS_SHOWN_MAX] if each["bytes"] >= HOLDER_BYTES_MIN
+        ]
+        rest_bytes = sum([each["bytes"] for each in process["holders"][len(holders) :]])
+        rows = [(each["name"], each["bytes"], _largest_queue(each)) for each in holders]
+        rows += [
+            ("smaller holders", rest_bytes, ""),
+            ("the program", process["program_bytes"], ""),
+            ("freed, for reuse", process["freed_bytes"], ""),
+            ("unexplained", process["unexplained_bytes"], ""),
+        ]
+        age = f", {process['age_s']} s ago" if process["age_s"] >= AGE_SHOWN_S_MIN else ""
+        lines += [
+            f"memory of {process['process']}: {_mib(process['used_bytes'])} MiB{age}",
+            _table("HOLDER MIB LARGEST_QUEUE", [[name, _mib(size), queue] for name, size, queue in rows]),
+            "",
+        ]
+    return lines
+
+
+def _largest_queue(holder: Item) -> str:
+    if holder["queue"] is None:
+        return ""
+    return f"{holder['queue']} in {holder['vhost']} ({_mib(holder['queue_bytes'])})"
+
+
+def _mib(size_bytes: int) -> str:
+    return f"{size_bytes / (1 << 20):.1f}"
 
 
 def _warnings(status: Json) -> list[str]:

@@ -5,7 +5,7 @@ All calls come from the event loop and must not block.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Literal, NamedTuple, Protocol
 
 from cluster.replication.histogram import Histogram
@@ -162,7 +162,7 @@ class WarningStatus:
 class NodeStatus:
     """`/status` without the queues. `failures_tolerated`: how many more nodes can fail without an outage.
 
-    `standby`: the answer to `GET /api/standby`.
+    `standby`: the answer to `GET /api/standby`. `memory`: a `MemoryStatus` of each process of the node.
     """
 
     node: str
@@ -183,6 +183,11 @@ class NodeStatus:
     last_backup_ms: int | None = None
     warnings: list[WarningStatus] = field(default_factory=list)
     standby: dict[str, Any] | None = None
+    memory: list[dict[str, Any]] = field(default_factory=list)
+
+    def row(self) -> dict[str, Any]:
+        """`asdict` would copy `memory`, which takes longer than all the rest."""
+        return asdict(replace(self, memory=[])) | {"memory": self.memory}
 
 
 Samples = list[tuple[dict[str, str], float]]

@@ -15,13 +15,16 @@ from node.management.api.resources.messages.trace.queries import (
 )
 from node.management.audit_search import AuditPages, answer_pages
 from node.management.links import LinksBehind, ListLinks, answer_behind
+from node.management.memory_holders import MemoryHolders, MemoryUse
 from node.management.metrics.endpoints import Scrape, Scrapes
 from node.management.protocol_stats import PROTOCOL_STATS
 from node.management.stats.stream_clients import StreamClients, answer_stream_clients
 from node.management.tap_queries import ReadTap, answer_tap
 
 
-def serve_queries(managed: ManagedNode, wake: Callable[[], None]) -> None:
+def serve_queries(
+    managed: ManagedNode, wake: Callable[[], None], holders: MemoryHolders | None = None
+) -> None:
     """`wake` makes the driver take a turn."""
     queries, core = managed.queries, managed.core
     queries.serve(MessageSearch, partial(answer_search, core))
@@ -39,3 +42,4 @@ def serve_queries(managed: ManagedNode, wake: Callable[[], None]) -> None:
     standbys.serve(queries, core)
     for protocol in PROTOCOL_STATS:
         protocol.serve(queries, core, managed.changes, managed.stats.local.name_of)
+    queries.serve(MemoryUse, (holders or MemoryHolders(core)).answer)

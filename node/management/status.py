@@ -34,6 +34,7 @@ from node.management.interfaces import (
 )
 from node.management.members import Members
 from node.management.membership_alarms import MembershipAlarms
+from node.management.memory_holders import MemoryHolders, MemoryUse
 from node.management.metrics.core import CoreMetrics
 from node.management.processes import fold_replicas
 from node.management.standbys import StandbyStatus, share_instants
@@ -78,6 +79,7 @@ class CoreStatus:
         flushes_ms: Histogram,
         warnings: Callable[[], list[WarningStatus]] = list,
         cluster_id: str = "",
+        holders: MemoryHolders | None = None,
     ) -> None:
         """Args:
         login: authenticates a user; slow.
@@ -93,6 +95,7 @@ class CoreStatus:
         self._log_bytes = log_bytes
         self._refusals = refusals
         self._warnings = warnings
+        self._holders = holders or MemoryHolders(core)
         self._metrics = CoreMetrics(core, flushes_ms)
         self.spans = self._metrics.spans
         self._started_s = time.monotonic()
@@ -123,7 +126,9 @@ class CoreStatus:
 
     async def full_status(self) -> NodeStatus:
         relayed = self._core.host.handles.keys() - self._core.host.groups.keys()
-        sizes, _, _ = await asyncio.gather(
+        memory, of_siblings, sizes, _, _ = await asyncio.gather(
+            self._holders.rows(),
+            self._stats.queries.ask_siblings(MemoryUse()),
             self._stats.queries.ask_siblings(LogSizes(list(relayed))),
             self.update_copied(),
             share_instants(self._stats.queries, self._core),
@@ -132,7 +137,7 @@ class CoreStatus:
         shards = [
             replace(each, log_bytes=log_bytes.get(each.group, each.log_bytes)) for each in status.shards
         ]
-        return replace(status, shards=shards)
+        return replace(status, shards=shards, memory=[*memory, *chain.from_iterable(of_siblings.values())])
 
     def status(self) -> NodeStatus:
         core, (connections, channels) = self._core, self._siblings.clients()
@@ -267,7 +272,7 @@ class CoreStatus:
         return self._health.unstoppable_reason()
 
     def metrics(self) -> list[Metric | HistogramMetric]:
-        return self._metrics.collect()
+        return [*self._metrics.collect(), self._holders.metric()]
 
     async def identify(self, user: str, password: str, address: str) -> Identity | str:
         identity = await self._login(user, password, address)

@@ -1,20 +1,17 @@
 """The disk and memory alarms of a node, and how it frees disk space and memory during them."""
 
 import asyncio
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
-from heapq import nlargest
-from typing import Final
 
 from cluster.driver import Driver
 from cluster.replication.envelope import Health
 from cluster.replication.group import Group
-from node.broker.queues.mqtt.state import MqttState
 from node.config.settings import Config
 from node.control.alarms import blocking_shortages
 from node.core import NodeCore
+from node.management.memory_holders import MemoryHolders
 from node.runtime.out_of_memory import OutOfMemory
-from node.session.flow_control import charges
 from node.storage.environment import Environment
 from node.storage.log_store import LmdbStore
 from node.storage.quarantine import quarantined
@@ -25,19 +22,13 @@ POLL_MS = 250
 """At 200 MB/s, a fifth of the default minimum of free disk space is written between two polls."""
 RESTING_MS, DEEP_RESTING_MS = 1_000, 5_000
 """A node at rest writes nothing, so it measures its disk only so often."""
-HOLDERS_POLLS = 20
-"""What holds most memory is counted at most once in so many polls: that looks at every queue."""
-NAMED_MAX: Final = 3
-NAME_SIZE_MAX: Final = 100
-Holder = tuple[int, str]
-"""Bytes, and what has them."""
 
 
 class ResourceAlarms:
     """Blocks publishers early enough that consuming and deleting, which write too, still work.
 
     Attributes:
-        disk, memory: the text of the alarm; None while it is off.
+        disk: the text of the alarm; None while it is off.
     """
 
     def __init__(
@@ -48,12 +39,11 @@ class ResourceAlarms:
         writer: Writer,
         *,
         out_of_memory: OutOfMemory,
-        links_bytes: Callable[[], int],
+        holders: MemoryHolders,
     ) -> None:
         self._core = core
         self._out_of_memory = out_of_memory
-        self._links_bytes = links_bytes
-        self._holders = (-HOLDERS_POLLS, "")  # the poll, and the text
+        self._holders = holders
         self._store = store
         self._memory_reports = core.memory_reports
         self._free_bytes_min = config.disk_free_bytes_min
@@ -66,21 +56,20 @@ class ResourceAlarms:
         # Measuring fills the reserve up, and that waits for a disk that stalls.
         self._thread = ThreadPoolExecutor(1, "disk-space")
         self._measuring: asyncio.Future[str | None] | None = None
-        self._polls = 0
         self.disk: str | None = None
-        self.memory: str | None = None
+        self._shortage: str | None = None  # of memory
 
     def start(self, driver: Driver) -> None:
         """Measure now, and then every `POLL_MS`. A node that sleeps does so whenever it has a tick."""
         self._driver = driver
         self.disk = disk_alarm(self._environment, self._free_bytes_min)
+        self._holders.refresh()
         self._poll()
         driver.repeat(POLL_MS, self._poll)
 
     def _poll(self) -> None:
         if self._driver is None:
             return
-        self._polls += 1
         rest, now_ms = self._host.rest, self._host.clock.now_ms
         pause_ms = DEEP_RESTING_MS if rest.is_deep else RESTING_MS if rest.is_on else 0
         if now_ms - self._measured_ms > pause_ms - POLL_MS and self._measuring is None:
@@ -90,21 +79,19 @@ class ResourceAlarms:
             )
             self._measuring.add_done_callback(self._on_measured)
         shortage = self._memory_alarm.poll()
-        self.memory = shortage and shortage.replace("; ", f"; most is held by {self.recent_holders()}; ", 1)
+        if shortage and not self._shortage:
+            self._holders.restart()
+        self._shortage = shortage
         self._memory_reports.report(self._memory_alarm.free_bytes, self._memory_alarm.reserve_bytes)
         self._store.limit_cache(self._core.frontend.context.memory.own_room.budget_bytes)
         self._report_shortage()
-        if self._out_of_memory.poll(self._core.frontend.context.memory, shortage and self.recent_holders()):
+        if self._out_of_memory.poll(self._core.frontend.context.memory, shortage and self._holders.recent()):
             self._thread.submit(self._out_of_memory.write)
 
-    def holders(self) -> str:
-        """What holds most memory."""
-        return holding_most(self._core, self._links_bytes())
-
-    def recent_holders(self) -> str:
-        if self._polls >= self._holders[0] + HOLDERS_POLLS:
-            self._holders = (self._polls, self.holders())
-        return self._holders[1]
+    @property
+    def memory(self) -> str | None:
+        """The text of the alarm; None while it is off."""
+        return self._shortage and self._holders.alarm(self._shortage)
 
     def _on_measured(self, measured: "asyncio.Future[str | None]") -> None:
         self._measuring = None
@@ -113,13 +100,14 @@ class ResourceAlarms:
 
     def _report_shortage(self) -> None:
         shortage = Health.LOW_ON_DISK if self.disk else Health(0)
-        self._host.health.set_shortage(shortage | Health.LOW_ON_MEMORY if self.memory else shortage)
-        if (self.disk or self.memory) and self._driver is not None:
+        self._host.health.set_shortage(shortage | Health.LOW_ON_MEMORY if self._shortage else shortage)
+        if (self.disk or self._shortage) and self._driver is not None:
             self._driver.rouse()
 
     def stop(self) -> None:
         """Afterwards, the store may be closed."""
         self._driver = None
+        self._holders.stop()
         self._thread.shutdown()
 
     def reclaim(self) -> None:
@@ -128,7 +116,7 @@ class ResourceAlarms:
         A full peer may wait for a snapshot of this node that omits the removed messages.
         """
         self._writer.flush_deletions()
-        if self.memory is not None:
+        if self._shortage is not None:
             reclaim_memory(self._store, self._writer)
         blocking = blocking_shortages(self._host.health, self._host.membership).values()
         if self.disk is not None or any(shortage & Health.LOW_ON_DISK for shortage in blocking):
@@ -172,61 +160,3 @@ def reclaim_disk_space(groups: Iterable[Group], environment: Environment, writer
         group.compact_soon()
     if not environment.space.stalled:  # else each call would use up a segment that a purge may need
         writer.flush_soon()
-
-
-def holding_most(core: NodeCore, links_bytes: int) -> str:
-    """Names what holds most of a node's memory, by counting things and multiplying with their usual sizes.
-
-    `links_bytes`: of the messages that links hold.
-    """
-    holders = [*_queues(core), *_counted(core), *_buffers(core), (2 * links_bytes, "the messages of links")]
-    return (
-        ", ".join(
-            [
-                f"{what} (about {max(size >> 20, 1)} MiB)"
-                for size, what in nlargest(NAMED_MAX, holders)
-                if size
-            ]
-        )
-        or "nothing that clients have made"
-    )
-
-
-def _queues(core: NodeCore) -> Iterator[Holder]:
-    sizes = [each for machine in core.queues.values() for each in machine.memory_of_queues()]
-    held = [(runs * _usual(charges.ASSIGNED_RUN), uid) for uid, runs, _ in sizes]
-    waiting = [(packed_bytes, uid) for uid, _, packed_bytes in sizes]
-    for what, by_queue in (("unacknowledged messages", held), ("the index of messages", waiting)):
-        total_bytes, (most_bytes, uid) = sum([size for size, _ in by_queue]), max(by_queue, default=(0, 0))
-        if (record := core.metadata.topology.queue_by_uid(uid)) is not None:
-            where = f"queue {record.name[:NAME_SIZE_MAX]!r} of vhost {record.vhost[:NAME_SIZE_MAX]!r}"
-            yield total_bytes, f"{what} of {where}" + " and others" * (most_bytes < total_bytes)
-
-
-def _counted(core: NodeCore) -> Iterator[Holder]:
-    topology, frontend = core.metadata.topology, core.frontend
-    exchanges = [each for vhost in core.metadata.vhosts.names() for each in topology.exchanges(vhost)]
-    mqtt = [machine.state_of(MqttState).counts() for machine in core.shards.values()]
-    for count, charge in (
-        (topology.queue_count, charges.QUEUE),
-        (sum([len(topology.bindings_from(each.vhost, each.name)) for each in exchanges]), charges.BINDING),
-        (len(exchanges), charges.EXCHANGE),
-        (frontend.connection_count, charges.CONNECTION),
-        (frontend.channel_count, charges.CHANNEL),
-        (frontend.consumer_count, charges.CONSUMER),
-    ):
-        yield count * _usual(charge), f"{count} {charge.what}s"
-    sessions, retained = sum([each.sessions for each in mqtt]), sum([each.retained for each in mqtt])
-    yield sessions * _usual(charges.SESSION), f"{sessions} MQTT sessions"
-    retained_bytes = retained * _usual(charges.RETAINED) + sum([each.retained_bytes for each in mqtt])
-    yield retained_bytes, f"{retained} retained MQTT messages"
-
-
-def _buffers(core: NodeCore) -> Iterator[Holder]:
-    frontend = core.frontend
-    yield frontend.unread_bytes, "output that clients have not read"
-    yield frontend.partial_bytes + frontend.pending_bytes, "messages that are being published"
-
-
-def _usual(charge: charges.Charge) -> int:
-    return charge.size_bytes // 2

@@ -6,6 +6,7 @@ A message that is consumed soon after it was published is read from here, and ne
 from collections import deque
 
 from cluster.types import Entry
+from node.sizes import Counted, Holder, Sizes
 
 ENTRY_OVERHEAD_BYTES = 300
 """What an entry costs beside its data: tuples, keys and places in the containers (measured, rounded up)."""
@@ -13,7 +14,7 @@ ENTRY_OVERHEAD_BYTES = 300
 EntryKey = tuple[int, int]
 
 
-class EntryCache:
+class EntryCache(Counted):
     """Entries of all groups by (group, index). `bytes_max` counts data and overhead."""
 
     def __init__(self, bytes_max: int) -> None:
@@ -56,6 +57,9 @@ class EntryCache:
 
     def drop_durable(self) -> None:
         self._evict(0)
+
+    def count_memory(self, sizes: Sizes) -> None:
+        sizes.add(Holder.LOG, self.bytes)
 
     def _evict(self, bytes_max: int) -> None:
         order = self._order

@@ -87,7 +87,7 @@ def usage() -> Usage:
 def reclaim() -> Reusable:
     """Give free pages back to the kernel, and return what the allocators keep all the same."""
     trim()
-    return Reusable(_free_heap_bytes(), _free_object_bytes())
+    return Reusable(_free_heap_bytes(), free_object_bytes())
 
 
 def oom_kills() -> tuple[str, int]:
@@ -136,7 +136,7 @@ class MemoryAlarm:
         self.reserve_bytes = RESERVE_BYTES_MIN
 
     def poll(self) -> str | None:
-        """Return the text of the alarm, or None if there is enough memory. Call it a few times a second."""
+        """Say which limit is near, or return None if there is enough memory. Call it a few times a second."""
         share = ALARM_SHARE if self._text is None else CLEAR_SHARE
         try:
             if self._excess(RECLAIM_SHARE, Reusable()) is None:
@@ -170,11 +170,7 @@ class MemoryAlarm:
         self.reserve_bytes = max(int(min([limit for *_, limit in levels]) * RESERVE_SHARE), RESERVE_BYTES_MIN)
         for name, in_use, limit in levels:
             if in_use > limit * share:
-                return (
-                    f"{in_use >> 20} MiB of memory are in use, of the {limit >> 20} MiB {name}; "
-                    "consume or purge messages, delete queues, bindings, MQTT sessions or retained messages, "
-                    "close connections, or give the node more memory"
-                )
+                return f"{in_use >> 20} MiB of memory are in use, of the {limit >> 20} MiB {name}"
         return None
 
 
@@ -192,7 +188,7 @@ def _free_heap_bytes() -> int:
     return 0
 
 
-def _free_object_bytes() -> int:
+def free_object_bytes() -> int:
     """Read CPython's statistics of its arenas: one small object that lives keeps a whole arena of 1 MiB."""
     with contextlib.suppress(AttributeError):  # the module sys has these statistics too, but only for stderr
         write_statistics = ctypes.pythonapi._PyObject_DebugMallocStats

@@ -9,10 +9,12 @@ from pathlib import Path
 import pytest
 
 from node.config.settings import load
+from node.management.memory_holders import MemoryHolders
 from node.net import acceptor
 from node.net.tls import ca
 from node.net.tls.contexts import TlsContexts
 from node.system.memory import MemoryAlarm, Reusable, Usage, usage
+from tests.links.pair import Network
 from tests.management.advice import advice_of
 from tests.net.loops import run
 from tests.net.test_listener import Server
@@ -25,7 +27,8 @@ def test_memory_is_low() -> None:
     alarm = MemoryAlarm(48 * MIB, usage=lambda: Usage(usage().resident - before, 0, 0), reclaim=Reusable)
     # Not from malloc, which may take it from a gap in the heap, where freed pages stay resident.
     messages = mmap.mmap(-1, 96 * MIB, flags=mmap.MAP_PRIVATE | mmap.MAP_POPULATE)
-    with advice_of("memory", alarm.poll) as text:
+    holders = MemoryHolders(Network().broker("a").core)
+    with advice_of("memory", lambda: (shortage := alarm.poll()) and holders.alarm(shortage)) as text:
         assert "consume or purge messages" in text
         messages.close()
 

@@ -4,11 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from node.protocols.amqp091.wire import methods as m
 from node.runtime.out_of_memory import HOLD_S_MIN, NOTE, STABLE_S, OutOfMemory
-from node.runtime.resource_alarms import holding_most
 from node.session.flow_control.memory_guard import UNMEASURED, Room
-from tests.links.pair import Network
 from tests.management.advice import advice_of
 from tests.session.delivery.test_stream_reader import offsets, reader, writer
 from tests.session.loopback import Loopback
@@ -120,15 +117,3 @@ def test_damaged_note_is_ignored(machine: Machine, text: str) -> None:
     (machine.directory / NOTE).write_text(text)
     machine.start()
     assert machine.alarm() is None
-
-
-def test_queue_with_most_unacked_messages_is_named_first() -> None:
-    broker = Network().broker("a")
-    client = broker.queue("jobs")
-    for _ in range(200):
-        client.publish("jobs", b"m")
-    client.send(1, m.BasicConsume(queue="jobs"))
-    assert holding_most(broker.core, 0).startswith(
-        "unacknowledged messages of queue 'jobs' of vhost '/' (about 1 MiB)"
-    )
-    assert holding_most(broker.core, 8 << 20).startswith("the messages of links (about 16 MiB)")

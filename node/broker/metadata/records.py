@@ -14,6 +14,7 @@ from node.broker.metadata.policies.definition import ALTERNATE, effective_table
 from node.broker.metadata.policies.lookup import PolicyLookup
 from node.broker.metadata.policies.policy import Policy
 from node.broker.queue_arguments import NEVER_REACHED_BYTES, Settings, settings_of
+from node.sizes import CountedByOwner
 
 OUTSIDE_METADATA = 1 << 63
 """If a uid has this bit, the metadata does not know the queue. Such a queue is for direct replies to one consumer."""
@@ -35,7 +36,7 @@ class Owner(NamedTuple):
 
 
 @dataclass(slots=True, frozen=True)
-class QueueRecord:
+class QueueRecord(CountedByOwner):
     """A queue.
 
     Args:
@@ -139,7 +140,7 @@ def _with_online_changes(table: bytes, online: bytes) -> bytes:
 
 
 @dataclass(slots=True, frozen=True)
-class ExchangeRecord:
+class ExchangeRecord(CountedByOwner):
     """An exchange.
 
     Args:

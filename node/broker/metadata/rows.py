@@ -8,11 +8,15 @@ they change. So an object that comes and goes between two checkpoints costs noth
 import zlib
 from collections.abc import Callable, Iterable
 from enum import IntEnum
+from gc import get_referents
 from itertools import islice
+from sys import getsizeof
 from typing import Any, NamedTuple
 
 from cluster.replication.state_machine import Row
-from node.broker.argument_tables import encode_table
+from node.broker.argument_tables import decode_table, encode_table
+from node.broker.exchanges.headers import Headers
+from node.broker.exchanges.topic import Topic
 from node.broker.metadata.changes import PRIORITY_BIAS, pack_fields, unpack_fields
 from node.broker.metadata.graph import Binding
 from node.broker.metadata.policies.policy import Policy
@@ -27,6 +31,8 @@ from node.broker.metadata.records import (
     UserRecord,
     VhostMetadata,
 )
+from node.message.nesting import decoded_bytes
+from node.sizes import NUMBER_BYTES, Holder, Sizes
 
 
 class RowKind(IntEnum):
@@ -245,6 +251,24 @@ _VALUES: dict[int, Callable[[Any], tuple[Any, ...]]] = {
 }
 """Any other entity is the tuple of its fields."""
 
+_SIZES: dict[int, tuple[Holder, int]] = {
+    RowKind.QUEUE: (Holder.QUEUES, 900),
+    RowKind.ONLINE: (Holder.QUEUES, 300),
+    RowKind.MOVE: (Holder.QUEUES, 500),
+    RowKind.TOMBSTONE: (Holder.QUEUES, 900),
+    RowKind.EXCHANGE: (Holder.BINDINGS, 1_400),
+    RowKind.BINDING: (Holder.BINDINGS, 700),
+    RowKind.CONNECTION: (Holder.CONNECTIONS, 500),
+    RowKind.SUBSCRIBER_QUEUE: (Holder.SUBSCRIBERS, 800),
+    RowKind.SUBSCRIPTION: (Holder.SUBSCRIBERS, 900),
+    RowKind.AUDIT_RECORD: (Holder.AUDIT, 300),
+    RowKind.AUDIT_TALLY: (Holder.AUDIT, 700),
+}
+"""The holder of a row, and the memory of its objects and of its places in the tables of its part, beside its texts."""
+_OTHER_SIZE = (Holder.DEFINITIONS, 700)
+_WORD_BYTES = 450
+"""For each word of a binding key, which a topic exchange keeps in a tree."""
+
 
 class MetadataRows:
     """All persistent entities, and which of them are dirty since the last checkpoint.
@@ -321,6 +345,34 @@ class MetadataRows:
             key & _UID_MASK: zlib.crc32(_encode(key, entity), key >> _KIND_SHIFT) for key, entity in part
         }
         return checksums, end if end < len(self._entities) else 0
+
+    def count_memory(self, sizes: Sizes) -> None:
+        sizes.add(Holder.DEFINITIONS, NUMBER_BYTES * len(self._dirty))
+        sizes.count_each(self._entities, self._count_row)
+
+    def _count_row(self, key: int, sizes: Sizes) -> None:
+        if (entity := self._entities.get(key)) is not None:
+            holder, size_bytes = _SIZES.get(key >> _KIND_SHIFT, _OTHER_SIZE)
+            sizes.add(holder, size_bytes + _varying_bytes(entity))
+
+
+def _varying_bytes(entity: object) -> int:
+    """The memory of an entity that depends on the names and arguments which a client has chosen."""
+    size_bytes = 0
+    for field in get_referents(entity) or (entity,):
+        if isinstance(field, (str, bytes)):
+            size_bytes += getsizeof(field)
+        elif isinstance(field, tuple):
+            size_bytes += sum(map(getsizeof, field))
+    if isinstance(entity, ExchangeRecord):
+        size_bytes += decoded_bytes(dict(entity.arguments))
+    elif isinstance(entity, Binding):
+        matcher = entity.source.matcher
+        if isinstance(matcher, Topic):
+            size_bytes += _WORD_BYTES * (entity.routing_key.count(".") + 1)
+        elif isinstance(matcher, Headers):
+            size_bytes += 2 * decoded_bytes(dict(decode_table(entity.arguments))) + _WORD_BYTES
+    return size_bytes
 
 
 def _key(key: int) -> bytes:

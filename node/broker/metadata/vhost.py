@@ -6,6 +6,7 @@ step for each of its bindings.
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
+from sys import getsizeof
 
 from node.broker.argument_tables import EMPTY
 from node.broker.events import EXCHANGES_SINCE, is_event_exchange
@@ -17,7 +18,10 @@ from node.broker.metadata.policies.lookup import PolicyLookup, VhostPolicies
 from node.broker.metadata.records import ExchangeRecord, QueueRecord
 from node.broker.metadata.rows import MetadataRows, RowKind
 from node.broker.topics.names import TEMPORARY_KEY_PREFIX
+from node.sizes import Holder, Sizes, shallow_bytes
 
+VHOST_BYTES = 10 << 10
+"""The memory of an empty one, with its predeclared exchanges."""
 ROUTE_CACHE_WEIGHT_MAX = 1 << 18
 """The cached routes of a vhost take some 16 MiB at most. This limit counts routes, and the queues in them."""
 INDEXED_EXCHANGES_MAX = 16
@@ -382,6 +386,11 @@ class Vhost:
             if node.record.auto_delete and not node.outgoing and exists:
                 work.extend(binding.source for binding in self._detach_exchange(node))
 
+    def count_memory(self, sizes: Sizes) -> None:
+        """What is in no row."""
+        sizes.add(Holder.DEFINITIONS, VHOST_BYTES + shallow_bytes(self))
+        sizes.count_each(self._cached, _count_routes)
+
 
 def _without_wildcards_for_temporary_topics(
     node: ExchangeNode, routing_keys: Sequence[str], message: RoutableMessage
@@ -392,3 +401,8 @@ def _without_wildcards_for_temporary_topics(
         for binding in node.matcher.match((key,), message)
         if binding.routing_key == key or not key.startswith(TEMPORARY_KEY_PREFIX)
     ]
+
+
+def _count_routes(node: ExchangeNode, sizes: Sizes) -> None:
+    routes = node.routes
+    sizes.add(Holder.ROUTES, sum(map(getsizeof, (routes, *routes, *routes.values()))))

@@ -4,6 +4,7 @@ The `Queue` has the lanes, the consumers, the delayed messages and the outbox. `
 enforces the limits and releases entries for all kinds.
 """
 
+from abc import abstractmethod
 from collections.abc import Sequence
 from typing import ClassVar, Generic, TypeVar
 
@@ -16,6 +17,7 @@ from node.broker.queues.state.history import History
 from node.broker.queues.state.parked import ParkedRuns
 from node.broker.queues.state.rewrite import Rewrite
 from node.broker.queues.state.runs import Run
+from node.sizes import Sizes
 
 Q = TypeVar("Q")
 E = TypeVar("E")
@@ -28,7 +30,7 @@ Blocks = dict[tuple[int, int], dict[int, bytes]]
 
 
 class Kind(Generic[Q, E]):
-    """A kind holds its own state, and overrides what it needs. This class is the kind of a queue that has ended.
+    """A kind holds its own state, and overrides what it needs.
 
     Attributes:
         history: the messages that it keeps although nobody waits for them.
@@ -154,6 +156,10 @@ class Kind(Generic[Q, E]):
         """None: its backlog is no reason to slow publishers down."""
         return None
 
+    @abstractmethod  # for the type checker: with `ABC`, `isinstance` would be a call on the path of a message
+    def count_memory(self, uid: int, sizes: Sizes) -> None:
+        """Add its own state. The queue counts `history` and `parked`."""
+
     @property
     def keeps_messages(self) -> bool:
         """Whether it has state that refers to its shard's log."""
@@ -223,3 +229,10 @@ class Kind(Generic[Q, E]):
 
     def restore_blocks(self, queue: Q) -> None:
         """Read those from `Queue.saved_blocks`, and build its indexes. The queue has all its other state."""
+
+
+class EndedKind(Kind[Q, E]):
+    """The kind of a queue that has ended."""
+
+    def count_memory(self, uid: int, sizes: Sizes) -> None:
+        """It has no state."""

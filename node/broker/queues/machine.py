@@ -90,7 +90,7 @@ class QueueMachine:
 
     def __init__(self, local_node: int) -> None:
         self._engine = self._new_engine(local_node)
-        self._parts = [part(self._engine) for part in PARTS]
+        self._parts = tuple([part(self._engine) for part in PARTS])
         self._handlers: dict[int, tuple[int, Handler]] = {
             kind: (part.SINCE, handler) for part in self._parts for kind, handler in part.handlers().items()
         }
@@ -470,19 +470,13 @@ class QueueMachine:
         engine.published, engine.effects.delivered = new_counts(), new_counts()
         return traffic
 
-    def memory_of_queues(self) -> Iterator[tuple[int, int, int]]:
-        """For each queue: its uid, the runs that its consumers hold, and the bytes of its packed runs."""
-        for uid, queue in self._queues.items():
-            held = sum([sum(map(len, each.chunks.values())) for each in queue.consumers.by_key.values()])
-            yield uid, held, sum(map(len, queue.blocks()))
-
     def source_uids(self) -> list[int]:
         """The uids of all queues that have sent dead letters to queues of this group, or numbered messages."""
         inbox = self._engine.inbox
         return list(dict.fromkeys([*self._engine.targets, *(inbox.sources if inbox is not None else ())]))
 
 
-def _drop_all_sources(parts: list[ShardPart], _meta: Meta, _data: bytes, _body: int, _end: int) -> None:
+def _drop_all_sources(parts: Iterable[ShardPart], _meta: Meta, _data: bytes, _body: int, _end: int) -> None:
     """The one command for all parts."""
     for part in parts:
         part.drop_sources()

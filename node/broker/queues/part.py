@@ -8,14 +8,15 @@ from cluster.replication.version import FIRST
 from node.broker.queues.commands.publishing import RecordFinder
 from node.broker.queues.engine import Engine
 from node.broker.queues.state.queue import TIME_MAX
+from node.sizes import Counted
 
 Handler = Callable[[Meta, bytes, int, int], None]
 """Applies a command. It gets the entry's data, and the start and end of the command's body in it."""
 StoredRows = list[tuple[bytes, bytes]]
 
 
-class ShardPart:
-    """State of a shard with its own commands and rows. A part overrides what it needs.
+class ShardPart(Counted):
+    """State of a shard with its own commands and rows. A part counts its memory, and overrides what else it needs.
 
     All parts work on one `Engine`, which has the queues and the effects of the present entry. What the machine must
     know after each entry is in attributes, so a part that is not used costs no call.

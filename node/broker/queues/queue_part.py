@@ -13,8 +13,10 @@ from node.broker.queues.handlers import acks, admin, consuming, gets, internal, 
 from node.broker.queues.kinds import kind_for
 from node.broker.queues.part import Handler, ShardPart, StoredRows
 from node.broker.queues.replay import handlers as replay
+from node.broker.queues.sizes import count_queue
 from node.broker.queues.streams import handlers as streams
 from node.broker.version import Behaviour
+from node.sizes import Holder, Sizes
 
 _OVERFLOW = b"Z"
 
@@ -113,3 +115,8 @@ class QueuePart(ShardPart):
 
     def drop_sources(self) -> None:
         internal.drop_all_sources(self._engine)
+
+    def count_memory(self, sizes: Sizes) -> None:
+        sizes.count_each(self._engine.queues.values(), count_queue)
+        sizes.count_each(self._engine.ended.values(), count_queue)
+        sizes.measure(Holder.QUEUES, self._engine, self._saved_overflows)

@@ -23,6 +23,7 @@ from node.management.http import malformed_requests
 from node.management.http.access import AccessGuard, Handler, reject_cross_site
 from node.management.http.page import Page
 from node.management.interfaces import StatusSource, UnansweredError
+from node.management.memory_holders import without_other_vhosts
 from node.management.metrics.endpoints import VISIBLE_VHOSTS, Scrapes
 from node.management.partial_results import check_shards_reachable
 from node.net.layer import ProtocolFactory
@@ -276,14 +277,16 @@ class _Resources:
         else:
             all_queues = await self._source.queues(0, status.queue_count)
             visible = await filter_cooperatively(lambda queue: queue.vhost in vhosts, all_queues)
-            status, queues = replace(status, queue_count=len(visible)), visible[start : start + count]
+            memory = without_other_vhosts(status.memory, vhosts)
+            status = replace(status, queue_count=len(visible), memory=memory)
+            queues = visible[start : start + count]
         try:
             check_shards_reachable({queue.shard for queue in queues if queue.ready is None}, request.headers)
         except UnansweredError as error:
             return web.Response(status=503, text=f"{error}\n")
         rows = await map_cooperatively(asdict, queues)
         await yield_to_loop()  # the status of all shards is a piece of work by itself
-        body = {**asdict(status), "queues": rows}
+        body = {**status.row(), "queues": rows}
         return web.Response(body=await encode_json(body), content_type="application/json", charset="utf-8")
 
     async def live(self, _request: web.Request) -> web.Response:

@@ -15,7 +15,7 @@ from node.system.cooperative import yield_if_due
 
 _SUMMED: Final = (
     "warren_memory_blocks", "warren_unfinished_message_bytes", "warren_unread_bytes", "warren_connections_waiting",
-    "warren_shards_held", "warren_relay_cache_bytes",
+    "warren_memory_bytes", "warren_shards_held", "warren_relay_cache_bytes",
     "warren_links", "warren_links_stalled", "warren_links_lag_messages",
     "warren_streams_messages", "warren_streams_bytes", "warren_queues_consumers_stuck", "warren_queue_consumers_stuck",
     "warren_mqtt_connections", "warren_mqtt_sessions", "warren_mqtt_subscriptions", "warren_mqtt_backlog_bytes",

@@ -32,6 +32,7 @@ from node.broker.metadata.state.context import (
 from node.broker.topics.filter_lists import is_filter_list
 from node.broker.version import Behaviour
 from node.errors import AccessRefused, NotAllowed, NotFound
+from node.sizes import Holder, Sizes
 
 CHANGES_KEPT: Final = 1024
 
@@ -316,3 +317,7 @@ class Accounts(MetadataPart):
             self._context.rows.drop(RowKind.TOPIC_PERMISSION, row.uid)
         if not rows:
             self._topic_permissions.pop((user, vhost), None)
+
+    def count_memory(self, sizes: Sizes) -> None:
+        super().count_memory(sizes)
+        sizes.measure(Holder.DEFINITIONS, self._changed)

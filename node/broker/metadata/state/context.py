@@ -9,12 +9,13 @@ from node.broker.metadata.rows import FORMAT_VERSION, HeaderRow, MetadataRows, R
 from node.broker.metadata.vhost import Version, Vhost
 from node.broker.version import NEWEST
 from node.errors import NotFound, PreconditionFailed
+from node.sizes import Counted, Holder, Sizes, shallow_bytes
 
 Handlers = dict[int, Callable[..., Any]]
 """By the kind of their command. Each takes `meta` and the fields after the request id, and returns the reply."""
 
 
-class MetadataContext:
+class MetadataContext(Counted):
     """The rows, the uid allocator and the vhosts. `version` and `effects` are those of the entry being applied.
 
     Attributes:
@@ -51,8 +52,13 @@ class MetadataContext:
             raise NotFound(f"no vhost '{name}'")
         return host
 
+    def count_memory(self, sizes: Sizes) -> None:
+        sizes.add(Holder.DEFINITIONS, shallow_bytes(self, self.rows))
+        self.rows.count_memory(sizes)
+        sizes.count_each(self.vhosts.values(), Vhost.count_memory)
 
-class MetadataPart:
+
+class MetadataPart(Counted):
     """What the machine asks of each part, which overrides what it needs. `ROW_KINDS` are the rows that it restores."""
 
     ROW_KINDS: ClassVar[tuple[RowKind, ...]] = ()
@@ -68,6 +74,10 @@ class MetadataPart:
 
     def drop_node(self, node: int) -> None:
         """End all that the clients of a node have here, because its process has ended."""
+
+    def count_memory(self, sizes: Sizes) -> None:
+        """The context counts the rows of all parts, each with its places in their tables. Add any other state."""
+        sizes.add(Holder.DEFINITIONS, shallow_bytes(self))
 
 
 def check_name_size(kind: str, name: str) -> None:

@@ -12,6 +12,7 @@ from node.broker.queues.moves.handlers import STEPS, Step
 from node.broker.queues.moves.marks import MoveMark, MoveMarks, Stage
 from node.broker.queues.part import Handler, ShardPart, StoredRows
 from node.broker.version import Behaviour
+from node.sizes import Holder, Sizes
 
 _KEY = struct.Struct(">cQ")
 _PREFIX = b"M"
@@ -50,6 +51,9 @@ class MovePart(ShardPart):
                 raise ValueError(f"row {key!r} is not of a queue machine")
             self.state.put(_KEY.unpack(key)[1], _decode(value))
         self.state.dirty.clear()
+
+    def count_memory(self, sizes: Sizes) -> None:
+        sizes.measure(Holder.QUEUES, self.state)
 
 
 def _encode(mark: MoveMark) -> bytes:

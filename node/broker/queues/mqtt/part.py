@@ -13,6 +13,7 @@ from node.broker.queues.mqtt.handlers import HANDLERS
 from node.broker.queues.mqtt.state import MqttState
 from node.broker.queues.part import Handler, ShardPart, StoredRows
 from node.broker.version import Behaviour
+from node.sizes import Holder, Sizes
 
 
 class MqttPart(ShardPart):
@@ -55,6 +56,9 @@ class MqttPart(ShardPart):
 
     def drop_sources(self) -> None:
         self.state.retained.sources.clear()
+
+    def count_memory(self, sizes: Sizes) -> None:
+        sizes.measure(Holder.SUBSCRIBERS, self.state)
 
     def _refresh(self, now: int) -> None:
         state = self.state

@@ -1,15 +1,18 @@
 """The retained messages of the vhosts whose home is this shard. They are state, and keep no log entry alive."""
 
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import xxhash
 
 from node.broker.queues.state.timer_heap import TimerHeap
 from node.broker.topics.topic_tree import TopicTree
+from node.sizes import Counted, Holder, Sizes, shallow_bytes
 
 TopicKey = tuple[int, str]
 """The uid of a vhost, and a topic name."""
+MESSAGE_BYTES: Final = 512
+"""The memory of a message beside its record and its topic name, with its place in the tree."""
 
 
 class RetainedMessage(NamedTuple):
@@ -25,7 +28,7 @@ class RetainedTopics:
     size_bytes: int = 0
 
 
-class RetainedStore:
+class RetainedStore(Counted):
     """Invariant: each vhost in `by_vhost` has a message.
 
     Attributes:
@@ -82,6 +85,11 @@ class RetainedStore:
         if not len(tree):
             del self.by_vhost[vhost]
         return len(first)
+
+    def count_memory(self, sizes: Sizes) -> None:
+        objects_bytes = MESSAGE_BYTES * (self.count + len(self.by_vhost))
+        sizes.add(Holder.RETAINED_MESSAGES, shallow_bytes(self) + objects_bytes + self.size_bytes)
+        sizes.measure(Holder.RETAINED_MESSAGES, self.timers, self.dirty)
 
     def _account(self, vhost: int, topic: str, message: RetainedMessage, sign: int) -> None:
         name = encode_topic(topic)

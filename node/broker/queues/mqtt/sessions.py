@@ -1,8 +1,14 @@
 """The MQTT sessions whose home is this shard."""
 
 from dataclasses import dataclass
+from sys import getsizeof
+from typing import Final
 
 from node.broker.queues.state.timer_heap import TimerHeap
+from node.sizes import NUMBER_BYTES, Counted, Holder, Sizes, shallow_bytes
+
+SESSION_BYTES: Final = 600
+"""Beside its texts and its tables."""
 
 
 @dataclass(slots=True, eq=False)
@@ -34,8 +40,15 @@ class Session:
     def due_ts(self) -> int:
         return self.will_ts or self.ends_ts
 
+    def count_memory(self, sizes: Sizes) -> None:
+        size_bytes = SESSION_BYTES + getsizeof(self.client_id) + len(self.will)
+        for table in (self.pinned_qos, self.received, self.released):
+            if table is not None:
+                size_bytes += getsizeof(table) + 2 * NUMBER_BYTES * len(table)
+        sizes.add(Holder.SUBSCRIBERS, size_bytes)
 
-class Sessions:
+
+class Sessions(Counted):
     """Invariant: the indexes have no empty dicts, and `by_uid` is in ascending order.
 
     Attributes:
@@ -108,6 +121,12 @@ class Sessions:
         self.dirty[session.uid] = None
         if due_ts := session.due_ts:
             self.timers.add(due_ts, session.uid)
+
+    def count_memory(self, sizes: Sizes) -> None:
+        indexes = sum(map(getsizeof, (*self.by_vhost.values(), *self.by_node.values())))
+        sizes.add(Holder.SUBSCRIBERS, shallow_bytes(self) + indexes + NUMBER_BYTES * len(self.dirty))
+        sizes.count_each(self.by_uid.values(), Session.count_memory)
+        sizes.measure(Holder.SUBSCRIBERS, self.timers)
 
     def _due_of(self, uid: int) -> int:
         session = self.by_uid.get(uid)

@@ -6,6 +6,7 @@ from heapq import heappop, heappush, heapreplace
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.parked import ParkedRuns
 from node.broker.queues.state.runs import COUNT, RETURNS, Run, key_of
+from node.sizes import NUMBER_BYTES, PAIR_BYTES, shallow_bytes
 
 
 class KeyOrder:
@@ -99,3 +100,9 @@ class KeyOrder:
         if key not in self._listed and (position := self.parked.by_key.first_of(key)) >= 0:
             self._listed.add(key)
             heappush(self._free, (position, key))
+
+    @property
+    def memory_bytes(self) -> int:
+        """Without `parked`."""
+        numbers = 2 * (len(self.busy) + len(self.since)) + len(self._listed) + len(self._released)
+        return shallow_bytes(self) + NUMBER_BYTES * numbers + PAIR_BYTES * len(self._free)

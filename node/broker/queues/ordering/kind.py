@@ -13,6 +13,7 @@ from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import Run
 from node.broker.version import Behaviour
+from node.sizes import Holder, Sizes
 
 
 class KeyedKind(FifoKind):
@@ -103,6 +104,10 @@ class KeyedKind(FifoKind):
 
     def restore_blocks(self, queue: Queue) -> None:
         rows.restore(queue, self.order)
+
+    def count_memory(self, uid: int, sizes: Sizes) -> None:
+        super().count_memory(uid, sizes)
+        sizes.add(Holder.MESSAGE_INDEX, self.order.memory_bytes, uid=uid)
 
 
 def order_of(queue: Queue | None) -> KeyOrder | None:

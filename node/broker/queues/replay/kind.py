@@ -14,7 +14,8 @@ from node.broker.queues.replay.replay import NO_REPLAY, Replay
 from node.broker.queues.state.history import ACKED, History
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.rewrite import Rewrite
-from node.broker.queues.state.runs import EXPIRES_AT, PLAIN, RANKED, TRAITS, Run, joined
+from node.broker.queues.state.runs import EXPIRES_AT, PLAIN, RANKED, RUN_BYTES, TRAITS, Run, joined
+from node.sizes import PAIR_BYTES, Holder, Sizes, shallow_bytes
 
 _REPLAY: Final = struct.Struct(">6Q")
 """In the head of the history, if there was a replay. Its user follows."""
@@ -61,6 +62,11 @@ class ReplayableKind(Kind[Queue, Engine]):
         history, bytes_max = self.history, queue.settings.history_bytes_max
         if history is not None and 0 <= bytes_max < history.acked_bytes and not queue.awaits_sizes:
             self.truncate(queue, history, history.position_behind(history.acked_bytes - bytes_max, ACKED))
+
+    def count_memory(self, uid: int, sizes: Sizes) -> None:
+        if (replay := self.replay) is not NO_REPLAY:
+            upcoming_bytes = (RUN_BYTES + PAIR_BYTES) * len(replay.upcoming)
+            sizes.add(Holder.MESSAGE_INDEX, shallow_bytes(replay) + upcoming_bytes, uid=uid)
 
     # --- time: the messages of a running replay stay whatever their age ---
 

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from node.broker.queues.commands.links import Sequences
 from node.broker.queues.state.runs import COUNT, PLAIN, Run, count_of, first_part, last_part
+from node.sizes import CountedByOwner
 
 Held = tuple[int, Run]
 """The first delivery id, and the run. Delivery `first_id + k` is message `first_record + k` of the command."""
@@ -48,7 +49,7 @@ class Member(NamedTuple):
 
 
 @dataclass(slots=True, eq=False)
-class Consumer:
+class Consumer(CountedByOwner):
     """A consumer of a queue, or the holder of what a basic.get took. A holder is never attached.
 
     The machine removes a consumer that is not attached, holds nothing and waits for nothing.

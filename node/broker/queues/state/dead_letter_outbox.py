@@ -84,6 +84,10 @@ class DeadLetterOutbox:
         return [dead_letter.run for _, dead_letter in (*self._front, *self._tail)]
 
     @property
+    def loose_count(self) -> int:
+        return len(self._front) + len(self._tail)
+
+    @property
     def message_count(self) -> int:
         return self.next_number - self.peek()[0] if self.run_count else 0
 

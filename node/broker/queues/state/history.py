@@ -17,6 +17,7 @@ from node.broker.queues.state.runs import (
     EXPIRES_AT,
     FIRST,
     LOG_INDEX,
+    RUN_BYTES,
     SIZE,
     TRAITS,
     Run,
@@ -25,6 +26,7 @@ from node.broker.queues.state.runs import (
     last_part,
     rank_of,
 )
+from node.sizes import PAIR_BYTES, shallow_bytes
 
 START, TS, BYTES, IS_EVEN, HEAD_BYTES = range(packed.FIELDS, packed.FIELDS + 5)
 """The columns of a block behind those of the runs. The last one is left out if it is 0 throughout."""
@@ -231,6 +233,12 @@ class History:
 
     def loose_runs(self) -> list[Run]:
         return [extent.run for block in self._blocks if isinstance(block, list) for extent in block]
+
+    @property
+    def loose_bytes(self) -> int:
+        """Its memory beside `blocks` and `saved`."""
+        extents = sum([len(block) for block in self._blocks if isinstance(block, list)])
+        return shallow_bytes(self) + (RUN_BYTES + PAIR_BYTES) * extents
 
     def blocks(self) -> list[bytes]:
         """The blocks with all other runs."""

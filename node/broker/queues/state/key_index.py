@@ -9,7 +9,10 @@ Unlike those of other rows, the numbers are little-endian: `bisect` searches the
 from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from sys import getsizeof
 from typing import Final
+
+from node.sizes import NUMBER_BYTES, PAIR_BYTES, shallow_bytes
 
 SEGMENT_POSITIONS = 32_768
 """A change moves up to 320 KiB in memory, and a search may ask each segment."""
@@ -35,6 +38,15 @@ class KeyIndex:
     def __iter__(self) -> Iterator[int]:
         """The keys, in no order. The messages of some may have left by `drop_before`."""
         return iter(list(self._firsts))
+
+    @property
+    def memory_bytes(self) -> int:
+        size_bytes = shallow_bytes(self) + 3 * NUMBER_BYTES * len(self._firsts)
+        for segment in self._segments.values():
+            size_bytes += PAIR_BYTES + (
+                len(segment) if isinstance(segment, bytes) else sum(map(getsizeof, segment))
+            )
+        return size_bytes
 
     def first_of(self, key: int) -> int:
         """The position of the oldest message of a key. -1: it has none."""

@@ -20,6 +20,7 @@ from node.broker.queues.state.runs import (
     FIRST,
     LOG_INDEX,
     OFFSET,
+    RUN_BYTES,
     TRAITS,
     Run,
     attempted,
@@ -321,6 +322,11 @@ class Lane:
     def loose_runs(self) -> list[Run]:
         """Return all runs that are not packed, also those that came back."""
         return [*self.ready, *(self.tail if self.packed else ()), *self.returned]
+
+    @property
+    def loose_bytes(self) -> int:
+        """The memory of its runs that are not packed."""
+        return RUN_BYTES * (len(self.ready) + (len(self.tail) if self.packed else 0) + len(self.returned))
 
     def blocks(self) -> list[bytes]:
         return list(map(itemgetter(1), self.packed))

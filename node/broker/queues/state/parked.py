@@ -12,7 +12,8 @@ from typing import Final, NamedTuple
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.key_index import KeyIndex
 from node.broker.queues.state.rewrite import Rewrite
-from node.broker.queues.state.runs import KEY_SHIFT, LOG_INDEX, PRIORITY, TRAITS, Run, key_of
+from node.broker.queues.state.runs import KEY_SHIFT, LOG_INDEX, PRIORITY, RUN_BYTES, TRAITS, Run, key_of
+from node.sizes import NUMBER_BYTES, PAIR_BYTES, shallow_bytes
 
 BLOCK_POSITIONS: Final = 256
 
@@ -108,6 +109,13 @@ class ParkedRuns:
 
     def loose_runs(self) -> list[Run]:
         return list(self._tail.values())
+
+    @property
+    def loose_bytes(self) -> int:
+        """Its memory beside `blocks`."""
+        tail_bytes = (RUN_BYTES + NUMBER_BYTES) * len(self._tail)
+        slots_bytes = (BLOCK_POSITIONS + PAIR_BYTES) * len(self.packed)
+        return shallow_bytes(self) + tail_bytes + slots_bytes + self.by_key.memory_bytes
 
     def blocks(self) -> list[bytes]:
         return list(map(attrgetter("runs"), self.packed.values()))

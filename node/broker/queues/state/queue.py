@@ -10,7 +10,7 @@ from typing import Any
 
 from node.broker.queue_arguments import Settings
 from node.broker.queues.commands import QueueConfig
-from node.broker.queues.kind import Blocks, Kind
+from node.broker.queues.kind import Blocks, EndedKind, Kind
 from node.broker.queues.state import packed
 from node.broker.queues.state.books import LOSSES, SENT, Books, Departure, Exit
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
@@ -41,6 +41,7 @@ from node.broker.queues.state.runs import (
 )
 from node.broker.queues.state.sequence_window import SequenceWindow
 from node.broker.queues.witness import Witness
+from node.sizes import CountedByOwner
 
 TIME_MAX = (1 << 63) - 1
 """A time that never comes. It is the highest one that fits into a row."""
@@ -52,7 +53,7 @@ _EXITS = {reason: Exit(reason) for reason in DeathReason}
 
 
 @dataclass(slots=True, eq=False)
-class Queue:
+class Queue(CountedByOwner):
     """Invariant: each message is in one place: a lane, `delayed`, `outbox`, a chunk of one `Consumer`, or its kind.
 
     Only the readers of a stream hold messages that are in the history too, each with a reference of its own.
@@ -63,7 +64,7 @@ class Queue:
 
     uid: int
     config: QueueConfig
-    kind: "Kind[Queue, Any]" = field(default_factory=Kind)
+    kind: "Kind[Queue, Any]" = field(default_factory=EndedKind)
     is_in_blocks: bool = False
     """Its checkpoints have blocks (version 18). Only otherwise are `dirty_dead_letters` and `dirty_delayed` kept."""
     settings: Settings = field(init=False)

@@ -16,6 +16,8 @@ it. Before `Behaviour.RELEASE_1_0` it is 0 then.
 """
 Run = tuple[int, int, int, int, int, int, Traits]
 """Log index, command offset, first record, count, returns, failures, traits. Sorted runs are in publish order."""
+RUN_BYTES: Final = 288
+"""The memory of one that is not packed."""
 
 LOG_INDEX: Final = 0
 OFFSET: Final = 1

@@ -22,11 +22,14 @@ from node.broker.queues.streams import appending, groups, merging, overtaking, p
 from node.broker.queues.streams.commands import Start, decode_start
 from node.broker.queues.streams.stream import HighWaterMark, StoredOffset, Stream
 from node.broker.version import Behaviour
+from node.sizes import PAIR_BYTES, Holder, Sizes
 
 _MERGING: Final = struct.Struct(">Qq?")
 """In the head of the history: `merged_end`, `unweighed`, `is_merge_due`. The incarnations follow."""
 _OFFSET_VALUE: Final = struct.Struct(">QQ")
 _MARK_VALUE: Final = struct.Struct(">?QQ")  # whether there is an id, and a `HighWaterMark`
+STREAM_BYTES = 1_800
+"""The memory of an empty stream beside that of its queue."""
 
 
 class StreamKind(Kind[Queue, Engine]):
@@ -209,6 +212,15 @@ class StreamKind(Kind[Queue, Engine]):
 
     def restore_blocks(self, queue: Queue) -> None:
         groups.index(queue, self.stream)
+
+    def count_memory(self, uid: int, sizes: Sizes) -> None:
+        stream = self.stream
+        pairs = len(stream.answers_due) + len(stream.incarnations) + len(stream.to_wake or ())
+        sizes.add(Holder.QUEUES, STREAM_BYTES + PAIR_BYTES * pairs)
+        if stream.offsets or stream.offsets.dirty:
+            sizes.add(Holder.STORED_OFFSETS, stream.offsets_bytes, uid=uid)
+        if stream.marks or stream.marks.dirty:
+            sizes.add(Holder.PUBLISHER_NAMES, stream.marks_bytes, uid=uid)
 
 
 def stream_of(queue: Queue | None) -> Stream | None:

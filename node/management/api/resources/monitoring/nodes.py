@@ -1,13 +1,16 @@
 """`/api/nodes`: the nodes of the cluster and their machines."""
 
+import asyncio
 from typing import Any
 
+from cluster.roster import node_name_of
 from node.management.api import errors
 from node.management.api.parsing.models import takes
 from node.management.api.rate_details import SampleRange
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.responses.pagination import Listing
+from node.management.memory_holders import MemoryUse, without_other_vhosts
 from node.management.processes import SHARED, by_node, fold_node_row
 from node.management.stats.local import NodeInfo
 from node.management.stats.process import absent
@@ -50,10 +53,17 @@ class NodeMemory(Resource, path="nodes/{node}/memory", read_tag=Tag.MONITORING):
     """The memory of one node."""
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
-        """Get the resident size. RabbitMQ's categories are all 0."""
-        used = (await _find(request, request["node"])).get("mem_used", 0)
+        """Get the resident size, and in `processes` what holds it. RabbitMQ's categories are all 0."""
+        row, names = await _find(request, request["node"]), request.node.core.names
+        members = [member for member, name in names.items() if node_name_of(name) == row["name"]]
+        answers = await asyncio.gather(*[request.node.queries.ask(each, MemoryUse()) for each in members])
+        used = row.get("mem_used", 0)
         total = {"rss": used, "allocated": used, "erlang": 0}
-        return {"memory": {**dict.fromkeys(MEMORY_PARTS, 0), "strategy": "rss", "total": total}}
+        processes = [each for answer in answers for each in answer or ()]
+        return {
+            "memory": {**dict.fromkeys(MEMORY_PARTS, 0), "strategy": "rss", "total": total},
+            "processes": await visible_memory(request, processes),
+        }
 
 
 class NodeCheck(Resource, path="healthchecks/node/{node}", read_tag=Tag.MONITORING):
@@ -70,6 +80,17 @@ class OwnCheck(Resource, path="healthchecks/node", read_tag=Tag.MONITORING):
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Report whether it has no resource alarm. The status is 200 either way."""
         return _check(await _find(request, request.node.status.status().node))
+
+
+async def visible_memory(request: ApiRequest, rows: list[Row]) -> list[Row]:
+    """If the server that decides the caller's permissions does not answer, no queue is named."""
+    named = {each["vhost"] for row in rows for each in row["holders"]} - {None}
+    try:
+        return without_other_vhosts(
+            rows, await request.decided(lambda: set(filter(request.may_enter, named)))
+        )
+    except errors.ApiError:
+        return without_other_vhosts(rows, ())
 
 
 def _check(row: Row) -> dict[str, Any]:

@@ -1,15 +1,16 @@
 """`/api/status`: `/status` behind the API's authentication."""
 
-from dataclasses import asdict
 from typing import Any
 
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
+from node.management.api.resources.monitoring.nodes import visible_memory
 
 
 class ClusterStatus(Resource, path="status", read_tag=Tag.MONITORING):
     """This node's view of the cluster."""
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
-        """Get members, shards with their leaders and replicas, and alarms: `/status` without the queues."""
-        return asdict(await request.node.status.full_status())
+        """Get members, shards with their leaders and replicas, alarms and memory: `/status` without the queues."""
+        status = await request.node.status.full_status()
+        return status.row() | {"memory": await visible_memory(request, status.memory)}

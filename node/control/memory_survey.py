@@ -1,0 +1,182 @@
+"""Finds out what holds the memory of a node (ADR 81).
+
+The survey follows the references from a root, so it meets all state, also that of a feature which knows nothing of it.
+What clients can multiply is `Counted`, and says its size. The rest is weighed object by object, and belongs to the
+holder of its module. Of a large table only a sample is weighed, which bounds the work and the memory of a survey.
+"""
+
+from collections import defaultdict, deque
+from collections.abc import Collection, Generator, Iterable, Iterator
+from enum import Enum, auto
+from functools import cache
+from gc import get_referents
+from itertools import islice
+from sys import getsizeof
+from types import CodeType, FrameType, FunctionType, ModuleType, TracebackType
+from typing import Any, Final
+
+from node.session.channels.channel import ClientChannel
+from node.session.channels.session import SessionWithChannels
+from node.session.clients.client import ClientSession
+from node.session.delivery.consumer import ClientConsumer
+from node.sizes import HOLDERS, Counted, CountedByOwner, Holder, Sizes
+
+STEP_ITEMS: Final = 16
+"""Objects that one step weighs, or items that it counts."""
+SAMPLE_MAX: Final = 512
+HALVING_OBJECTS: Final = 10_000
+"""Samples become half as large whenever so many objects were met, since tables can be nested without bound."""
+CONNECTIONS_SAMPLE: Final = 32
+"""Of the connections of one protocol and about one size."""
+
+_TABLES: Final = (dict, list, tuple, set, frozenset, deque)
+_SHARED: Final = (type, ModuleType, CodeType, FrameType, TracebackType, Enum, bool, type(None))
+_PLAIN_MODULES: Final = ("builtins", "collections", "functools", "itertools")
+_OF_CONNECTIONS: Final = (ClientSession, ClientChannel, ClientConsumer)
+
+
+class _Way(Enum):
+    SKIP = auto()
+    ASK = auto()
+    LEAF = auto()  # a text, a number, or an object of a library
+    TABLE = auto()
+    FUNCTION = auto()
+    OBJECT = auto()
+
+
+class Survey:
+    """One pass over a node. It changes nothing, and the node may go on between its steps."""
+
+    def __init__(self, root: object, sessions: Iterable[ClientSession] = ()) -> None:
+        """`sessions`: all of the node."""
+        self.sizes = Sizes()
+        self._root, self._sessions = root, sessions
+        self._seen: set[int] = {id(self)}
+        self._met = 0  # by the present walk
+        self._exact: deque[tuple[Any, Holder, float]] = deque()
+        self._sampled: deque[tuple[Any, Holder, float]] = deque()  # each stands for so many others
+
+    def steps(self) -> Iterator[None]:
+        """`sizes` is complete after the last one."""
+        strata = yield from _strata(self._sessions)
+        is_sampled = any(len(each) > CONNECTIONS_SAMPLE for each in strata)
+        self._exact.append((self._root, Holder.OTHER, 1))
+        yield from self._walk(skipped=_OF_CONNECTIONS if is_sampled else ())
+        for stratum in strata if is_sampled else ():
+            self._met = 0
+            sample, share = _sample(stratum, len(stratum), CONNECTIONS_SAMPLE)
+            self._seen.update(map(id, sample))
+            for session in sample:
+                self._weigh(session, Holder.CONNECTIONS, share)
+            yield from self._walk(skipped=(ClientSession,))
+
+    def finish(self) -> Sizes:
+        """All steps at once."""
+        for _ in self.steps():
+            pass
+        return self.sizes
+
+    def _walk(self, skipped: tuple[type, ...]) -> Iterator[None]:
+        """What is reached without a sample comes first, so that a sampled item does not multiply what all share."""
+        sizes, seen, exact, sampled = self.sizes, self._seen, self._exact, self._sampled
+        while exact or sampled or sizes.to_count or sizes.to_measure:
+            exact += [(each, holder, 1) for each, holder in sizes.to_measure]
+            sizes.to_measure.clear()
+            if sizes.to_count and len(list(islice(sizes.to_count[0], STEP_ITEMS))) < STEP_ITEMS:
+                sizes.to_count.popleft()
+            met_max = self._met + SAMPLE_MAX // 2
+            for _ in range(min(len(exact or sampled), STEP_ITEMS)):
+                if self._met > met_max:
+                    break
+                each, holder, share = (exact or sampled).popleft()
+                if id(each) not in seen and not (skipped and issubclass(type(each), skipped)):
+                    seen.add(id(each))
+                    self._weigh(each, holder, share)
+            yield
+
+    def _weigh(self, each: Any, holder: Holder, share: float) -> None:
+        kind: type = type(each)
+        way, own_holder, slots = _way_of(kind)
+        if way is _Way.SKIP:
+            return
+        if way is _Way.ASK:
+            each.count_memory(self.sizes)
+            return
+        holder = own_holder or holder
+        self.sizes.by_holder[holder] += int(_allocated_bytes(each) * share)
+        if way is _Way.OBJECT:
+            self._follow(get_referents(each), holder, share)
+        elif way is _Way.FUNCTION:
+            self._follow(each.__closure__ or () if _is_own(each.__module__) else (), holder, share)
+        elif way is _Way.TABLE:
+            size_max = max(SAMPLE_MAX >> self._met // HALVING_OBJECTS, 1)
+            if isinstance(each, tuple):
+                size_max = SAMPLE_MAX  # mostly a record, whose fields are unlike
+            for items in (each, each.values()) if isinstance(each, dict) else (each,):
+                sample, factor = _sample(items, len(each), size_max)
+                self._follow(sample, holder, share * factor)
+            if slots:
+                self._follow([getattr(each, name, None) for name in slots], holder, share)
+
+    def _follow(self, objects: Iterable[object], holder: Holder, share: float) -> None:
+        seen, waiting = self._seen, self._exact if share == 1 else self._sampled
+        new = [(each, holder, share) for each in objects if id(each) not in seen and each is not None]
+        waiting += new
+        self._met += len(new)
+
+
+def _strata(sessions: Iterable[ClientSession]) -> Generator[None, None, list[list[ClientSession]]]:
+    """Group connections by protocol and size, so that a sample does not miss the one that has most."""
+    strata: defaultdict[tuple[type, int], list[ClientSession]] = defaultdict(list)
+    for number, session in enumerate(sessions, 1):
+        strata[type(session), _size_class(session)].append(session)
+        if number % STEP_ITEMS == 0:
+            yield
+    return list(strata.values())
+
+
+def _size_class(session: ClientSession) -> int:
+    channels = len(session.channels) if isinstance(session, SessionWithChannels) else 0
+    held_bytes = (
+        session.partial_bytes + session.pending_bytes + session.transaction_bytes + len(session.held_input)
+    )
+    return (channels + len(list(session.consumers())) + (held_bytes >> 12)).bit_length()
+
+
+def _sample(items: Iterable[Any], count: int, size_max: int) -> tuple[Collection[Any], float]:
+    """Evenly spaced items, and for how many each stands. No other thread runs while they are taken."""
+    stride = -(-count // size_max) or 1
+    sample = list(islice(items, stride // 2, None, stride))
+    return sample, count / len(sample) if stride > 1 and sample else 1
+
+
+def _allocated_bytes(each: object) -> int:
+    return (getsizeof(each) + 15) & ~15
+
+
+@cache
+def _way_of(kind: type) -> tuple[_Way, Holder | None, tuple[str, ...]]:
+    """How to weigh the objects of a class, their holder, and the attributes of a table."""
+    if issubclass(kind, (*_SHARED, CountedByOwner, Survey)):
+        return _Way.SKIP, None, ()
+    if issubclass(kind, Counted):
+        return _Way.ASK, None, ()
+    if kind is FunctionType:
+        return _Way.FUNCTION, None, ()
+    own = next((base.__module__ for base in kind.__mro__ if _is_own(base.__module__)), "")
+    if issubclass(kind, (str, bytes, int, float)) or not (own or kind.__module__ in _PLAIN_MODULES):
+        return _Way.LEAF, None, ()
+    if issubclass(kind, _TABLES):
+        slots = [name for base in kind.__mro__ for name in vars(base).get("__slots__", ())]
+        return _Way.TABLE, _holder_of(own), (*slots, "__dict__") if own and kind.__dictoffset__ else (*slots,)
+    return _Way.OBJECT, _holder_of(own), ()
+
+
+def _is_own(module: str | None) -> bool:
+    return (module or "").startswith(("node.", "cluster."))
+
+
+def _holder_of(module: str) -> Holder | None:
+    while module and module not in HOLDERS:
+        module = module.rpartition(".")[0]
+    return HOLDERS.get(module)

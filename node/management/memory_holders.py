@@ -1,0 +1,270 @@
+"""Tells operators what holds the memory of this process, and what frees it."""
+
+import asyncio
+import time
+from collections.abc import AsyncIterator, Container, Iterable, Iterator
+from contextlib import suppress
+from typing import Any, Final, NamedTuple
+
+from cluster.types import Query
+from node.control.memory_survey import Survey
+from node.core import NodeCore
+from node.management.interfaces import Metric
+from node.sizes import Holder
+from node.system import memory
+from node.system.cooperative import yield_if_due
+
+NAMED_MAX: Final = 3
+NAMED_PARTS: Final = 10
+"""An alarm does not name a holder that has less than one of so many parts of the largest."""
+NAME_SIZE_MAX: Final = 100
+REST_S_MIN: Final = 1.0
+REST_FACTOR: Final = 20
+"""After a survey, so many times its work passes before the next. So surveys take a twentieth of the time at most."""
+WAIT_S_MAX: Final = 0.5
+"""A request gets the last survey if a new one takes longer."""
+
+WORDS: Final = {
+    Holder.QUEUES: ("queues", "delete unused queues"),
+    Holder.MESSAGE_INDEX: ("the index of messages", "consume or purge messages, or truncate streams"),
+    Holder.UNACKED_MESSAGES: (
+        "unacknowledged messages",
+        "lower the prefetch of their consumers, or close these",
+    ),
+    Holder.CONSUMERS: ("consumers", "cancel consumers, or close their connections"),
+    Holder.DEDUP_IDS: ("deduplication ids", "drop the ids with `warren queues forget-ids --all`"),
+    Holder.STORED_OFFSETS: ("stored offsets", "drop unused offsets with `warren streams forget-offsets`"),
+    Holder.PUBLISHER_NAMES: (
+        "names of publishers",
+        "drop unused names with `warren streams forget-publishers`",
+    ),
+    Holder.SUBSCRIBERS: ("MQTT sessions and subscriptions", "delete sessions with `warren mqtt delete`"),
+    Holder.RETAINED_MESSAGES: (
+        "retained MQTT messages",
+        "delete retained messages with `warren mqtt delete`",
+    ),
+    Holder.BINDINGS: ("exchanges and bindings", "delete unused exchanges and bindings"),
+    Holder.DEFINITIONS: (
+        "vhosts, users and policies",
+        "delete unused vhosts, users, policies and parameters",
+    ),
+    Holder.AUDIT: (
+        "audit records",
+        "make sure that all shards have a leader, so that the records are stored",
+    ),
+    Holder.CONNECTIONS: ("connections and channels", "close connections with `warren connections close`"),
+    Holder.TRANSACTIONS: ("open transactions", "commit the transactions, or close their connections"),
+    Holder.PUBLISHING: ("messages that are being published", "wait until these messages are stored"),
+    Holder.OUTPUT: ("output that clients have not read", "close the connections that do not read"),
+    Holder.ROUTES: ("cached routes", "use fewer routing keys, and delete unused exchanges"),
+    Holder.STATISTICS: ("statistics", "delete unused queues and exchanges, or close connections"),
+    Holder.TIMELINES: ("trace records", "trace fewer messages, and restart the node to drop its records"),
+    Holder.LINKS: ("links and their messages", "pause links with `warren links pause`"),
+    Holder.LOG: (
+        "log entries in caches and on their way",
+        "wait until the disk and the other nodes have them",
+    ),
+    Holder.COPIES: ("snapshots and backups", "wait until these copies are complete"),
+    Holder.OTHER: ("other state", "restart the node"),
+}
+"""The name of each holder, and what frees its memory."""
+GENERAL_ADVICE: Final = (
+    "consume or purge messages, delete queues, close connections, or give the node more memory"
+)
+
+
+class MemoryUse(Query, about="memory"):
+    """The `MemoryStatus` of the process with its `age_s`, if it has one yet."""
+
+
+class Share(NamedTuple):
+    """What one holder has. `queue` has most of it, namely `queue_bytes`; None: the holder is not told by queue."""
+
+    holder: Holder
+    name: str
+    bytes: int
+    advice: str
+    vhost: str | None = None
+    queue: str | None = None
+    queue_bytes: int = 0
+
+    def __str__(self) -> str:
+        text = f"{self.name} ({_mib(self.bytes)}"
+        if self.queue is None or self.vhost is None:
+            return f"{text})"
+        where = f"queue {self.queue[:NAME_SIZE_MAX]!r} of vhost {self.vhost[:NAME_SIZE_MAX]!r}"
+        return f"{text}, {self.queue_bytes * 100 // self.bytes} % of it in {where})"
+
+
+class MemoryStatus(NamedTuple):
+    """The result of a survey.
+
+    Args:
+        used_bytes: resident, without the pages of files. The other numbers add up to it, unless they exceed it.
+        program_bytes: what the process used before it opened its data.
+        freed_bytes: what Python keeps for new objects.
+        holders: the largest first.
+    """
+
+    process: str
+    used_bytes: int
+    program_bytes: int
+    freed_bytes: int
+    unexplained_bytes: int
+    holders: list[Share]
+
+    @property
+    def largest(self) -> list[Share]:
+        return [
+            each for each in self.holders[:NAMED_MAX] if each.bytes * NAMED_PARTS >= self.holders[0].bytes
+        ]
+
+    def holders_text(self) -> str:
+        """It follows "most is held by"."""
+        rest = f"the program takes {_mib(self.program_bytes)}, and {_mib(self.unexplained_bytes)} are unexplained"
+        return f"{', '.join(map(str, self.largest))}; {rest}"
+
+    def advice(self) -> str:
+        advice = [each.advice for each in self.largest]
+        if self.unexplained_bytes > self.holders[0].bytes:
+            advice.append("restart the node to free what is unexplained")
+        return f"{'; '.join(advice)}; or give the node more memory"
+
+
+class MemoryHolders:
+    """Surveys the process when somebody asks, in the time slices of the event loop.
+
+    Args:
+        root: the object from which all state of the process is reached.
+
+    Attributes:
+        last: the newest survey that is complete.
+    """
+
+    def __init__(self, core: NodeCore, *, root: object = None, program_bytes: int = 0) -> None:
+        self._core, self._root, self._program_bytes = core, root or core, program_bytes
+        self._task: asyncio.Task[None] | None = None
+        self._ended_s = self._due_s = 0.0
+        self.last: MemoryStatus | None = None
+
+    def refresh(self) -> None:
+        """Begin a survey, unless the last one is recent."""
+        if (self._task is None or self._task.done()) and time.monotonic() >= self._due_s:
+            with suppress(RuntimeError):  # no event loop runs
+                self._task = asyncio.get_running_loop().create_task(self._survey())
+
+    def restart(self) -> None:
+        """What was found so far is out of date: forget it, and begin a survey."""
+        self.stop()
+        self.last, self._due_s = None, 0.0
+        self.refresh()
+
+    def stop(self) -> None:
+        if self._task is not None:
+            self._task.cancel()
+            self._task = None
+
+    async def rows(self) -> list[dict[str, Any]]:
+        """The last survey with its age, after a short wait for a new one."""
+        self.refresh()
+        if self._task is not None and not self._task.done():
+            await asyncio.wait([self._task], timeout=WAIT_S_MAX)
+        if (last := self.last) is None:
+            return []
+        holders = [each._asdict() for each in last.holders]
+        return [last._asdict() | {"holders": holders, "age_s": int(time.monotonic() - self._ended_s)}]
+
+    async def answer(self, _query: MemoryUse) -> AsyncIterator[list[Any]]:
+        yield await self.rows()
+
+    def metric(self) -> Metric:
+        """A scrape gets the survey that the scrape before it began."""
+        self.refresh()
+        sizes: dict[str, int] = {}
+        if (last := self.last) is not None:
+            sizes = dict.fromkeys(map(str, Holder), 0) | {
+                str(each.holder): each.bytes for each in last.holders
+            }
+            sizes |= {
+                "program": last.program_bytes,
+                "freed": last.freed_bytes,
+                "unexplained": last.unexplained_bytes,
+            }
+        return Metric.gauge(
+            "memory_bytes",
+            "Memory by `holder`, as of the scrape before. It includes `program`, `freed` and `unexplained`.",
+            [({"holder": holder}, size_bytes) for holder, size_bytes in sizes.items()],
+        )
+
+    def alarm(self, shortage: str) -> str:
+        """The text of the memory alarm, which begins with `shortage`."""
+        advice = GENERAL_ADVICE if self.last is None else self.last.advice()
+        return f"{shortage}; most is held by {self.recent()}; {advice}"
+
+    def recent(self) -> str:
+        """What holds most, by the last survey."""
+        self.refresh()
+        return "what the node is still counting" if self.last is None else self.last.holders_text()
+
+    def present(self) -> str:
+        """Like `recent`, after a survey without pauses, if there is memory left for one."""
+        with suppress(OSError, MemoryError):
+            for _ in self._steps():
+                pass
+        return self.recent()
+
+    async def _survey(self) -> None:
+        work_s, begun_s = 0.0, time.thread_time()
+        self._due_s = time.monotonic() + REST_S_MIN
+        with suppress(OSError, MemoryError):  # no descriptor or no memory is left: the last survey stands
+            for _ in self._steps():
+                work_s += time.thread_time() - begun_s
+                await yield_if_due()
+                begun_s = time.thread_time()
+        self._due_s = time.monotonic() + max(REST_S_MIN, REST_FACTOR * work_s)
+
+    def _steps(self) -> Iterator[None]:
+        core = self._core
+        used_bytes, freed_bytes = (
+            memory.usage().resident,
+            memory.free_object_bytes(),
+        )  # before the survey adds its own
+        survey = Survey(self._root, core.frontend.sessions())
+        sizes = survey.sizes
+        sizes.add(Holder.OUTPUT, core.frontend.unread_bytes)  # the event loop has it
+        sizes.measure(Holder.QUEUES, *core.queues.values())  # no sample may leave one out
+        yield from survey.steps()
+        self._ended_s = time.monotonic()
+        self.last = MemoryStatus(
+            process=core.node_name,
+            used_bytes=used_bytes,
+            program_bytes=self._program_bytes,
+            freed_bytes=freed_bytes,
+            unexplained_bytes=max(
+                used_bytes - self._program_bytes - freed_bytes - sizes.by_holder.total(), 0
+            ),
+            holders=[
+                self._share(holder, size_bytes, *sizes.largest.get(holder, (0, 0)))
+                for holder, size_bytes in sizes.by_holder.most_common()
+                if size_bytes
+            ],
+        )
+
+    def _share(self, holder: Holder, size_bytes: int, queue_bytes: int, uid: int) -> Share:
+        name, advice = WORDS[holder]
+        if (record := self._core.metadata.topology.queue_by_uid(uid)) is None:
+            return Share(holder, name, size_bytes, advice)
+        return Share(holder, name, size_bytes, advice, record.vhost, record.name, queue_bytes)
+
+
+def without_other_vhosts(rows: Iterable[dict[str, Any]], vhosts: Container[str]) -> list[dict[str, Any]]:
+    """Each `MemoryStatus`, naming only the queues of these vhosts."""
+    unnamed = {"vhost": None, "queue": None, "queue_bytes": 0}
+    return [
+        row | {"holders": [each if each["vhost"] in vhosts else each | unnamed for each in row["holders"]]}
+        for row in rows
+    ]
+
+
+def _mib(size_bytes: int) -> str:
+    return f"{size_bytes / (1 << 20):.{0 if size_bytes >= 10 << 20 else 1}f} MiB"
