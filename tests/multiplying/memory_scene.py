@@ -24,6 +24,7 @@ from node.session.flow_control.charges import Charge
 from node.session.flow_control.memory_guard import MemoryGuard
 from tests.contract.driver import Dialect, Done, Login, Refused
 from tests.links.pair import Network, Wire
+from tests.sim.checks.memory import check_memory
 
 WARM_UP = 3
 """Things that are created before the measurement, for what only the first ones allocate."""
@@ -176,6 +177,7 @@ def measure(row: Row, classes: tuple[type, ...]) -> Result:
             gc.collect()
             measured = tracemalloc.get_traced_memory()[0]
         made = {kind for kind, count in (_count(classes) - before).items() if count >= row.count}
+        check_memory(scene.core)
     finally:
         gc.unfreeze()
     return Result(

@@ -22,6 +22,7 @@ from tests.sim.checks.books import check_books
 from tests.sim.checks.history import History, Message, Violation
 from tests.sim.checks.log_model import LogModel
 from tests.sim.checks.members import MemberChecks
+from tests.sim.checks.memory import Weighings
 from tests.sim.checks.queues import QueueChecks, audit
 from tests.sim.checks.raft import RaftChecks
 from tests.sim.checks.relay import RelayChecks
@@ -149,6 +150,7 @@ class Run:
         self.watchers: dict[str, Watcher] = {}  # by queue: called with each delivery
         self.clocks = Clocks(self)
         self.installs = 0
+        self._weighings = Weighings()
         self._numbers = 0
 
     def _draw_membership(self) -> None:
@@ -261,6 +263,7 @@ class Run:
         self.cluster.on_resync.append(self.raft_checks.forgot)
         world = self.world
         world.on_step.append(self._check_touched)
+        world.on_step.append(self._weigh)
         world.on_send.append(self.raft_checks.sent)
         world.on_crash.append(self.raft_checks.crashed)
         # Runs before clients and gateways see a turn: whatever they receive must be known to be committed.
@@ -297,6 +300,14 @@ class Run:
     def _check_touched(self) -> None:
         for sim in self.world.touched.values():
             self._check_node(sim)
+
+    def _weigh(self) -> None:
+        if self.world.steps >= self._weighings.due_step:
+            running = [
+                self.cluster.cores[sim.id] for sim in self.world.nodes.values() if sim.process is not None
+            ]
+            self._weighings.weigh_next(self.world.steps, running)
+            self.changes["weighings"] = self._weighings.count
 
     def _check_node(self, sim: SimNode) -> None:
         if sim.process is None:

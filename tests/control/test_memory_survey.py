@@ -1,0 +1,103 @@
+"""A survey meets all state, in bounded steps, and its samples are true to the whole."""
+
+from collections.abc import Callable
+from importlib.util import find_spec
+from typing import Any
+
+import pytest
+
+from node.broker.queues.part import ShardPart
+from node.control import memory_survey
+from node.control.memory_survey import CONNECTIONS_SAMPLE, SAMPLE_MAX, Survey
+from node.protocols.amqp091.wire import methods as m
+from node.sizes import HOLDERS, Holder
+from tests.counting import counted
+from tests.links.pair import Broker, Network
+from tests.sim.checks.history import Violation
+from tests.sim.checks.memory import Scale, check_memory
+
+
+@pytest.fixture
+def broker() -> Broker:
+    return Network().broker("a")
+
+
+def survey_of(broker: Broker) -> Survey:
+    return Survey(broker.core, broker.core.frontend.sessions())
+
+
+def test_each_module_that_has_a_holder_exists() -> None:
+    assert [name for name in HOLDERS if find_spec(name) is None] == []
+
+
+def test_part_that_does_not_count_its_memory_cannot_be_made() -> None:
+    class Forgetful(ShardPart):
+        pass
+
+    with pytest.raises(TypeError, match="count_memory"):
+        Forgetful(None)
+
+
+def test_table_that_nobody_has_declared_is_counted(broker: Broker) -> None:
+    before = survey_of(broker).finish().by_holder[Holder.OTHER]
+    broker.core.new_table = table = {f"name {number}": bytes(100 + number % 77) for number in range(50_000)}
+    grown = survey_of(broker).finish().by_holder[Holder.OTHER] - before
+    assert grown == pytest.approx(Scale().weigh([table]), rel=0.1)
+
+
+def test_weighing_finds_what_a_part_of_the_metadata_keeps_beside_its_rows(broker: Broker) -> None:
+    check_memory(broker.core)
+    broker.core.metadata.policies.new_table = [bytes(1_000) for _ in range(20)]
+    with pytest.raises(Violation, match="the metadata"):
+        check_memory(broker.core)
+
+
+def test_what_a_counted_item_leaves_for_later_is_counted() -> None:
+    survey = Survey(None)
+    survey.sizes.count_each(
+        [[1, 2], [4]],
+        lambda inner, sizes: sizes.count_each(inner, lambda size, _: sizes.add(Holder.ROUTES, size)),
+    )
+    assert survey.finish().by_holder[Holder.ROUTES] == 7
+
+
+def _tree(depth: int) -> list[Any]:
+    return [_tree(depth - 1) for _ in range(6)] if depth else []
+
+
+@pytest.mark.parametrize("make", [lambda: _tree(6), lambda: [[each] for each in range(100 * SAMPLE_MAX)]])
+def test_large_state_is_sampled(make: Callable[[], object], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(memory_survey, "HALVING_OBJECTS", 256)
+    state, scale = make(), Scale()
+    with counted() as work:
+        counted_bytes = Survey(state).finish().by_holder.total()
+    assert counted_bytes == pytest.approx(scale.weigh([state]), rel=0.2)
+    assert work.lines < 3 * len(scale.seen)  # to weigh one takes some twenty
+
+
+def test_longest_step_does_not_grow_with_the_queues(broker: Broker) -> None:
+    client, longest = broker.client(), []
+    for count in (150, 600):
+        for number in range(broker.core.metadata.topology.queue_count, count):
+            client.call(m.QueueDeclare(queue=f"q{number}", durable=True), m.QueueDeclareOk)
+        assert broker.core.metadata.topology.queue_count == count
+        steps, lines = survey_of(broker).steps(), [0]
+        while True:
+            with counted() as work:
+                is_done = next(steps, True)
+            lines.append(work.lines)
+            if is_done:
+                break
+        longest.append(max(lines))
+    assert longest[1] < 2 * longest[0]
+
+
+def test_sample_of_connections_has_the_one_with_many_channels(
+    broker: Broker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    clients = [broker.client() for _ in range(4 * CONNECTIONS_SAMPLE)]
+    for channel in range(2, 300):
+        clients[7].send(channel, m.ChannelOpen())
+    sampled = survey_of(broker).finish().by_holder[Holder.CONNECTIONS]
+    monkeypatch.setattr(memory_survey, "CONNECTIONS_SAMPLE", len(clients))
+    assert sampled == pytest.approx(survey_of(broker).finish().by_holder[Holder.CONNECTIONS], rel=0.1)
