@@ -13,8 +13,8 @@ from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection, SessionOpened
 from node.broker.metadata.audit.commands import Detail, note
 from node.broker.queues.mqtt import commands as mqtt_commands
-from node.broker.queues.mqtt.pages import decode_sessions
-from node.broker.topics.subscriptions import Subscription
+from node.broker.queues.mqtt.pages import SessionInfo, decode_sessions
+from node.broker.topics.subscriptions import Subscription, session_queue_name
 from node.broker.version import Behaviour
 from node.limits import HANDSHAKE_TIMEOUT_MS
 from node.protocols.mqtt.connection.events import Connect, Will
@@ -22,15 +22,17 @@ from node.protocols.mqtt.records import pack_will
 from node.protocols.mqtt.session import takeover
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.login import check_vhost, log_in
-from node.protocols.mqtt.session.ownership import may_replace
-from node.protocols.mqtt.session.permissions import publish_error, refusal_of
+from node.protocols.mqtt.session.permissions import publish_error, queue_error, refusal_of
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.session.retained import RetainedScan
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.access import login
+from node.session.access.access_control import has_tag
+from node.session.access.remote_grant import RemoteGrant
 from node.session.flow_control import charges
 from node.session.interfaces import LINK, RequestRefused
 from node.session.pending_requests import Runner, Script
+from node.session.publishing.topic_routes import TOPIC_EXCHANGE
 
 ASSIGNED_ID_BYTES: Final = 12
 NOT_UPGRADED: Final = "MQTT is not available: a node runs an older release, or a shard has no majority"
@@ -151,10 +153,38 @@ def _replace_session(session: MqttClient, vhost: str, packet: Connect) -> Genera
         # A bridge, whose client id no user chooses. Its session outlasts a change of the user whose rights it has.
         return (yield from _open_in_turn(session, vhost, packet, 0, old.user))
     if old is not None:
-        check = partial(may_replace, session, vhost, old, clean_start=packet.clean_start)
+        check = partial(_may_replace, session, vhost, old, clean_start=packet.clean_start)
         if not (yield from session.decided(check)):
             return Rejection.OTHER_USER
     return (yield from _open_in_turn(session, vhost, packet, old.session if old else 0, session.user))
+
+
+def _may_replace(session: MqttClient, vhost: str, old: SessionInfo, *, clean_start: bool) -> bool:
+    """Whether this connection may end the session of another user, and have its client id. The metadata is current.
+
+    Who may delete it over HTTP may do so by Clean Start. And a user who cannot use its session locks nobody out.
+    """
+    may_configure = not queue_error(session, session_queue_name(session.client_id), "configure", vhost=vhost)
+    if clean_start and may_configure and has_tag(session, "administrator"):
+        return True
+    if old.queue_uid and not may_configure:
+        return False
+    accounts = session.node.metadata.accounts
+    options = session.context.options
+    if accounts.user(old.user) is not None:
+        refusals = [
+            accounts.check_access(old.user, vhost, each, "exchange", TOPIC_EXCHANGE)
+            for each in ("read", "write")
+        ]
+        if not (all(refusals) and options.has_remote_users):  # else a server may give it what it lacks here
+            return all(refusals)
+    if not (options.takes_tokens or options.has_remote_users):
+        return True
+    if isinstance(session.grant, RemoteGrant):
+        return may_configure  # its server knows the client id, and whose it is
+    # The user of a token or a server is not stored either. It is not a deleted one if it is connected. Otherwise only
+    # a stored user takes its place, and only one who could delete its queue anyway.
+    return not old.node and session.grant is None and may_configure
 
 
 def _open_in_turn(

@@ -2,27 +2,29 @@
 
 import zlib
 from collections import defaultdict
-from collections.abc import Mapping
-from typing import Final, Protocol
+from collections.abc import Callable, Generator, Mapping
+from typing import Any, Final, Protocol
 
 from cluster.types import METADATA_GROUP, owner_of
 from node.broker.effects import Announced, AskedToLeave, Inbound, TakenOver
+from node.broker.queues.commands import Parts
 from node.broker.topics.subscriptions import Subscription
 from node.broker.version import Behaviour
 from node.protocols.mqtt.options import MqttOptions
 from node.protocols.mqtt.session.counters import MqttCounters
 from node.protocols.mqtt.session.delivery.fan_out import FanOut
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
-from node.protocols.mqtt.session.retained_reads import RetainedReads
 from node.protocols.mqtt.session.subscribing.interest import Interest
 from node.protocols.mqtt.session.subscribing.queue_expiry import QueueExpiry
 from node.protocols.mqtt.session.system_metrics import SystemMetrics
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.frontend import Frontend
-from node.session.pending_requests import Signal
+from node.session.pending_requests import AnyRunner, Runner, Signal
 from node.session.service import Service
 
 SESSION_DELETED: Final = "an operator has deleted the session"
+READS_MAX: Final = 256
+"""Of retained messages, in flight. A log entry answers only so much, and the reads beyond that have to be repeated."""
 
 
 class SessionOwner(Protocol):
@@ -45,6 +47,39 @@ class SessionOwner(Protocol):
     def leave(self, refusal: Refusal) -> None: ...
 
     def asked_to_leave(self, asked: AskedToLeave) -> None: ...
+
+
+class RetainedReads:
+    """Lets the reads of retained messages take turns, when very many clients subscribe at once."""
+
+    def __init__(self) -> None:
+        self._in_flight = 0
+        self._answered = Signal()
+
+    def read(
+        self, script: AnyRunner, shard: int, command: Callable[[int], Parts]
+    ) -> Generator[None, Any, object]:
+        if self._in_flight >= READS_MAX:
+            yield from script.wait(self._answered)
+        return (yield from script.shield(self._read, shard, command))
+
+    def _read(
+        self, runner: Runner, shard: int, command: Callable[[int], Parts]
+    ) -> Generator[None, Any, object]:
+        """A read counts until its reply, also if its client has gone."""
+        self._in_flight += 1
+        try:
+            page = yield from runner.ask(shard, command)
+        except Exception:
+            self._end_read()
+            raise
+        self._end_read()
+        return page
+
+    def _end_read(self) -> None:
+        self._in_flight -= 1
+        while self._answered.waits and self._in_flight < READS_MAX:
+            self._answered.fire_first()
 
 
 class MqttService(Service):

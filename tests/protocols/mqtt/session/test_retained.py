@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.protocols.mqtt.session import retained_reads
+from node.protocols.mqtt.session import service
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
 from tests.sweeps import sweep
@@ -61,7 +61,7 @@ def test_kept_session_gets_them_after_a_failover(fleet: Fleet) -> None:
 
 
 def test_reads_take_turns(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(retained_reads, "READS_MAX", 1)
+    monkeypatch.setattr(service, "READS_MAX", 1)
     fleet.connect().publish("t", retain=True)
     devices = [fleet.connect() for _ in range(4)]
     for each in devices:
