@@ -16,9 +16,8 @@ from node.protocols.mqtt.session.delivery.session_consumer import SessionConsume
 from node.protocols.mqtt.session.publishing import wills
 from node.protocols.mqtt.session.publishing.publisher import Publishing
 from node.protocols.mqtt.session.retained import store_command
-from node.protocols.mqtt.session.service import MqttService
+from node.protocols.mqtt.session.service import MqttService, QueueExpiry
 from node.protocols.mqtt.session.session import MqttSession
-from node.protocols.mqtt.session.subscribing.queue_expiry import QueueExpiry
 from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.delivery.succession import Successions

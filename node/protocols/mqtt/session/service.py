@@ -8,6 +8,7 @@ from typing import Any, Final, Protocol
 from cluster.types import METADATA_GROUP, owner_of
 from node.broker.effects import Announced, AskedToLeave, Inbound, TakenOver
 from node.broker.queues.commands import Parts
+from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.topics.subscriptions import Subscription
 from node.broker.version import Behaviour
 from node.protocols.mqtt.options import MqttOptions
@@ -15,12 +16,13 @@ from node.protocols.mqtt.session.counters import MqttCounters
 from node.protocols.mqtt.session.delivery.fan_out import FanOut
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
 from node.protocols.mqtt.session.subscribing.interest import Interest
-from node.protocols.mqtt.session.subscribing.queue_expiry import QueueExpiry
 from node.protocols.mqtt.session.system_metrics import SystemMetrics
 from node.protocols.mqtt.wire.reasons import Reason
+from node.session.context import SessionContext
 from node.session.frontend import Frontend
-from node.session.pending_requests import AnyRunner, Runner, Signal
+from node.session.pending_requests import AnyRunner, Runner, Script, Signal
 from node.session.service import Service
+from node.session.worker import Worker
 
 SESSION_DELETED: Final = "an operator has deleted the session"
 READS_MAX: Final = 256
@@ -80,6 +82,35 @@ class RetainedReads:
         self._in_flight -= 1
         while self._answered.waits and self._in_flight < READS_MAX:
             self._answered.fire_first()
+
+
+class QueueExpiry:
+    """Ends the queues of shared subscriptions without members. Kept sessions count, so it needs current metadata."""
+
+    def __init__(self, context: SessionContext) -> None:
+        self._context = context
+        self._suspects: dict[int, None] = {}
+        self._worker = Worker(context.requests)
+
+    def suspect(self, uid: int) -> None:
+        """The queue of a shared subscription may have no member. Its shard keeps it if it has a consumer."""
+        self._suspects[uid] = None
+        self._worker.run(self._expire_all)
+
+    def _expire_all(self, runner: Runner) -> Script:
+        while uids := list(self._suspects):
+            yield from runner.barrier()
+            for uid in uids:
+                del self._suspects[uid]
+                self._expire(uid)
+
+    def _expire(self, uid: int) -> None:
+        node = self._context.node
+        record, queue = node.metadata.topology.queue_by_uid(uid), node.metadata.subscribers.queue(uid)
+        if record is None or queue is None or self._context.moves.is_moving(uid):
+            return
+        if not any(node.metadata.subscribers.kept_members(record.vhost, share) for share in queue.filters):
+            node.submit(record.group, mqtt_commands.expire_queue(uid))
 
 
 class MqttService(Service):
