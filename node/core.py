@@ -379,16 +379,21 @@ class NodeCore:
         """Run the periodic work. Called every `TICK_MS`, unless it returns True and `plan_tick` says otherwise."""
         host = self.host
         host.tick(now_ms)
-        if not host.is_resting:
-            self._follow_health()
         try:
+            if not host.is_resting:
+                self._follow_health()
             self.frontend.tick()
             if self.sightings.is_busy:
                 self.sightings.tick()
         except Exception as error:  # noqa: BLE001 - the boundary
             self._faults.contain(None, error)
         if not host.is_resting:
-            self._run_control_loops(host.clock.ticks)
+            freed_bytes = self.hollower.freed_bytes
+            self.hollower.tick()  # it rewrites the storage, so it has no boundary
+            try:
+                self._run_control_loops(host.clock.ticks, has_freed=self.hollower.freed_bytes > freed_bytes)
+            except Exception as error:  # noqa: BLE001 - the boundary
+                self._faults.contain(None, error)
         return host.rest.is_on
 
     def plan_tick(self, now_ms: int, *, may_sleep: bool) -> int:
@@ -411,11 +416,9 @@ class NodeCore:
         if has_news or self.relay.is_busy:
             self.relay.tick()
 
-    def _run_control_loops(self, ticks: int) -> None:
+    def _run_control_loops(self, ticks: int, *, has_freed: bool) -> None:
         self._flows.tick()
-        freed_bytes = self.hollower.freed_bytes
-        self.hollower.tick()
-        has_tasks = self.leader_tasks.tick() or self.hollower.freed_bytes > freed_bytes
+        has_tasks = self.leader_tasks.tick() or has_freed
         self._changed.clear()
         if ticks % QUOTA_CHECK_TICKS == 0:
             self.frontend.set_full(self._quotas.check())
@@ -476,20 +479,23 @@ class NodeCore:
             if not host.has_work():
                 break
         self._changed |= host.open.active
-        self.leader_tasks.run()
-        if self.metadata.moves.active or frontend.moves.has_work or frontend.moves.ended.waits:
-            self.move_policy.watch()
-            frontend.moves.step()
-            self.mover.step()
-        if self._flows.is_urgent:
-            self._flows.report()
+        try:
+            self.leader_tasks.run()
+            if self.metadata.moves.active or frontend.moves.has_work or frontend.moves.ended.waits:
+                self.move_policy.watch()
+                frontend.moves.step()
+                self.mover.step()
+            if self._flows.is_urgent:
+                self._flows.report()
+        except Exception as error:  # noqa: BLE001 - the boundary
+            self._faults.contain(None, error)
         if host.messenger.waiting:
             host.messenger.release(turn.envelopes)
         outputs = frontend.take_output()
         if host.health.has_stalled:
             outputs = self.revoke_stale(outputs, now_ms)
         if self._sightings.losses or self._sightings.steps:
-            self.sightings.read()
+            self._faults.guard(None, self.sightings.read)
         if host.transients.own.fresh:
             host.transients.own.evict_dead()
         host.close_turn()
@@ -512,7 +518,7 @@ class NodeCore:
         if METADATA_GROUP in self.host.open.active and self.metadata.change_count != self._followed_changes:
             self._followed_changes = self.metadata.change_count
             self.retiring.follow()
-            frontend.context.publish_notes.follow_metadata()
+            self._faults.guard(None, frontend.context.publish_notes.follow_metadata)
             for service in self._services:
                 self._faults.guard(None, service.on_metadata)
         for group, effects in turn.effects:

@@ -70,11 +70,14 @@ class Revocation:
         changed, self.seen = accounts.changed_since(self.seen), accounts.change_count
         for user in by_user if changed is None else changed:
             for session in filter(None, map(self._sessions.get, by_user.get(user, ()))):
-                for _, right, error in _forbidden(session, session.read_rights()):
-                    if right.consumer is not None:
-                        right.consumer.suspend()
-                    self._stopped.append((session, right, error))
-                    self.has_news = True
+                self._context.faults.guard(session, self._stop_forbidden, session)
+
+    def _stop_forbidden(self, session: ClientSession) -> None:
+        for _, right, error in _forbidden(session, session.read_rights()):
+            if right.consumer is not None:
+                right.consumer.suspend()
+            self._stopped.append((session, right, error))
+            self.has_news = True
 
     def tell_clients(self) -> None:
         """It follows the effects of a turn: a deleted user or vhost closes its clients with its own reason."""
@@ -115,4 +118,4 @@ def _end(forbidden: Iterable[Forbidden]) -> None:
     for session, right, error in forbidden:
         if not (session.ended or session.is_ending or session.core.closing):
             session.context.outputs.append(RequestRefused(session.conn, f"deliveries end: {error.text}"))
-            right.end(error)
+            session.context.faults.guard(session, right.end, error)

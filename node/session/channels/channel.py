@@ -221,13 +221,13 @@ class ClientChannel(Sequencer[ChannelEvent]):
         for receiver in (*self.getters.values(), self.attaching):
             if receiver is not None:
                 leaving.setdefault(receiver.group, []).extend(receiver.leaving())
-        for group in self.groups:
+        groups, self.groups = self.groups, {}
+        for group in groups:
             session.context.consumers.submit_settlements(group)
             if is_awaited:
                 session.requests.run(self._await_close, group, leaving.get(group, []), session=session)
             else:
                 self._close_in(group, leaving.get(group, []), 0)
-        self.groups.clear()
 
     def _await_close(self, runner: Runner, group: int, leaving: list[bytes]) -> Script:
         self.in_flight += 1

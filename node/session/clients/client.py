@@ -233,6 +233,17 @@ class ClientSession(ClientConnection):
         if self.waiting_login is not None:
             self.waiting_login.answered(answer)
 
+    def crash(self, error: InternalError) -> None:
+        """The script that has died releases nothing. If even the farewell fails, the connection ends without one."""
+        self.release(self.pending_bytes)
+        self.has_crashed = True
+        try:
+            self.fail(error)
+        except Exception:
+            self.core.lose()
+            self.fail(error)
+            raise
+
     def report_fault(self, error: InternalError) -> None:
         error.add_note(f"client {self.peer}, user '{self.user}', vhost '{self.vhost}'")
         self.context.faults.report(self.owner_kind, error)

@@ -60,6 +60,7 @@ class ClientConnection(ABC):
         id: the id of this session in the groups. It owns the exclusive queues of the client.
         kind: set before the client has sent anything.
         ended: all further events of the client are ignored.
+        has_crashed: a bug has ended it. All its bytes are released, and later charges do not count.
         is_ending: it has had to wait in `Closes`, and is not `writable` any more.
         submitted_bytes: all bytes that the client has ever submitted.
         pending_bytes: those of them that the groups have not applied yet.
@@ -80,10 +81,34 @@ class ClientConnection(ABC):
     """
 
     __slots__ = (
-        "budget_bytes", "bulk_detector", "conn", "core", "ended", "expanded_bytes", "held_input", "id", "is_ending",
-        "kind", "node", "partial_bytes", "pause_count", "peer", "pending_bytes", "pinned_bytes", "read_ms",
-        "received_bytes", "slowed_until_ms", "stalled", "submitted_bytes", "throttle", "transaction_bytes",
-        "unread_bytes", "user", "vhost", "writable",
+        "budget_bytes",
+        "bulk_detector",
+        "conn",
+        "core",
+        "ended",
+        "expanded_bytes",
+        "has_crashed",
+        "held_input",
+        "id",
+        "is_ending",
+        "kind",
+        "node",
+        "partial_bytes",
+        "pause_count",
+        "peer",
+        "pending_bytes",
+        "pinned_bytes",
+        "read_ms",
+        "received_bytes",
+        "slowed_until_ms",
+        "stalled",
+        "submitted_bytes",
+        "throttle",
+        "transaction_bytes",
+        "unread_bytes",
+        "user",
+        "vhost",
+        "writable",
     )  # fmt: skip
 
     owner_kind: ClassVar = CONNECTION
@@ -105,7 +130,7 @@ class ClientConnection(ABC):
         self.core = core
         self.id = node.next_id()
         self.user = self.vhost = ""
-        self.ended = self.is_ending = False
+        self.ended = self.is_ending = self.has_crashed = False
         self.submitted_bytes = self.pending_bytes = self.expanded_bytes = self.transaction_bytes = 0
         self.partial_bytes = self.received_bytes = 0
         self.unread_bytes = self.pinned_bytes = self.read_ms = 0
@@ -133,14 +158,9 @@ class ClientConnection(ABC):
     def fail(self, error: AmqpError) -> None:
         """Close the connection with an error, and abandon all unfinished work."""
 
+    @abstractmethod
     def crash(self, error: InternalError) -> None:
-        """See `Owner`. If even its last words fail, the connection ends without them."""
-        try:
-            self.fail(error)
-        except Exception:
-            self.core.lose()
-            self.fail(error)
-            raise
+        """See `Owner`."""
 
     @property
     @abstractmethod

@@ -90,6 +90,8 @@ class BackPressure:
 
         False: the messages are refused, nothing is charged, and the session has ended.
         """
+        if session.has_crashed:
+            return False
         block = self._block_of(session) if published and self._blocks else None
         is_spared = session.kind is HTTP_API
         if block is not None and session.publishes_by_credit:
@@ -138,6 +140,8 @@ class BackPressure:
 
     def release(self, session: ClientConnection, size_bytes: int) -> None:
         """Release bytes of a client that are applied or abandoned."""
+        if session.has_crashed:
+            return
         session.pending_bytes -= size_bytes
         self.pending_bytes -= size_bytes
         if session in self.submitted.holders:

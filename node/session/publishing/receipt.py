@@ -108,11 +108,14 @@ class Receipt:
             self.session.release(self.size_bytes)
 
     def _finish(self) -> None:
-        if self._marks:
-            self._note_answer(ok=True)
-        if self.ranges:
-            self.publisher.confirm(self.ranges)
-        self.publisher.answer_received()
+        try:
+            if self._marks:
+                self._note_answer(ok=True)
+            if self.ranges:
+                self.publisher.confirm(self.ranges)
+            self.publisher.answer_received()
+        except Exception as error:  # noqa: BLE001 - lag control may call it, which does not know the client
+            self.session.context.faults.contain(self.session, error)
 
     def _on_rejected(self, _refused: Overflowed) -> None:
         """A queue has moved away, or its group does not know `UNWARNED` yet. The rejected positions are unknown.

@@ -1,11 +1,16 @@
 """Plays one seed: a few clients and an operator act at random, and then all must be answered and freed."""
 
+import gc
+from collections import deque
 from collections.abc import Callable
 from importlib import import_module
 from random import Random
+from types import FunctionType, ModuleType
 from typing import Any
 
+from node.broker.queues.mqtt.state import MqttState
 from node.core import NodeCore
+from node.session.clients.client import ClientSession
 from node.session.interfaces import Fault
 from tests.contract.random_requests.client import RandomClient
 from tests.contract.random_requests.cluster import SHARDS, LateCluster, draw_limits
@@ -59,6 +64,8 @@ def _play(cluster: LateCluster, rng: Random, connect: Callable[[], RandomClient]
         client.has_hung_up = True
         client.drop()
     _await_none(cluster, "something is left", lambda: _leftovers(cluster))
+    if cluster.faults:
+        _await_none(cluster, "a session stays in memory", lambda: _reached_sessions(cluster))
 
 
 def _act(client: RandomClient, rng: Random) -> None:
@@ -112,6 +119,24 @@ def _leftovers(cluster: LateCluster) -> dict[str, Any]:
     return {f"{what} of n{node}": held for node, core in cores for what, held in _held(core).items() if held}
 
 
+def _reached_sessions(cluster: LateCluster) -> dict[str, Any]:
+    """The way to each session from the objects of a node."""
+    ways: dict[int, tuple[str, ...]] = {}
+    found, waiting = {}, deque((core, ()) for core in cluster.cores.values())
+    while waiting:
+        each, way = waiting.popleft()
+        kind = type(each)
+        if id(each) in ways or isinstance(each, type | ModuleType) or kind.__module__.startswith("tests."):
+            continue
+        way = ways[id(each)] = (*way, kind.__name__)
+        if isinstance(each, ClientSession):
+            found[f"client {each.conn}"] = way
+        else:
+            inner = each.__closure__ or () if kind is FunctionType else gc.get_referents(each)
+            waiting += [(one, way) for one in inner if gc.is_tracked(one)]
+    return found
+
+
 def _held(core: NodeCore) -> dict[str, Any]:
     """What a node keeps only for clients that are connected."""
     frontend, context = core.frontend, core.frontend.context
@@ -126,6 +151,11 @@ def _held(core: NodeCore) -> dict[str, Any]:
             if key[0]  # a link's has no node, and outlasts its connections
         ],
         "exclusive queues": list(core.queues[core.host.transients.own.id].queue_uids()),
+        "owners of MQTT sessions": [
+            shard.state_of(MqttState).sessions.by_node[core.node_id]
+            for shard in core.shards.values()
+            if core.node_id in shard.state_of(MqttState).sessions.by_node
+        ],
         "open requests and waits": frontend.open_requests,
         "pauses": list(context.pressure.paused),
         "pending bytes": frontend.pending_bytes,

@@ -31,7 +31,7 @@ from node.session.access.access_control import has_tag
 from node.session.access.remote_grant import RemoteGrant
 from node.session.flow_control import charges
 from node.session.interfaces import LINK, RequestRefused
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import NoReply, Runner, Script
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
 
 ASSIGNED_ID_BYTES: Final = 12
@@ -210,11 +210,12 @@ def _open_session(
     """A script of its own: if the client is gone by then, its session must still close."""
     will, session.has_will = packet.will, True
     stored_user = session.user if session.grant is None else None
-    reply = yield from runner.ask(
+    vhost_uid = session.node.metadata.vhosts.uid_of(vhost)
+    opening = runner.ask(
         session.home,
         mqtt_commands.open_session,
         session.id,
-        session.node.metadata.vhosts.uid_of(vhost),
+        vhost_uid,
         session.client_id,
         owner,
         clean_start=packet.clean_start or replaces > 0,
@@ -225,6 +226,12 @@ def _open_session(
         in_turn=in_turn,
         hung_up_accepted_ms=max(takeover.accepted_ms(session), 1) if session.has_hung_up else 0,
     )
+    try:
+        reply = yield from opening
+    except Exception as error:
+        if not isinstance(error, NoReply):
+            runner.requests.run(_end_if_open, session, vhost_uid)
+        raise
     if isinstance(reply, SessionOpened):
         session.uid, session.generation = reply.session, reply.generation
         session.service.sessions[session.id] = session
@@ -233,6 +240,15 @@ def _open_session(
     if session.ended:
         end_connection(session, 0)
     return reply
+
+
+def _end_if_open(runner: Runner, session: MqttClient, vhost_uid: int) -> Script:
+    """A bug has lost the reply, so only the home shard knows whether the connection has the session."""
+    reply = yield from runner.ask(session.home, mqtt_commands.find_session, vhost_uid, session.client_id)
+    for found in decode_sessions(reply):
+        if (found.node, found.connection) == (session.node.node_id, session.id):
+            session.uid, session.service.sessions[session.id] = found.session, session
+            end_connection(session, 0)
 
 
 def _record_replacement(runner: Runner, vhost: str, client_id: str) -> Script:

@@ -214,8 +214,8 @@ class Subscriptions(ABC):
         self.flush()
 
     def flush(self) -> None:
-        """The client may have credit again."""
-        for consumer in self.consumers():
+        """The client may have credit again. A write may end it."""
+        for consumer in list(self.consumers()):
             if consumer.read_ahead.count:
                 consumer.flush()
 

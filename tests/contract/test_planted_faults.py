@@ -1,0 +1,17 @@
+"""An exception at any wait of a script closes one client and no node, and all that the client held is freed."""
+
+import pytest
+
+from node.runtime.protocols import PROTOCOLS
+from tests.contract.random_requests.planting import Planter
+from tests.sweeps import IS_WHOLE
+
+pytestmark = pytest.mark.plants_faults
+
+
+@pytest.mark.parametrize("protocol", PROTOCOLS)
+def test_exception_at_each_wait_ends_only_its_owner(protocol: str) -> None:
+    planter = Planter()
+    for seed in range(300 if IS_WHOLE else 2):
+        planter.play(protocol, seed)
+    assert {site.is_resumed for site in planter.done} == {False, True}
