@@ -9,9 +9,12 @@ from tests.sweeps import IS_WHOLE
 pytestmark = pytest.mark.plants_faults
 
 
-@pytest.mark.parametrize("protocol", PROTOCOLS)
-def test_exception_at_each_wait_ends_only_its_owner(protocol: str) -> None:
+@pytest.mark.parametrize(
+    "protocols", [[each] for each in PROTOCOLS] if IS_WHOLE else [PROTOCOLS], ids="-".join
+)
+def test_exception_at_each_wait_ends_only_its_owner(protocols: list[str]) -> None:
     planter = Planter()
-    for seed in range(300 if IS_WHOLE else 2):
-        planter.play(protocol, seed)
+    for seed in range(300 if IS_WHOLE else 1):
+        for protocol in protocols:
+            planter.play(protocol, seed)
     assert {site.is_resumed for site in planter.done} == {False, True}
