@@ -75,6 +75,7 @@ class ClientConnection(ABC):
         stalled: its consumers that wait for the socket, by id.
         held_input: bytes that it has sent, and that wait for the metadata lease.
         throttle: its publish rate limit; None: it has none.
+        has_published: ever. Only then does an alarm keep its socket from being read.
         pause_count: number of open `BackPressure.pause_for_a_while` calls.
         slowed_until_ms: until when the API shows the state `flow`.
         bulk_detector: counts its publishes without confirms; None: the client has done something else since.
@@ -88,6 +89,7 @@ class ClientConnection(ABC):
         "ended",
         "expanded_bytes",
         "has_crashed",
+        "has_published",
         "held_input",
         "id",
         "is_ending",
@@ -138,6 +140,7 @@ class ClientConnection(ABC):
         self.writable = True
         self.stalled: dict[int, Flushable] = {}
         self.held_input = b""
+        self.has_published = False
         self.throttle: Throttle | None = None
         self.pause_count = self.slowed_until_ms = 0
         self.bulk_detector: BulkDetector | None = None

@@ -103,8 +103,10 @@ class BackPressure:
                 )
                 return False
             block.late_bytes += size_bytes
-        if published and session.throttle is not None:
-            session.throttle.spend(published, session.node.now_ms())
+        if published:
+            session.has_published = True
+            if session.throttle is not None:
+                session.throttle.spend(published, session.node.now_ms())
         session.submitted_bytes += size_bytes
         session.pending_bytes += size_bytes
         self.pending_bytes += size_bytes
@@ -224,7 +226,8 @@ class BackPressure:
         """Whether a client must wait longer: for its pending bytes, its rate, an alarm, or the budget of the node."""
         is_over_bound = session.pending_bytes * 2 >= self.connection_bytes_max
         is_paced = session.pause_count > 0 or (session.throttle is not None and session.throttle.is_waiting)
-        return session.conn in self._beyond_share or self.has_alarm(session) or is_over_bound or is_paced
+        is_alarmed = (session.has_published or session.core.has_backlog) and self.has_alarm(session)
+        return session.conn in self._beyond_share or is_alarmed or is_over_bound or is_paced
 
     def is_blocked(self, session: ClientConnection) -> bool:
         """Whether a client gets no credit, or its socket is not read, and not just for a while or for its backlog."""

@@ -104,3 +104,12 @@ def test_reader_needs_a_known_name_during_an_alarm(peer: Peer, reader) -> None:
     for name in ("new", "old"):
         reader(broker, name).ack()
     assert (list(offsets(broker)), broker.cores[1].frontend.consumer_count) == ([b"old"], 2)
+
+
+def test_reader_that_stores_too_fast_is_read_again_during_an_alarm(peer: Peer) -> None:
+    peer.broker.cores[1].frontend.context.pressure.connection_bytes_max = 10_000
+    peer.send(*[f.store_offset(name, "s", 0) for name in "ab"])
+    set_alarm(peer.broker, Health.LOW_ON_MEMORY)
+    peer.send(*[f.store_offset(name, "s", offset) for offset in range(50) for name in "ab"])
+    peer.send(f.store_offset("a", "s", 100))
+    assert offsets(peer.broker) == {b"a": 100, b"b": 49}
