@@ -241,7 +241,7 @@ class MemoryGuard:
     def take_spare(self, session: ClientConnection, charge: Charge) -> str:
         """Like `take`, for what only publishing frees. It must not cause the alarm, which would block that for good."""
         account = self._account(charge)
-        if not account.is_low and account.unmeasured_bytes * NEEDS > account.available_bytes(is_urgent=False):
+        if not account.is_low and account.available_bytes(is_urgent=False) <= 0:
             return f"low on memory: no room for a new {charge.what} now; try again, or {REMEDY}"
         return self.take(session, charge)
 

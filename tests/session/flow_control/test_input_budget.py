@@ -2,12 +2,14 @@
 
 import struct
 
+from node.broker.metadata.records import Scope
 from node.message.properties import BasicProperties, encode_header
 from node.protocols.amqp091.wire import methods as m
 from node.protocols.amqp091.wire.methods import method_frame
 from node.session.flow_control.charges import WAITING_MESSAGE
 from node.session.flow_control.input_budget import STALL_TIMEOUT_MS
 from node.session.flow_control.memory_guard import Room
+from tests.session.access.test_connection_limits import limited
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import ready, ready_count, watched
@@ -187,3 +189,24 @@ def test_beginnings_of_messages_that_wait_are_charged() -> None:
     for client in clients[:3]:
         _finish(client)
     assert ready_count(watched(broker)) == 3
+
+
+def test_no_message_begins_to_wait_just_below_the_alarm() -> None:
+    """The alarm would block it, and only its end frees its memory."""
+    broker = Loopback(budget_bytes_max=ROOM)
+    first, second = ready(broker), ready(broker)
+    broker.frontend.context.memory.set_rooms(Room(40 << 20, 10 << 20), [])
+    _begin(first)
+    _begin(second)
+    assert (_closes(first), [close.reply_code for close in _closes(second)]) == ([], [506])
+
+
+def test_user_with_most_waiting_messages_gives_a_place_to_another() -> None:
+    broker = limited(Scope.USER, "u")
+    broker.frontend.context.input_budget.budget.bytes_max = ROOM
+    clients, other = [ready(broker) for _ in range(3)], broker.connect().login(user="u").open()
+    broker.frontend.context.memory.set_rooms(Room(3 * WAITING_MESSAGE.size_bytes, 0), [])
+    for client in (*clients, other):
+        _begin(client)
+    assert [len(_closes(client)) for client in (*clients, other)] == [0, 0, 1, 0]
+    assert other.paused
