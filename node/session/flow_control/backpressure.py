@@ -57,9 +57,22 @@ class BackPressure:
     """
 
     __slots__ = (
-        "_beyond_share", "_blocks", "_connected", "_full", "_notified", "_outputs", "awaiting_budget",
-        "connection_bytes_max", "full_vhosts", "is_low_on_memory", "is_room_awaited", "on_backlog", "paused",
-        "pending_bytes", "shortage", "submitted",
+        "_beyond_share",
+        "_blocks",
+        "_connected",
+        "_connection_bytes_max",
+        "_full",
+        "_notified",
+        "_outputs",
+        "awaiting_budget",
+        "full_vhosts",
+        "is_low_on_memory",
+        "is_room_awaited",
+        "on_backlog",
+        "paused",
+        "pending_bytes",
+        "shortage",
+        "submitted",
     )  # fmt: skip
 
     def __init__(
@@ -69,7 +82,7 @@ class BackPressure:
         connected: Collection[int],
         outputs: list[Output],
     ) -> None:
-        self.connection_bytes_max = connection_bytes_max
+        self._connection_bytes_max = connection_bytes_max
         self.submitted: Budget[object] = Budget(node_bytes_max, connected)
         self._connected = connected
         self._outputs = outputs
@@ -114,7 +127,7 @@ class BackPressure:
             self._check_share(session)
         if block is not None:
             self.notify(session, block.reason)
-        if (block is not None and not is_spared) or session.pending_bytes > self.connection_bytes_max:
+        if (block is not None and not is_spared) or session.pending_bytes > self._connection_bytes_max:
             self.stop(session)
         return True
 
@@ -224,7 +237,7 @@ class BackPressure:
 
     def is_over(self, session: ClientConnection) -> bool:
         """Whether a client must wait longer: for its pending bytes, its rate, an alarm, or the budget of the node."""
-        is_over_bound = session.pending_bytes * 2 >= self.connection_bytes_max
+        is_over_bound = session.pending_bytes * 2 >= self._connection_bytes_max
         is_paced = session.pause_count > 0 or (session.throttle is not None and session.throttle.is_waiting)
         is_alarmed = (session.has_published or session.core.has_backlog) and self.has_alarm(session)
         return session.conn in self._beyond_share or is_alarmed or is_over_bound or is_paced

@@ -7,11 +7,16 @@ budget drains by itself, so nobody waits for ever.
 A step is a read of nothing. The shell makes it, so it has the same checks and the same boundary for faults as any read.
 """
 
+from typing import Final
+
 from node.session.clients.connection import ClientConnection
 from node.session.flow_control.backpressure import BackPressure
 from node.session.flow_control.budget import FairQueue
 from node.session.flow_control.publish_rate_limit import Throttles
 from node.session.interfaces import Output, PauseReading, ResumeReading
+
+STEP_BYTES_MAX: Final = 2 << 20
+"""What one read or step may expand, unless a single batch is more. The node does nothing else meanwhile."""
 
 
 class Expansions:
@@ -39,7 +44,7 @@ class Expansions:
         pressure, is_stepping = self._pressure, session is self.stepping
         if is_stepping and self._is_finishing:
             return False
-        if session.expanded_bytes and session.expanded_bytes + size_bytes > pressure.connection_bytes_max:
+        if session.expanded_bytes and session.expanded_bytes + size_bytes > STEP_BYTES_MAX:
             return False
         if is_stepping:
             has_room = not session.expanded_bytes or pressure.has_room(size_bytes)
