@@ -421,7 +421,7 @@ class NodeCore:
         has_tasks = self.leader_tasks.tick() or has_freed
         self._changed.clear()
         if ticks % QUOTA_CHECK_TICKS == 0:
-            self.frontend.set_full(self._quotas.check())
+            self.frontend.context.pressure.set_full(self._quotas.check())
         if ticks % RECONCILE_TICKS == 0 and not self.host.rest.skips_passes:
             self._start_passes()
         has_tasks |= self._reconciler.sync_queues()

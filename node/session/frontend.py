@@ -337,10 +337,6 @@ class Frontend:
         self._fail_now(revoked.values(), GROUP_RESET)  # nothing may follow the gap in their output
         return [output for output in outputs if not (isinstance(output, Write) and output.conn in revoked)]
 
-    def set_full(self, limits: Mapping[str, int]) -> None:
-        """Block the publishers of vhosts that are at their storage quota. `limits` has these quotas, in bytes."""
-        self._context.pressure.set_full(limits)
-
     def sessions(self) -> list[ClientSession]:
         return list(self._sessions.values())
 

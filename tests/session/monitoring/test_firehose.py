@@ -203,9 +203,9 @@ def test_no_copies_are_stored_in_a_virtual_host_that_is_at_its_quota() -> None:
     traced.user.publish("q", b"first")
     traced.user.publish("q", b"second")
     frontend = traced.broker.frontend
-    frontend.set_full({"/": 1})
+    frontend.context.pressure.set_full({"/": 1})
     traced.user.send(1, m.BasicGet(queue="q"))
     assert (traced.copies(), frontend.context.firehose.sender.dropped) == ([], 1)
-    frontend.set_full({})
+    frontend.context.pressure.set_full({})
     traced.user.send(1, m.BasicGet(queue="q"))
     assert [each.body for each in traced.copies()] == [b"second"]

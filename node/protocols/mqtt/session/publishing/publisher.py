@@ -494,8 +494,7 @@ class Publishing:
         session = self.session
         self.release(packet_ids)
         if session.is_kept:
-            session.node.submit(session.home, commands.sync_point(session.script.request(session.home)))
-            yield
+            yield from session.script.ask(session.home, commands.sync_point)
 
     def release(self, packet_ids: list[int]) -> None:
         """Take PUBREL. After PUBCOMP the id may name a new message, so the home shard forgets it first."""
