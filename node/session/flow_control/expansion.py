@@ -67,6 +67,8 @@ class Expansions:
             self._throttles.check(session, session.throttle)
         if kept_bytes:
             self._begun[session] = None
+        else:
+            self._begun.pop(session, None)
         self._pressure.release(session, freed_bytes)
         self._serve()
 
@@ -98,6 +100,7 @@ class Expansions:
     def _serve(self) -> None:
         if self.stepping is None and (session := self._next()) is not None:
             self.stepping, self._is_finishing = session, session.expanded_bytes > 0
+            self._pressure.stop(session)  # even if its backlog is gone: only that makes the pause below end
             self._outputs += (ResumeReading(session.conn), PauseReading(session.conn))
         self._pressure.is_room_awaited = self.stepping is None and bool(self._queue.owners)
 

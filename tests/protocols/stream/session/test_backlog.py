@@ -7,6 +7,7 @@ import pytest
 from cluster.replication.envelope import Health
 from node.broker.metadata.records import Scope
 from node.protocols.stream.connection import unpacking
+from node.session.flow_control.publish_rate_limit import CHUNK_BYTES
 from tests.contract.test_alarms import set_alarm
 from tests.protocols.stream import frames as f
 from tests.protocols.stream.session.peer import OK, Peer
@@ -47,6 +48,20 @@ def test_all_is_stored_in_order_and_the_socket_is_read_again(peer: Peer) -> None
     peer.broker.wait_until(lambda: confirmed(peer) == [*IDS, 20])
     assert peer.stored() == [*BODIES * len(IDS), b"last"]
     assert (frontend.partial_bytes, frontend.pending_bytes) == (0, 0)
+
+
+def test_the_socket_is_read_again_if_more_bytes_have_come_before_the_last_step(
+    peer: Peer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """One turn may have several reads of a socket: with TLS, or with a publish rate limit."""
+    monkeypatch.setattr(unpacking, "PIECE_BYTES", 1)
+    monkeypatch.setattr(unpacking, "STEP_BYTES", 12_000)
+    peer.broker.limit(Scope.USER, "max-publish-rate", 1000)
+    batch = f.publish(0, [(0, f.sub_entry(BODIES, "zstd"))])
+    peer.send(batch, f.publish(0, [(1, f.data_message(bytes(CHUNK_BYTES)))]))
+    peer.broker.wait_until(lambda: confirmed(peer) == [0, 1])
+    peer.send(f.publish(0, [(2, b"later")]))
+    assert confirmed(peer) == [0, 1, 2]
 
 
 def test_an_alarm_stops_the_steps(peer: Peer) -> None:
