@@ -5,6 +5,7 @@ from functools import partial
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, complete
+from node.cli.http_client import RequestError
 from node.cli.output import counted, print_line
 from node.cli.times import MOMENT_HELP, moment_ms
 
@@ -39,6 +40,8 @@ def _add_scope(parser: argparse.ArgumentParser, kind: str) -> None:
 
 
 def _forget(resource: str, noun: str, api: ApiClient, options: argparse.Namespace) -> None:
+    if "" in (options.name, options.vhost):  # the API would take the path for that of the wider scope
+        raise RequestError("a name is empty: give it, or use --all without it")
     path = [options.vhost or "/", options.name] if not options.all else [options.vhost] * bool(options.vhost)
     query = {"before_ms": str(options.before)} if "before" in options else {}
     print_line(f"{counted(api.delete(resource, *path, **query)['forgotten'], noun)} forgotten")
