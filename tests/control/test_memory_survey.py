@@ -61,6 +61,18 @@ def test_what_a_counted_item_leaves_for_later_is_counted() -> None:
     assert survey.finish().by_holder[Holder.ROUTES] == 7
 
 
+def test_bindings_that_cached_routes_refer_to_are_counted_once(broker: Broker) -> None:
+    client, keys = broker.queue("q"), [f"a.{number}" for number in range(40)]
+    for key in keys:
+        client.call(m.QueueBind(queue="q", exchange="amq.topic", routing_key=key), m.QueueBindOk)
+    before = survey_of(broker).finish().by_holder
+    for key in 2 * keys:
+        client.publish(key, b"m", exchange="amq.topic")
+    grown = survey_of(broker).finish().by_holder - before
+    assert grown[Holder.ROUTES]
+    assert grown[Holder.DEFINITIONS] + grown[Holder.BINDINGS] < 1 << 10
+
+
 def _tree(depth: int) -> list[Any]:
     return [_tree(depth - 1) for _ in range(6)] if depth else []
 

@@ -8,10 +8,12 @@ import sys
 from collections.abc import Collection, Hashable
 from typing import Generic, TypeVar
 
+from node.sizes import CountedByOwner
+
 T = TypeVar("T")
 
 
-class TrieNode(Generic[T]):
+class TrieNode(CountedByOwner, Generic[T]):
     """`mark` is for the trie's owner: see `mark_of`."""
 
     __slots__ = ("bound", "children", "is_hash", "mark")

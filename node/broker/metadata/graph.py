@@ -5,6 +5,7 @@ vhost.py follows the bindings for a message, and caches the routes.
 
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata.records import ExchangeRecord, QueueRecord
+from node.sizes import CountedByOwner
 
 IMPLICIT_UID = 0
 """The uid of an implicit binding: from the default exchange to a queue, or to an alternate exchange."""
@@ -13,7 +14,7 @@ BindingKey = tuple[bool, str, str, bytes]
 """Identifies a binding of an exchange: whether it leads to an exchange, its destination, routing key and arguments."""
 
 
-class QueueNode:
+class QueueNode(CountedByOwner):
     __slots__ = ("incoming", "record", "route")
 
     def __init__(self, record: QueueRecord) -> None:
@@ -22,7 +23,7 @@ class QueueNode:
         self.route = (record,)
 
 
-class ExchangeNode:
+class ExchangeNode(CountedByOwner):
     """An exchange, with the bindings that leave it and those that lead to it.
 
     `routes` caches the queues by routing key. If the exchange type ignores routing keys, "" is the only key.
@@ -42,7 +43,7 @@ class ExchangeNode:
         self.routes: dict[str, tuple[QueueRecord, ...]] = {}
 
 
-class Binding:
+class Binding(CountedByOwner):
     """Leads from an exchange to a queue or to another exchange. `arguments` is encoded by `argument_tables`."""
 
     __slots__ = ("arguments", "destination", "routing_key", "source", "uid")
