@@ -560,7 +560,7 @@ class Node:
 
     def _fail(self, error: Exception) -> None:
         """Nothing more can be made durable, so nothing more may be promised: the process ends."""
-        if isinstance(error, MemoryError):
+        if isinstance(error, MemoryError) or isinstance(error.__cause__, MemoryError):  # the store wraps it
             error = StartupError(self._out_of_memory.fail(self._holders.present))
         logger.error("%s; this node stops", str(error) or type(error).__name__)
         self._failure = error

@@ -4,6 +4,8 @@ import contextlib
 import resource
 from pathlib import Path
 
+import pytest
+
 from integration.harness import Cluster, Node, wait_for
 from integration.helpers.raw_client import Raw
 
@@ -40,18 +42,27 @@ def test_node_that_is_killed_during_its_alarm_holds_back_until_a_clean_restart(t
         assert _alarms(node) == {}
 
 
-def test_failed_allocation_is_named_in_the_last_line_and_at_the_next_start(tmp_path: Path) -> None:
-    """The core fails as it does at a limit, but at a known place."""
+@pytest.mark.parametrize(
+    "place",
+    ["node.session.frontend.Frontend.tick", "node.storage.log_store.LmdbStore.settle"],
+    ids=["core", "store"],
+)
+def test_failed_allocation_is_named_in_the_last_line_and_at_the_next_start(
+    tmp_path: Path, place: str
+) -> None:
+    """The node fails as it does at a limit, but at a known place."""
     script = (
         "import sys; from unittest import mock; from node.__main__ import main;"
         "mock.patch('node.session.frontend.Frontend.connect', autospec=True, side_effect=lambda self, *_, **__:"
-        " setattr(type(self), 'tick', lambda _: bytes(1 << 60))).start(); sys.exit(main())"
+        f" mock.patch({place!r}, lambda *_: bytes(1 << 60)).start()).start(); sys.exit(main())"
     )
     cluster = Cluster(tmp_path, nodes=1, is_relayed=False)
     (node,) = cluster.nodes
     usual, node.program = node.program, ("-c", script)
     with cluster:
         with contextlib.suppress(OSError), Raw(node):
+            with contextlib.suppress(OSError):
+                node.api("PUT", "vhosts/written")
             assert wait_for(lambda: not node.is_running, 60)
         assert "out of memory; most is held by" in node.log().splitlines()[-1]
         node.program = usual
