@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from integration import released_records
 from integration.harness import PROGRAM, READY_S_MAX, Cluster, Node, wait_for
+from integration.helpers.raw_stream import open_stream_ports
 from integration.helpers.traffic import PERSISTENT
 from integration.nothing_lost import connected
 from integration.scaling.load import Load
@@ -113,9 +115,12 @@ def test_five_upgraded_nodes_shed_their_surplus_copies(tmp_path: Path) -> None:
 def test_snapshots_pass_between_the_releases(
     tmp_path: Path, release: str, old_names: tuple[str, ...]
 ) -> None:
-    """The limit of the new side slows the transfer down."""
+    """The limit of the new side slows the transfer down. One shard has all queues, and so all ids and offsets."""
     old = program(check_out_or_skip(release, tmp_path / "release"))
-    cluster = Cluster(tmp_path, settings={"shards": 2})
+    cluster = Cluster(tmp_path, settings={"shards": 1})
+    has_records = release not in released_records.RELEASES_WITHOUT
+    if has_records:
+        open_stream_ports(cluster)
     for node in cluster.nodes:
         if node.name in old_names:
             node.program = old
@@ -125,6 +130,8 @@ def test_snapshots_pass_between_the_releases(
     with cluster:
         first, _, late = cluster.nodes
         late.kill()
+        if has_records:
+            released_records.leave(first, 0)
         with connected(first) as channel:
             channel.queue_declare("backlog", durable=True)
             channel.confirm_delivery()
@@ -137,3 +144,5 @@ def test_snapshots_pass_between_the_releases(
         assert late.metric("warren_snapshots_installed_total") == 1
         with connected(late) as channel:
             assert channel.take("backlog", len(bodies), within_s=READY_S_MAX) == bodies
+        if has_records:
+            released_records.check(late, 1)
