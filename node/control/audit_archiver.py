@@ -99,7 +99,7 @@ class Archiver:
                 yield from runner.ask(METADATA_GROUP, audit.drop_archived, stream, last_id)
                 if page and (section := self._node.metadata.audit.outboxes.sections.get(stream)) is not None:
                     yield from self._make_room(runner, section.owner, len(page) + PAGE_OVERHEAD_BYTES)
-                yield from runner.sleep(0)
+                yield from runner.next_tick()
         finally:
             self._is_running = False
 

@@ -32,7 +32,7 @@ WITHOUT_A_ROW = {
     "a node has one, or one for each shard or peer": {
         *(RowKind.HEADER, RowKind.UID_GAP, RowKind.MOVE, RowKind.HOME_SHARDS, RowKind.SUBSCRIBER_NODE),
         *(RowKind.RETIREMENT, RowKind.CLEARED_RETIREMENT, RowKind.PREDECESSOR),
-        *("local_transient", "node", "options", "moves", "stopwatch"),
+        *("local_transient", "node", "options", "moves", "stopwatch", "faults"),
     },
     "a cluster knows a few standbys, and a user has the tag once": {RowKind.STANDBY, RowKind.STANDBY_TAG},
     "it is a budget itself": {

@@ -70,6 +70,8 @@ class StreamNames:
             guard.pace(session, charge)
             return offset
         if session.ended or guard.take(session, charges.WAITING_OFFSET):
+            if session.ended and (yield from self._has_name(runner, record, name, is_publisher=False)):
+                return offset
             session.fail(ResourceError(TOO_MANY_WAITING))
             log(f"{GIVEN_UP}: {_describe(record, name, offset)}")
             return None

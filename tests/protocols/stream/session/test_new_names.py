@@ -46,6 +46,18 @@ def test_offset_with_a_new_name_waits_for_the_end_of_the_alarm_and_holds_up_no_o
     assert peer.broker.cores[1].frontend.open_requests == 0
 
 
+@pytest.mark.usefixtures("_anywhere")
+def test_known_name_takes_the_last_offset_of_a_client_that_has_gone_during_an_alarm(peer: Peer) -> None:
+    peer.send(f.store_offset("old", "s", 1))
+    set_alarm(peer.broker, Health.LOW_ON_MEMORY)
+    frontend = peer.broker.cores[1].frontend
+    (session,) = frontend.sessions()
+    frontend.receive(session.conn, f.query_offset(2, "old", "s") + f.store_offset("old", "s", 2))
+    frontend.disconnect(session.conn)
+    peer.broker.change()
+    assert offsets(peer.broker) == {b"old": 2}
+
+
 def test_connection_with_too_many_waiting_offsets_is_closed_and_the_log_names_each(
     peer: Peer, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -107,7 +119,7 @@ def test_reader_needs_a_known_name_during_an_alarm(peer: Peer, reader) -> None:
 
 
 def test_reader_that_stores_too_fast_is_read_again_during_an_alarm(peer: Peer) -> None:
-    peer.broker.cores[1].frontend.context.pressure.connection_bytes_max = 10_000
+    peer.broker.cores[1].frontend.context.pressure._connection_bytes_max = 10_000
     peer.send(*[f.store_offset(name, "s", 0) for name in "ab"])
     set_alarm(peer.broker, Health.LOW_ON_MEMORY)
     peer.send(*[f.store_offset(name, "s", offset) for offset in range(50) for name in "ab"])
