@@ -20,7 +20,7 @@ from node.broker.version import Behaviour
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
 from node.session.context import SessionContext
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 
 AUDIT_SHARD: Final = 1
 PAGE_BYTES: Final = 128 << 10
@@ -86,20 +86,20 @@ class Archiver:
             return node.leads(METADATA_GROUP)
         return AUDIT_SHARD in self._shards and node.leads(AUDIT_SHARD)
 
-    def _run(self, runner: Runner, is_upkeep_due: bool) -> Script:
+    def _run(self, task: Task, is_upkeep_due: bool) -> Script:
         """Invariant: a record leaves its outbox only when its stream has it."""
         try:
             if is_upkeep_due:
                 self._upkeep_ms = self._node.now_ms() + UPKEEP_MS
-                yield from self._follow_settings(runner)
+                yield from self._follow_settings(task)
             while self._is_in_charge() and (stream := self._due_stream()) is not None:
                 last_id, page = self._page(stream)
-                if page and (yield from runner.ask(AUDIT_SHARD, self._append, stream, last_id, page)) != 0:
+                if page and (yield from task.ask(AUDIT_SHARD, self._append, stream, last_id, page)) != 0:
                     return
-                yield from runner.ask(METADATA_GROUP, audit.drop_archived, stream, last_id)
+                yield from task.ask(METADATA_GROUP, audit.drop_archived, stream, last_id)
                 if page and (section := self._node.metadata.audit.outboxes.sections.get(stream)) is not None:
-                    yield from self._make_room(runner, section.owner, len(page) + PAGE_OVERHEAD_BYTES)
-                yield from runner.next_tick()
+                    yield from self._make_room(task, section.owner, len(page) + PAGE_OVERHEAD_BYTES)
+                yield from task.next_tick()
         finally:
             self._is_running = False
 
@@ -161,7 +161,7 @@ class Archiver:
 
     # -- the bounds
 
-    def _follow_settings(self, runner: Runner) -> Script:
+    def _follow_settings(self, task: Task) -> Script:
         """Apply the size and the age also to streams that get no new page, and free the sections that have ended."""
         outboxes = self._node.metadata.audit.outboxes
         for stream in (*MIXED_STREAMS, *sorted(outboxes.sections)):
@@ -170,20 +170,20 @@ class Archiver:
             uid = AUDIT_STREAMS[stream]
             current = self._shards[AUDIT_SHARD].arguments_of(uid)
             if current is not None and current[0] != (arguments := self._arguments(stream)):
-                yield from runner.ask(AUDIT_SHARD, commands.change_queue, uid, current[1] + 1, arguments)
+                yield from task.ask(AUDIT_SHARD, commands.change_queue, uid, current[1] + 1, arguments)
         before_ms = self._node.cluster_ms() - self._options.audit_age_s_max * 1000
         if outboxes.unused(before_ms):
-            yield from runner.ask(METADATA_GROUP, audit.drop_sections, before_ms)
-        yield from self._make_room(runner, None, 0)
+            yield from task.ask(METADATA_GROUP, audit.drop_sections, before_ms)
+        yield from self._make_room(task, None, 0)
 
-    def _make_room(self, runner: Runner, adder: Owner | None, owed_bytes: int) -> Script:
+    def _make_room(self, task: Task, adder: Owner | None, owed_bytes: int) -> Script:
         """Invariant: the metadata says that records were displaced before their stream drops them."""
         while self._is_in_charge() and (cuts := self._cuts(adder, owed_bytes)):
             for stream, (offset, until_ms, size_bytes) in cuts.items():
                 owed_bytes -= size_bytes
-                yield from runner.ask(METADATA_GROUP, audit.note_displaced, stream, until_ms)
+                yield from task.ask(METADATA_GROUP, audit.note_displaced, stream, until_ms)
                 before = Seek(Whence.OFFSET, offset)
-                if not (yield from runner.ask(AUDIT_SHARD, truncate, AUDIT_STREAMS[stream], before)):
+                if not (yield from task.ask(AUDIT_SHARD, truncate, AUDIT_STREAMS[stream], before)):
                     return
                 if (section := self._node.metadata.audit.outboxes.sections.get(stream)) is not None:
                     whose = f"user {section.user!r}" if section.user else "the broker"

@@ -20,7 +20,7 @@ from node.session.access.access_control import has_tag
 from node.session.clients.client import ClientSession
 from node.session.context import SessionContext
 from node.session.interfaces import LINK
-from node.session.pending_requests import NoReply, Runner, Script
+from node.session.pending_requests import NoReply, Script, Task
 
 RETRY_MS: Final = 1_000
 UNAUDITED: Final = frozenset(
@@ -100,14 +100,14 @@ class Auditor:
         """Record a change that must not wait for the metadata. It is lost if this process ends first."""
         self._requests.run(self._note, actor, detail)
 
-    def _note(self, runner: Runner, actor: Actor, detail: Detail) -> Script:
+    def _note(self, task: Task, actor: Actor, detail: Detail) -> Script:
         while True:
             with suppress(NoReply):
-                yield from runner.ask(
+                yield from task.ask(
                     METADATA_GROUP, lambda number: audit.by(actor) + audit.note(number, detail)
                 )
                 return
-            yield from runner.sleep(RETRY_MS)
+            yield from task.sleep(RETRY_MS)
 
     def start_pass(self, roster: Roster) -> None:
         """Call this about once a second. Only leaders act."""

@@ -21,7 +21,7 @@ from cluster.multiraft.directory import GroupDirectory
 from cluster.types import Entry
 from node.broker.queues.commands import Parts
 from node.broker.queues.machine import QueueMachine
-from node.session.pending_requests import PendingRequests, Runner, Script, Signal
+from node.session.pending_requests import PendingRequests, Script, Signal, Task
 from node.session.worker import RETRY_MS_MAX, RETRY_MS_MIN
 
 READ_BYTES_MAX: Final = 4 << 20
@@ -118,7 +118,7 @@ class Jobs:
                 job.run(run(job, key))
 
 
-class Job(Runner):
+class Job(Task):
     """Runs the script of a job. Its work is known to be listed when it starts, and after each `pause`.
 
     Attributes:

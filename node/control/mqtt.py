@@ -15,7 +15,7 @@ from node.broker.topics.subscriptions import SubscriberQueue
 from node.control.jobs import Job, JobKind
 from node.protocols.mqtt.session.publishing.wills import send_wills
 from node.protocols.mqtt.session.service import MqttService
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 from node.session.service import Service
 from node.session.worker import Worker
 
@@ -59,7 +59,7 @@ class MqttLeader(Service):
                     self._directory[gid].submit(mqtt_commands.drop_vhost(uid))
         self._sweeping.run(self._sweep)
 
-    def _sweep(self, runner: Runner) -> Script:
+    def _sweep(self, task: Task) -> Script:
         self._unused_before, self._unused = self._unused, {}
         for number, queue in enumerate(self._metadata.subscribers.queues(), 1):
             record = self._metadata.topology.queue_by_uid(queue.uid)
@@ -70,7 +70,7 @@ class MqttLeader(Service):
             ):
                 self._check(queue, record.group)
             if number % SWEPT_MAX == 0:
-                yield from runner.next_tick()
+                yield from task.next_tick()
 
     def _check(self, queue: SubscriberQueue, gid: int) -> None:
         """A session that this replica has not applied yet has a higher uid than all that it has."""

@@ -14,7 +14,7 @@ from cluster.replication.group import Handle
 from node.broker.metadata.sites import Retirement
 from node.session.frontend import Frontend
 from node.session.interfaces import LINK
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 from node.session.worker import Worker
 
 ACKS_MS_MIN: Final = 200
@@ -61,12 +61,12 @@ class Retiring:
                 Worker(self._context.requests).run(self._close_clients, retirement, text)
         self.on_change()
 
-    def _close_clients(self, runner: Runner, retirement: Retirement, text: str) -> Script:
+    def _close_clients(self, task: Task, retirement: Retirement, text: str) -> Script:
         node = self._context.node
         ends_ms = node.now_ms() + ACKS_MS_MAX
-        yield from runner.sleep(ACKS_MS_MIN)
+        yield from task.sleep(ACKS_MS_MIN)
         while node.now_ms() < ends_ms and self._awaits_clients():
-            yield from runner.sleep(CHECK_MS)
+            yield from task.sleep(CHECK_MS)
         if self._followed is retirement:
             self._frontend.close_all(text)
 

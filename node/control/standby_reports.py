@@ -11,7 +11,7 @@ from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.sites import Standby
 from node.session.context import SessionContext
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 from node.session.worker import Worker
 
 SILENCE_MS: Final = 15_000
@@ -49,10 +49,10 @@ class StandbyReports:
         for saved in self._unsaved():
             self._save(saved)
 
-    def _save_when_due(self, runner: Runner) -> Script:
+    def _save_when_due(self, task: Task) -> Script:
         while self._unsaved():
             before = dict(self._instants)
-            yield from runner.sleep(SILENCE_MS)
+            yield from task.sleep(SILENCE_MS)
             for saved in self._unsaved() if self._node.leads(METADATA_GROUP) else ():
                 instant_ms = self._instants[saved.uid]
                 if instant_ms == before.get(saved.uid) or instant_ms - saved.instant_ms >= UNSAVED_MS_MAX:

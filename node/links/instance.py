@@ -19,7 +19,7 @@ from node.links.guard import Guard
 from node.links.interfaces import Dialer, LinkContext, RunningLink, State, Status, Stop
 from node.links.spec import LinkStart
 from node.session.faults import LINK
-from node.session.pending_requests import NoReply, Runner, Script, Signal
+from node.session.pending_requests import NoReply, Script, Signal, Task
 
 SAMPLE_MS: Final = 1_000
 SAVE_MS: Final = 5 * SAMPLE_MS
@@ -225,8 +225,8 @@ class Instance:
             text = f"{self.desired.id}: {state}"
             self._node.report(Report(f"{text}: {reason}" if reason else text, is_warning=bool(reason)))
 
-    def _save(self, runner: Runner, progress: LinkProgress) -> Script:
-        request_id = runner.request(METADATA_GROUP)
+    def _save(self, task: Task, progress: LinkProgress) -> Script:
+        request_id = task.request(METADATA_GROUP)
         if self._is_finished:
             command = changes.end_link(request_id, self._record)
         else:

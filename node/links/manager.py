@@ -20,7 +20,7 @@ from node.links.interfaces import Dialer, State, Status, Stop
 from node.links.leftovers import Leftovers, needs_cleanup
 from node.links.rows import Row, link_row
 from node.session.flow_control.charges import LINK, LINK_MESSAGES
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 
 __all__ = ["TICK_MS", "LinkManager", "ManagerOptions", "Report"]
 
@@ -116,9 +116,9 @@ class LinkManager:
             return True
         return any(each.is_draining for each in instances)
 
-    def await_progress(self, runner: Runner, index: int, wait_ms_max: int) -> Script:
+    def await_progress(self, task: Task, index: int, wait_ms_max: int) -> Script:
         """Wait until `is_behind` may have changed. The catalog goes on only when it is asked, so once a tick."""
-        return runner.wait(self._node.link_stopped, wait_ms_max if self._catalog.has_reached(index) else 0)
+        return task.wait(self._node.link_stopped, wait_ms_max if self._catalog.has_reached(index) else 0)
 
     def stop(self) -> None:
         """Hand over all links, because the node stops. It needs ticks and its clients until it `is_stopped`."""

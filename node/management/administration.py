@@ -35,7 +35,7 @@ from node.management.links import await_stopped
 from node.management.queries import Queries
 from node.session.access.token_scopes import Identity
 from node.session.flow_control import charges
-from node.session.pending_requests import Args, Runner, T
+from node.session.pending_requests import Args, T, Task
 from node.session.topology.queue_creation import arguments_command, create_command
 from node.system.cooperative import yield_if_due, yield_to_loop
 
@@ -269,20 +269,20 @@ class Administration:
         """
         await self._confirm_rights(caller)
 
-        def change_and_record(runner: Runner) -> Generator[None, Any, object]:
+        def change_and_record(task: Task) -> Generator[None, Any, object]:
             """The shard may apply the command after the request has timed out."""
-            reply = yield from runner.ask(group, command)
+            reply = yield from task.ask(group, command)
             if not (isinstance(reply, Rejection) or reply is False):
                 detail = subject._replace(text=change, messages=count(reply) if count else subject.messages)
                 prefix = audit.by(self._actor(caller))
-                yield from runner.ask(METADATA_GROUP, lambda number: prefix + audit.note(number, detail))
+                yield from task.ask(METADATA_GROUP, lambda number: prefix + audit.note(number, detail))
             return reply
 
         if group == METADATA_GROUP:
             reply = await self._request_as(caller, Detail(text=change), command)
         else:
             reply = await self.run(
-                lambda runner: runner.shield(change_and_record, has_deadline=True), user=caller.name
+                lambda task: task.shield(change_and_record, has_deadline=True), user=caller.name
             )
         self.check_service(caller)
         return reply
@@ -441,7 +441,7 @@ class Administration:
     async def await_moves(self, uids: Collection[int]) -> None:
         """Wait while one of these queues moves between shards. Look its record up afterwards."""
         while self._core.frontend.moves.is_any_moving(uids):
-            await self.run(lambda runner: runner.wait(self._core.frontend.moves.ended, has_deadline=True))
+            await self.run(lambda task: task.wait(self._core.frontend.moves.ended, has_deadline=True))
 
     async def query_queue(self, record: QueueRecord) -> object:
         """Wait until this node has applied all earlier operations on a queue; returns the queue's state."""
@@ -455,15 +455,15 @@ class Administration:
     ) -> asyncio.Future[object]:
         """The reply to the request whose id `send` gets. Events name `user` as their actor."""
 
-        def ask(runner: Runner) -> Generator[None, Any, object]:
-            send(runner.request(group, has_deadline=True))
+        def ask(task: Task) -> Generator[None, Any, object]:
+            send(task.request(group, has_deadline=True))
             return (yield)
 
         return self.run(ask, user=user)
 
     def run(
         self,
-        script: Callable[[Runner, *Args], Generator[None, Any, T]],
+        script: Callable[[Task, *Args], Generator[None, Any, T]],
         *args: *Args,
         user: str = INTERNAL_USER,
     ) -> asyncio.Future[T]:

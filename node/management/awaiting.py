@@ -7,7 +7,7 @@ from typing import Any, Final
 from node.broker.events import INTERNAL_USER
 from node.core import NodeCore
 from node.management.interfaces import UnansweredError
-from node.session.pending_requests import Args, NoReply, Runner, Script, T
+from node.session.pending_requests import Args, NoReply, Script, T, Task
 
 NO_QUORUM: Final = "no quorum responded; the change may still be applied"
 CUT_OFF: Final = "this node was cut off from the others; check whether the change was applied"
@@ -15,7 +15,7 @@ CUT_OFF: Final = "this node was cut off from the others; check whether the chang
 
 def run_script(
     core: NodeCore,
-    script: Callable[[Runner, *Args], Generator[None, Any, T]],
+    script: Callable[[Task, *Args], Generator[None, Any, T]],
     *args: *Args,
     user: str = INTERNAL_USER,
 ) -> asyncio.Future[T]:
@@ -25,9 +25,9 @@ def run_script(
     """
     result: asyncio.Future[T] = asyncio.get_running_loop().create_future()
 
-    def pass_result(runner: Runner) -> Script:
+    def pass_result(task: Task) -> Script:
         try:
-            value = yield from script(runner, *args)
+            value = yield from script(task, *args)
         except NoReply as error:
             if not result.cancelled():
                 result.set_exception(UnansweredError(NO_QUORUM if error.is_expired else CUT_OFF))
@@ -46,4 +46,4 @@ def run_script(
 
 async def await_readable(core: NodeCore) -> None:
     """Wait until a read that has raised `ReadPending` may succeed."""
-    await run_script(core, Runner.wait, core.frontend.context.requests.readable)
+    await run_script(core, Task.wait, core.frontend.context.requests.readable)

@@ -3,7 +3,7 @@
 Each command that needs a reply carries a request id, and the reply names it. A request completes at most once. A
 late reply is dropped: after the deadline, or if nobody waits any more.
 
-Whatever waits is a script, and a `Runner` runs it for its owner. A `Sequencer` is one that gets the scripts of a
+Whatever waits is a script, and a `Task` runs it for its owner. A `Sequencer` is one that gets the scripts of a
 client's requests, one after the other. `PendingRequests.run` starts any other, of a client or of the node itself.
 """
 
@@ -55,7 +55,7 @@ class Waiter(Protocol):
 
 
 class Signal:
-    """Something that scripts wait for, by `Runner.wait`. It keeps no state: who comes late waits for the next time.
+    """Something that scripts wait for, by `Task.wait`. It keeps no state: who comes late waits for the next time.
 
     Attributes:
         waits: oldest first. A script that ends while it waits leaves them.
@@ -79,34 +79,34 @@ class Signal:
 
 
 class _Wait:
-    """One call of `Runner.wait`. It may have ended by the time that its signal or its timer gets to it."""
+    """One call of `Task.wait`. It may have ended by the time that its signal or its timer gets to it."""
 
-    __slots__ = ("_has_deadline", "_runner", "_signal", "due_ms", "timer_due_ms")
+    __slots__ = ("_has_deadline", "_signal", "_task", "due_ms", "timer_due_ms")
 
-    def __init__(self, runner: "Runner", signal: Signal, *, has_deadline: bool) -> None:
-        self._runner = runner
+    def __init__(self, task: "Task", signal: Signal, *, has_deadline: bool) -> None:
+        self._task = task
         self._signal = signal
         self._has_deadline = has_deadline
         self.due_ms = self.timer_due_ms = NEVER_MS
 
     def fire(self) -> None:
         if self._signal.waits.pop(self, False) is None:
-            self._runner.answered(None)
+            self._task.answered(None)
 
     def on_timer(self, now_ms: int) -> None:
         if now_ms < self.due_ms:
-            self._runner.requests.timers.at(self.due_ms, self, self._runner.owner)
+            self._task.requests.timers.at(self.due_ms, self, self._task.owner)
         elif not self._has_deadline:
             self.fire()
         elif self._signal.waits.pop(self, False) is None:
-            self._runner.expired()
+            self._task.expired()
 
     def abandon(self) -> None:
         if self in self._signal.waits:
-            self._runner.abandoned()
+            self._task.abandoned()
 
 
-class Runner:
+class Task:
     """Runs a script, and is the `Waiter` of its requests. The script waits by `yield from` on one of these methods.
 
     An uncaught `NoReply` ends the script, and its later replies are dropped. Any other exception ends `owner` too.
@@ -227,16 +227,16 @@ class Runner:
 
     def shield(
         self,
-        script: "Callable[[Runner, *Args], Generator[None, Any, T]]",
+        script: "Callable[[Task, *Args], Generator[None, Any, T]]",
         *args: *Args,
         has_deadline: bool = False,
     ) -> Generator[None, Any, T]:
         """Return the result of a script that runs to its end even if this one is given up, or expires, meanwhile."""
         ended, results = Signal(), list[T]()
 
-        def run(runner: Runner) -> Script:
+        def run(task: Task) -> Script:
             try:
-                results.append((yield from script(runner, *args)))
+                results.append((yield from script(task, *args)))
             except Exception:
                 if ended.waits:
                     self.abandoned()
@@ -248,9 +248,6 @@ class Runner:
         if not results:
             raise NoReply(is_expired=False)
         return results[0]
-
-
-AnyRunner = Runner
 
 
 class PendingRequests:
@@ -279,22 +276,22 @@ class PendingRequests:
 
     def run(
         self,
-        script: Callable[[Runner, *Args], Script],
+        script: Callable[[Task, *Args], Script],
         *args: *Args,
         session: ClientConnection | None = None,
         owner: Owner | None = None,
         user: str = INTERNAL_USER,
-    ) -> Runner:
+    ) -> Task:
         """Start a script.
 
         Args:
             session: is closed if a group never replies; see also `abandon_waits`. A bug in the script closes it too.
             owner: is what a bug ends, for a link, or a script that outlasts its connection.
         """
-        runner = Runner(self, session, owner, user)
-        runner.script = script(runner, *args)
-        runner.step(None)
-        return runner
+        task = Task(self, session, owner, user)
+        task.script = script(task, *args)
+        task.step(None)
+        return task
 
     def abandon_waits(self, session: ClientConnection) -> None:
         """A connection has ended, and so do its scripts that wait for a signal or sleep.

@@ -6,7 +6,7 @@ from typing import Final
 
 from cluster.backoff import Backoff
 from node.session.clients.timers import Timer
-from node.session.pending_requests import Args, PendingRequests, Runner, Script
+from node.session.pending_requests import Args, PendingRequests, Script, Task
 
 RETRY_MS_MIN: Final = 50
 RETRY_MS_MAX: Final = 5_000
@@ -26,15 +26,15 @@ class Worker:
         self._backoff = Backoff(RETRY_MS_MIN, RETRY_MS_MAX)
         self.is_busy = False
 
-    def run(self, script: Callable[[Runner, *Args], Script], *args: *Args) -> None:
+    def run(self, script: Callable[[Task, *Args], Script], *args: *Args) -> None:
         """Do nothing while `is_busy`. So a script looks for more work before it returns."""
         if not self.is_busy:
             self.is_busy = True
             self._requests.run(self._work, script, args)
 
-    def _work(self, runner: Runner, script: Callable[..., Script], args: tuple[object, ...]) -> Script:
+    def _work(self, task: Task, script: Callable[..., Script], args: tuple[object, ...]) -> Script:
         try:
-            yield from script(runner, *args)
+            yield from script(task, *args)
         except Exception:
             self._requests.timers.after(self._backoff.grow(), Timer(partial(self._retry, script, args)))
             raise

@@ -7,7 +7,7 @@ from cluster.replication.envelope import Envelope
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.control.retiring import ACKS_MS_MAX
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 from tests.contract.broker import Broker
 from tests.contract.client import DONE, REFUSED, WAITING
 from tests.sim.world import SimNode
@@ -17,8 +17,8 @@ def retire(broker: Broker, *, is_final: bool, node: int = 1) -> None:
     """Take a step, and wait for its reply."""
     replies = []
 
-    def ask(runner: Runner) -> Script:
-        replies.append((yield from runner.ask(METADATA_GROUP, changes.retire, "west", is_final=is_final)))
+    def ask(task: Task) -> Script:
+        replies.append((yield from task.ask(METADATA_GROUP, changes.retire, "west", is_final=is_final)))
 
     broker.cores[node].frontend.context.requests.run(ask)
     broker.world.wake(broker.world.nodes[node])

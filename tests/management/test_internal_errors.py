@@ -3,7 +3,7 @@
 import pytest
 
 from node.management import alarms
-from node.session.pending_requests import Runner
+from node.session.pending_requests import Task
 from tests.management.api.simulated import apis_of
 from tests.management.watched import Watched
 
@@ -19,10 +19,10 @@ def watched(monkeypatch):
 
 
 def break_at_its_reply(monkeypatch):
-    def broken(runner, _value):
-        runner.step(None, KeyError("a user's secret"))
+    def broken(task, _value):
+        task.step(None, KeyError("a user's secret"))
 
-    monkeypatch.setattr(Runner, "answered", broken)
+    monkeypatch.setattr(Task, "answered", broken)
 
 
 def test_request_gets_500_and_the_next_one_works(watched, monkeypatch):
@@ -39,8 +39,8 @@ def test_request_gets_500_and_the_next_one_works(watched, monkeypatch):
 def test_alarm_names_the_place_and_ends_by_itself(watched, monkeypatch):
     monkeypatch.setattr(alarms, "FAULT_MS", 2_000)
 
-    def broken(runner):
-        yield from runner.sleep(100)
+    def broken(task):
+        yield from task.sleep(100)
         raise KeyError("a user's secret")
 
     watched.cluster.cores[1].frontend.context.requests.run(broken)

@@ -5,7 +5,7 @@ from cluster.types import METADATA_GROUP, TRANSIENT_GROUP
 from node.broker.effects import QueueState, Rejection
 from node.broker.queues import commands
 from node.broker.version import NEWEST
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 from tests.node.single_node import FIRST_UID, SHARD, SingleNode
 
 
@@ -20,8 +20,8 @@ def test_queue_query_writes_no_log_entry() -> None:
     applied = core.host.groups[SHARD].applied
     replies = []
 
-    def query(runner: Runner, group: int, uid: int) -> Script:
-        core.query_queue(group, uid, runner.request(group))
+    def query(task: Task, group: int, uid: int) -> Script:
+        core.query_queue(group, uid, task.request(group))
         replies.append((yield))
 
     for group in (SHARD, transient):

@@ -1,7 +1,7 @@
 """Scripts that run beside the requests of clients."""
 
 from cluster.cluster_time import TICK_MS
-from node.session.pending_requests import NoReply, Runner, Script, Signal
+from node.session.pending_requests import NoReply, Script, Signal, Task
 from tests.node.single_node import SHARD, SingleNode
 from tests.session.loopback import Loopback
 from tests.session.ready import watched
@@ -22,8 +22,8 @@ class Asker:
         self.seen: list[object] = []
         self.frontend.context.requests.run(self._ask, (METADATA, SHARD))
 
-    def _ask(self, runner: Runner, groups: tuple[int, ...]) -> Script:
-        self.ids = [runner.request(group, has_deadline=group == METADATA) for group in groups]
+    def _ask(self, task: Task, groups: tuple[int, ...]) -> Script:
+        self.ids = [task.request(group, has_deadline=group == METADATA) for group in groups]
         try:
             for _ in groups:
                 self.seen.append((yield))
@@ -57,9 +57,9 @@ def test_script_learns_of_its_deadline() -> None:
     assert asker.seen == ["expired"]
 
 
-def _wait_for(runner: Runner, signal: Signal, seen: list[object], name: str, times: int = 1) -> Script:
+def _wait_for(task: Task, signal: Signal, seen: list[object], name: str, times: int = 1) -> Script:
     for _ in range(times):
-        yield from runner.wait(signal)
+        yield from task.wait(signal)
         seen.append(name)
 
 
@@ -75,8 +75,8 @@ def test_signal_resumes_those_who_wait_when_it_fires_oldest_first() -> None:
 def test_script_that_an_earlier_one_closes_is_not_resumed() -> None:
     requests, signal, seen = Loopback().frontend.context.requests, Signal(), list[object]()
 
-    def close_the_next(runner: Runner) -> Script:
-        yield from runner.wait(signal)
+    def close_the_next(task: Task) -> Script:
+        yield from task.wait(signal)
         later.close()
 
     requests.run(close_the_next)
@@ -88,9 +88,9 @@ def test_script_that_an_earlier_one_closes_is_not_resumed() -> None:
 def test_signal_and_timer_resume_a_script_once() -> None:
     broker, signal, seen = Loopback(), Signal(), list[object]()
 
-    def wait_and_sleep(runner: Runner) -> Script:
-        yield from runner.wait(signal, 100)
-        yield from runner.sleep(1000)
+    def wait_and_sleep(task: Task) -> Script:
+        yield from task.wait(signal, 100)
+        yield from task.sleep(1000)
         seen.append(broker.now_ms())
 
     start_ms = broker.now_ms()
@@ -135,8 +135,8 @@ def test_node_rests_while_a_script_sleeps_and_still_wakes_it() -> None:
     cluster, woken_ms = SimCluster(1, 1, 1, Limits()), list[int]()
     core = cluster.cores[1]
 
-    def sleep(runner: Runner) -> Script:
-        yield from runner.sleep(8_000)
+    def sleep(task: Task) -> Script:
+        yield from task.sleep(8_000)
         woken_ms.append(core.now_ms() - start_ms)
 
     wait(cluster, 1_000)

@@ -13,7 +13,7 @@ from node.protocols.amqp091.wire import methods as m
 from node.protocols.mqtt.session.subscribing import interest
 from node.session.faults import Faults
 from node.session.monitoring import events, sender
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 from node.session.worker import RETRY_MS_MAX, Worker
 from tests.control.lone_leader import LoneLeader
 from tests.management.api.resources.test_standby import report
@@ -46,22 +46,22 @@ def plant(monkeypatch: pytest.MonkeyPatch) -> set[str]:
     """From now on, each wait of a node's own scripts fails once. Returns the functions that it has hit."""
     places: set[object] = set()
     hit: set[str] = set()
-    step = Runner.step
+    step = Task.step
 
-    def failing(runner: Runner, value: object, error: Exception | None = None) -> None:
-        script: Any = runner.script
+    def failing(task: Task, value: object, error: Exception | None = None) -> None:
+        script: Any = task.script
         frames = []
-        while runner.owner is None and script is not None and script.gi_suspended:
+        while task.owner is None and script is not None and script.gi_suspended:
             frames.append((script.__qualname__, script.gi_frame.f_lineno))
             script = script.gi_yieldfrom
-        if frames and (place := (runner.requests, *frames)) not in places:
+        if frames and (place := (task.requests, *frames)) not in places:
             places.add(place)
             hit.update([name for name, _ in frames])
             error = Bug()
-        step(runner, value, error)
+        step(task, value, error)
 
-    monkeypatch.setattr(Runner, "step", failing)
-    monkeypatch.setattr(Runner, "answered", failing)
+    monkeypatch.setattr(Task, "step", failing)
+    monkeypatch.setattr(Task, "answered", failing)
     return hit
 
 
@@ -74,7 +74,7 @@ def test_worker_backs_off_while_its_script_fails_and_starts_no_second_one() -> N
     broker, starts_ms = Loopback(), list[int]()
     worker = Worker(broker.frontend.context.requests)
 
-    def fail(_runner: Runner) -> Script:
+    def fail(_task: Task) -> Script:
         starts_ms.append(broker.now_ms())
         yield from ()
         raise Bug

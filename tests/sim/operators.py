@@ -12,7 +12,7 @@ from node.broker.queues.hollowing import candidates
 from node.broker.version import NEWEST
 from node.control import hollower
 from node.core import NodeCore
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 from tests.sim.part import Part
 from tests.sim.world import SimNode
 
@@ -91,13 +91,13 @@ class Policies(Part):
                 core.frontend.context.requests.run(self._set, core, definition)
                 run.world.wake(run.world.nodes[core.node_id])
 
-    def _set(self, runner: Runner, core: NodeCore, definition: dict[str, Any]) -> Script:
+    def _set(self, task: Task, core: NodeCore, definition: dict[str, Any]) -> Script:
         """The leaders make the queues' groups follow."""
         is_for_all = self._rng.choice((True, True, True, False))
         pattern = self._pattern_for_all(definition) if is_for_all else "^none$"
         self.run.world.note(f"n{core.node_id}", "policy", pattern, definition)
         options = {"pattern": pattern, "definition": definition, "apply_to": "queues", "priority": -1}
-        core.submit(METADATA_GROUP, changes.set_policy(runner.request(METADATA_GROUP), "/", "all", **options))
+        core.submit(METADATA_GROUP, changes.set_policy(task.request(METADATA_GROUP), "/", "all", **options))
         reply = yield
         self.run.changes["policies for all queues"] += isinstance(reply, PolicyChanged) and is_for_all
 

@@ -15,7 +15,7 @@ from node.session.channels.session import SessionWithChannels
 from node.session.clients.client import Handshake
 from node.session.context import SessionContext
 from node.session.flow_control import charges
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 from node.session.topology import declare
 from tests.toy.core import EXCHANGE, ToyCore
 
@@ -61,9 +61,9 @@ class ToySession(SessionWithChannels[ToyChannel, Login]):
     def _control(self, event: Login) -> None:
         self.log_in(partial(self._check, credentials=event), self._open)
 
-    def _check(self, runner: Runner, credentials: Login) -> Script:
-        yield from login.authenticate(runner, self, credentials, charges.LOGIN)
-        yield from self.enter(runner, credentials.vhost)
+    def _check(self, task: Task, credentials: Login) -> Script:
+        yield from login.authenticate(task, self, credentials, charges.LOGIN)
+        yield from self.enter(task, credentials.vhost)
         if error := self.admit_channel():
             raise error
 

@@ -39,7 +39,7 @@ from node.broker.queues.moves.marks import MoveMark, MoveMarks, Stage
 from node.limits import REQUEST_TIMEOUT_MS
 from node.session.frontend import Frontend
 from node.session.interfaces import QueueMoved
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 from node.session.worker import Worker
 
 DRAIN_MS_MAX = 1000
@@ -133,44 +133,42 @@ class MoveCoordinator:
         elif have_all_stopped and self._shards[group].is_drained(uid):
             self._submit(uid, group, lambda number: moving.seal_queue(number, uid, move.id, move.target))
 
-    def _hand_over(self, runner: Runner, record: QueueRecord, mark: MoveMark) -> Script:
+    def _hand_over(self, task: Task, record: QueueRecord, mark: MoveMark) -> Script:
         uid = record.uid
         if mark.target in self._directory.handles:
             yield from self._ask(
-                runner,
+                task,
                 mark.target,
                 lambda number: moving.import_queue(number, uid, mark.move, mark.exported),
             )
-            yield from self._switch(runner, record, mark.move, mark.target)
+            yield from self._switch(task, record, mark.move, mark.target)
 
-    def _settle_with_target(self, runner: Runner, record: QueueRecord, move: Move, mark: MoveMark) -> Script:
+    def _settle_with_target(self, task: Task, record: QueueRecord, move: Move, mark: MoveMark) -> Script:
         """A recovery may have lost the seal and the switch of an aborted move. Then the target has the newer queue."""
         uid, last_move = record.uid, None
         if move.target in self._directory.handles:
-            last_move = yield from self._ask(
-                runner, move.target, lambda number: moving.query_mark(number, uid)
-            )
+            last_move = yield from self._ask(task, move.target, lambda number: moving.query_mark(number, uid))
         if isinstance(last_move, int) and last_move >= move.id:
-            yield from self._switch(runner, record, move.id, move.target)
+            yield from self._switch(task, record, move.id, move.target)
         else:
-            yield from self._end(runner, record, move, mark)
+            yield from self._end(task, record, move, mark)
 
-    def _switch(self, runner: Runner, record: QueueRecord, move: int, target: int) -> Script:
+    def _switch(self, task: Task, record: QueueRecord, move: int, target: int) -> Script:
         is_done = yield from self._ask(
-            runner,
+            task,
             METADATA_GROUP,
             lambda number: changes.switch_move(number, record.uid, move, source=record.group, target=target),
         )
         if is_done:
             self._report(record, target, is_moved=True)
 
-    def _end(self, runner: Runner, record: QueueRecord, move: Move, mark: MoveMark) -> Script:
+    def _end(self, task: Task, record: QueueRecord, move: Move, mark: MoveMark) -> Script:
         """End an aborted move, or a switched one whose consumers are all claimed."""
         uid, group = record.uid, record.group
         awaited = mark.nodes if mark.move == move.id else ()
         if not awaited:
             is_done = yield from self._ask(
-                runner, METADATA_GROUP, lambda number: changes.end_move(number, uid, move.id)
+                task, METADATA_GROUP, lambda number: changes.end_move(number, uid, move.id)
             )
             if is_done and move.phase is Phase.DRAINING:
                 self._report(record, move.target, is_moved=False)
@@ -179,7 +177,7 @@ class MoveCoordinator:
         alive = {} if self._is_overdue(move, CLAIM_MS_MAX) else dict(origins.alive())
         if dead := [node for node in awaited if node not in alive]:
             yield from self._ask(
-                runner, group, lambda number: moving.drop_unclaimed(number, uid, move.id, dead[0])
+                task, group, lambda number: moving.drop_unclaimed(number, uid, move.id, dead[0])
             )
 
     def _is_overdue(self, move: Move, limit_ms: int) -> bool:
@@ -201,7 +199,7 @@ class MoveCoordinator:
             self._workers[uid] = Worker(self._frontend.context.requests, repeats=False)
         return self._workers[uid]
 
-    def _ask(self, runner: Runner, group: int, command: Callable[[int], Parts]) -> Generator[None, Any, Any]:
+    def _ask(self, task: Task, group: int, command: Callable[[int], Parts]) -> Generator[None, Any, Any]:
         """If no reply comes, the script ends, and a later step begins anew."""
-        self._frontend.context.node.submit(group, command(runner.request(group, has_deadline=True)))
+        self._frontend.context.node.submit(group, command(task.request(group, has_deadline=True)))
         return (yield)

@@ -30,7 +30,7 @@ from node.session.channels.channel import ClientChannel
 from node.session.channels.session import SessionWithChannels
 from node.session.clients.client import Handshake
 from node.session.flow_control import charges
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 from node.session.topology import declare
 
 METHOD_BYTES: Final = 7
@@ -193,10 +193,10 @@ class _Session(SessionWithChannels[_Channel, Login]):
     def _control(self, event: Login) -> None:
         self.log_in(partial(self._check, credentials=event), self._open)
 
-    def _check(self, runner: Runner, credentials: Login) -> Script:
+    def _check(self, task: Task, credentials: Login) -> Script:
         """An authentication backend is asked as at the login to the API, without a vhost."""
-        yield from login.authenticate(runner, self, credentials._replace(vhost=""), charges.LOGIN)
-        yield from self.enter(runner, credentials.vhost)
+        yield from login.authenticate(task, self, credentials._replace(vhost=""), charges.LOGIN)
+        yield from self.enter(task, credentials.vhost)
         if error := self.admit_channel():
             raise error
 

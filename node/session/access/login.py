@@ -21,20 +21,20 @@ from node.session.clients import client_events
 from node.session.clients.client import ClientSession
 from node.session.flow_control.charges import Charge
 from node.session.interfaces import NOT_LOOPBACK, CheckLogin, LoginRefused
-from node.session.pending_requests import AnyRunner, Script
+from node.session.pending_requests import Script, Task
 
 
 class LoginFailed(AccessRefused):
     """It is in the log already. The client must not learn its text, which may be a `TryLater`."""
 
 
-def prepare(script: AnyRunner, session: ClientSession, charge: Charge) -> Script:
+def prepare(script: Task, session: ClientSession, charge: Charge) -> Script:
     """For a protocol that must know the users and vhosts to read a client's credentials. Raises ResourceError."""
     take(session, charge)
     yield from _await_current(script, session)
 
 
-def authenticate(script: AnyRunner, session: ClientSession, credentials: Login, charge: Charge) -> Script:
+def authenticate(script: Task, session: ClientSession, credentials: Login, charge: Charge) -> Script:
     """Give the session its user. `charge` is for what the client has sent, which cannot wait: the node has it already.
 
     Raises LoginFailed, or ResourceError if memory is short.
@@ -51,9 +51,7 @@ def authenticate(script: AnyRunner, session: ClientSession, credentials: Login, 
     client_events.login_checked(session)
 
 
-def _verify(
-    script: AnyRunner, session: ClientSession, credentials: Login
-) -> Generator[None, Any, Identity | str]:
+def _verify(script: Task, session: ClientSession, credentials: Login) -> Generator[None, Any, Identity | str]:
     if not (session.context.options.takes_tokens and is_token(credentials.password)):
         _check_loopback(session)
     yield from _await_current(script, session)
@@ -73,7 +71,7 @@ def refuse(session: ClientSession, reason: str) -> LoginFailed:
     return LoginFailed(reason)
 
 
-def admit(script: AnyRunner, session: ClientSession, vhost: str) -> Script:
+def admit(script: Task, session: ClientSession, vhost: str) -> Script:
     """Raise NotAllowed if the user may not enter the vhost, or a connection limit is reached."""
     yield from _await_current(script, session)
     if (yield from _decide_vhost(script, session, vhost)) is not None:
@@ -99,7 +97,7 @@ def enter(session: ClientSession, vhost: str) -> None:
     session.watch_token()
 
 
-def renew_token(script: AnyRunner, session: ClientSession, token: str) -> Script:
+def renew_token(script: Task, session: ClientSession, token: str) -> Script:
     """Adopt the scopes of a new token of the same user, also for running subscriptions. Raises LoginFailed."""
     answer: Identity | str = "the new secret is no token"
     if is_token(token):
@@ -119,7 +117,7 @@ def renew_token(script: AnyRunner, session: ClientSession, token: str) -> Script
     revocation.recheck(session)
 
 
-def check_again(script: AnyRunner, session: ClientSession, credentials: Login) -> Script:
+def check_again(script: Task, session: ClientSession, credentials: Login) -> Script:
     """Verify a password that a client shows after its login. Its rights stay as they are. Raises LoginFailed."""
     if isinstance(answer := (yield from _verify(script, session, credentials)), str):
         session.context.outputs.append(LoginRefused(session.conn, session.user, answer))
@@ -132,32 +130,28 @@ def take(session: ClientSession, charge: Charge) -> None:
         raise ResourceError(refusal)
 
 
-def _await_current(script: AnyRunner, session: ClientSession) -> Script:
+def _await_current(script: Task, session: ClientSession) -> Script:
     """Wait until the metadata of this node is current; see metadata_sync.py."""
     session.waiting_login = script
     yield from session.context.metadata_sync.await_current(script)
     session.waiting_login = None
 
 
-def _await_latest(script: AnyRunner, session: ClientSession) -> Script:
+def _await_latest(script: Task, session: ClientSession) -> Script:
     """Before a refusal: the user, its password or its vhost may just have been set through another node."""
     session.waiting_login = script
     yield from session.context.metadata_sync.await_latest(script)
     session.waiting_login = None
 
 
-def _decide_vhost(
-    script: AnyRunner, session: ClientSession, vhost: str
-) -> Generator[None, Any, AmqpError | None]:
+def _decide_vhost(script: Task, session: ClientSession, vhost: str) -> Generator[None, Any, AmqpError | None]:
     session.waiting_login = script
     error = yield from decided(script, session, partial(vhost_error, session, vhost))
     session.waiting_login = None
     return error
 
 
-def _check(
-    script: AnyRunner, session: ClientSession, credentials: Login
-) -> Generator[None, Any, Identity | str]:
+def _check(script: Task, session: ClientSession, credentials: Login) -> Generator[None, Any, Identity | str]:
     """Ask the shell. Returns who the client is, or why it is refused."""
     yield from _await_current(script, session)
     mechanism, user, password, vhost = credentials
@@ -169,7 +163,7 @@ def _check(
     return answer
 
 
-def _wait(script: AnyRunner, session: ClientSession) -> Generator[None, Any, Any]:
+def _wait(script: Task, session: ClientSession) -> Generator[None, Any, Any]:
     session.waiting_login = script
     value = yield
     session.waiting_login = None

@@ -6,7 +6,7 @@ from typing import Any, Final, TypeVar
 from node.session.access.remote_grant import Question, RemoteGrant
 from node.session.clients.client import ClientSession
 from node.session.interfaces import CheckAccess
-from node.session.pending_requests import SHELL, AnyRunner
+from node.session.pending_requests import SHELL, Task
 
 T = TypeVar("T")
 
@@ -14,7 +14,7 @@ VALID_MS_MIN: Final = 1000
 """However old an answer is when it comes, it holds so long."""
 
 
-def decided(script: AnyRunner, session: ClientSession, check: Callable[[], T]) -> Generator[None, Any, T]:
+def decided(script: Task, session: ClientSession, check: Callable[[], T]) -> Generator[None, Any, T]:
     """The result of `check`, once the server has answered all that it needs. It may run often, and must change nothing.
 
     Until the script waits again, the same check needs no question.

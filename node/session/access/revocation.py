@@ -25,7 +25,7 @@ from node.session.access.remote_grant import RemoteGrant
 from node.session.clients.client import ClientSession
 from node.session.context import SessionContext
 from node.session.interfaces import RequestRefused
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 from node.session.worker import Worker
 
 ENDS_AT_ONCE_MAX: Final = 200
@@ -89,16 +89,16 @@ class Revocation:
     def on_timer(self, _now_ms: int) -> None:
         self.has_news = True
 
-    def _confirm(self, runner: Runner) -> Script:
+    def _confirm(self, task: Task) -> Script:
         while unconfirmed := self._context.readers.unconfirmed:
-            yield from runner.next_tick()
+            yield from task.next_tick()
             for conn in list(islice(unconfirmed, CONFIRMATIONS_PER_S_MAX * TICK_MS // 1000)):
                 del unconfirmed[conn]
                 if (session := self._sessions.get(conn)) is not None:
                     self._context.requests.run(_ask_again, session, session=session)
 
 
-def _ask_again(runner: Runner, session: ClientSession) -> Script:
+def _ask_again(task: Task, session: ClientSession) -> Script:
     """Only a refusal ends a subscription: a server that does not answer ends none."""
     grant = session.grant
     assert isinstance(grant, RemoteGrant)
@@ -107,7 +107,7 @@ def _ask_again(runner: Runner, session: ClientSession) -> Script:
     def check() -> list[Forbidden]:
         return _forbidden(session, [of_vhost, *session.read_rights()])
 
-    _end((yield from decided(runner, session, partial(grant.reconsider, check))))
+    _end((yield from decided(task, session, partial(grant.reconsider, check))))
 
 
 def _forbidden(session: ClientSession, rights: Iterable[ReadRight]) -> list[Forbidden]:

@@ -47,7 +47,7 @@ from node.session.delivery.stream_reader import with_offsets
 from node.session.flow_control import charges
 from node.session.flow_control.accounting import EVENT_BYTES, charged_bytes
 from node.session.monitoring.counters import Traffic
-from node.session.pending_requests import Runner, Script, Signal
+from node.session.pending_requests import Script, Signal, Task
 from node.session.publishing.named import NamedPublisher
 from node.session.publishing.numbering import Numbering
 from node.session.publishing.outcomes import Outcomes
@@ -229,9 +229,9 @@ class ClientChannel(Sequencer[ChannelEvent]):
             else:
                 self._close_in(group, leaving.get(group, []), 0)
 
-    def _await_close(self, runner: Runner, group: int, leaving: list[bytes]) -> Script:
+    def _await_close(self, task: Task, group: int, leaving: list[bytes]) -> Script:
         self.in_flight += 1
-        self._close_in(group, leaving, runner.request(group))
+        self._close_in(group, leaving, task.request(group))
         yield
         self.answer_received()
 
@@ -289,11 +289,11 @@ class ClientChannel(Sequencer[ChannelEvent]):
         if self._confirmed is not None and not self.in_flight:
             self._confirmed.fire()
 
-    def await_confirms(self, runner: Runner) -> Script:
+    def await_confirms(self, task: Task) -> Script:
         """Wait until nothing is in flight."""
         if self.in_flight:
             self._confirmed = self._confirmed or Signal()
-            yield from runner.wait(self._confirmed)
+            yield from task.wait(self._confirmed)
 
     # As a writer
 
@@ -482,9 +482,9 @@ class ClientChannel(Sequencer[ChannelEvent]):
         yield from self._await_in_flight()
         self._finish()
 
-    def _await_end(self, runner: Runner, record: QueueRecord) -> Script:
+    def _await_end(self, task: Task, record: QueueRecord) -> Script:
         self.in_flight += 1
-        yield from forget_if_ended(runner, self.session.node, record)
+        yield from forget_if_ended(task, self.session.node, record)
         self.answer_received()
 
     def _await_in_flight(self) -> Script:

@@ -28,7 +28,7 @@ from node.session.delivery.consumer import ClientConsumer
 from node.session.flow_control import charges
 from node.session.flow_control.accounting import RUN_BYTES
 from node.session.monitoring.stats import consumer_row
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 
 Channel = TypeVar("Channel", bound=ClientChannel)
 Own = TypeVar("Own")
@@ -109,15 +109,13 @@ class SessionWithChannels(ClientSession, Generic[Channel, Own]):
 
     # The login
 
-    def log_in(self, check: Callable[[Runner], Script], accept: Callable[[], None]) -> None:
+    def log_in(self, check: Callable[[Task], Script], accept: Callable[[], None]) -> None:
         """Decide on a step of the login, for which the core is LOGGING_IN. `check` refuses it by raising AmqpError."""
         self.requests.run(self._log_in, check, accept, session=self)
 
-    def _log_in(
-        self, runner: Runner, check: Callable[[Runner], Script], accept: Callable[[], None]
-    ) -> Script:
+    def _log_in(self, task: Task, check: Callable[[Task], Script], accept: Callable[[], None]) -> Script:
         try:
-            yield from check(runner)
+            yield from check(task)
         except login.LoginFailed:
             refusal: AmqpError | None = login.LoginFailed("the login is refused")
         except AmqpError as error:
@@ -134,9 +132,9 @@ class SessionWithChannels(ClientSession, Generic[Channel, Own]):
             self.receive(b"")
             self.set_timer()
 
-    def enter(self, runner: Runner, vhost: str) -> Script:
+    def enter(self, task: Task, vhost: str) -> Script:
         """Let an authenticated client into a vhost. Raises NotAllowed."""
-        yield from login.admit(runner, self, vhost)
+        yield from login.admit(task, self, vhost)
         login.enter(self, vhost)
         self.reset_plans()
 
@@ -222,15 +220,15 @@ class SessionWithChannels(ClientSession, Generic[Channel, Own]):
         if not was_leaving:  # otherwise it waits for the groups already
             self.requests.run(self._close_when_released, session=self)
 
-    def _close_when_released(self, runner: Runner) -> Script:
+    def _close_when_released(self, task: Task) -> Script:
         groups = {group: None for channel in self.channels.values() for group in channel.groups}
         may_own = self.may_own
         self._abandon()
         # A group applies the commands of a node in order, so these replies follow all that was just released.
         for group in groups:
-            self.node.submit(group, commands.sync_point(runner.request(group)))
+            self.node.submit(group, commands.sync_point(task.request(group)))
         if may_own:
-            self.close_in_metadata(runner.request(METADATA_GROUP))
+            self.close_in_metadata(task.request(METADATA_GROUP))
         for _ in range(len(groups) + may_own):
             yield
         self._send_close()
@@ -293,8 +291,8 @@ class SessionWithChannels(ClientSession, Generic[Channel, Own]):
         else:
             self._finish()
 
-    def _finish_when_deleted(self, runner: Runner) -> Script:
-        self.close_in_metadata(runner.request(METADATA_GROUP))
+    def _finish_when_deleted(self, task: Task) -> Script:
+        self.close_in_metadata(task.request(METADATA_GROUP))
         yield
         self._finish()
 

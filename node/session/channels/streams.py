@@ -31,7 +31,7 @@ from node.session.clients.client import ClientSession
 from node.session.clients.sequencer import Sequencer
 from node.session.delivery.chunk_reader import ChunkReader, trimming
 from node.session.flow_control.accounting import EVENT_BYTES
-from node.session.pending_requests import NoReply, Runner, Script
+from node.session.pending_requests import NoReply, Script, Task
 from node.session.publishing.named import NamedPublisher
 from node.session.topology.lookup import find_queue, rejection_error
 
@@ -79,13 +79,13 @@ def store_last_offset(session: ClientSession, record: QueueRecord, name: bytes, 
         )
 
 
-def _store(runner: Runner, session: ClientSession, record: QueueRecord, name: bytes, offset: int) -> Script:
-    latest = yield from session.context.stream_names.admit_offset(runner, record, name, offset, session.log)
+def _store(task: Task, session: ClientSession, record: QueueRecord, name: bytes, offset: int) -> Script:
+    latest = yield from session.context.stream_names.admit_offset(task, record, name, offset, session.log)
     if latest is None:
         return
     session.charge(_STORE_BYTES)
     try:
-        reply = yield from runner.ask(record.group, commands.store_last_offset, record.uid, name, latest)
+        reply = yield from task.ask(record.group, commands.store_last_offset, record.uid, name, latest)
     except NoReply:
         reply = None
     session.release(_STORE_BYTES)

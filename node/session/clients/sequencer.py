@@ -11,12 +11,12 @@ from typing import Generic, TypeVar
 from node.errors import AmqpError
 from node.session.clients.client import ClientSession
 from node.session.flow_control.accounting import EVENT_BYTES
-from node.session.pending_requests import Runner
+from node.session.pending_requests import Task
 
 Event = TypeVar("Event")
 
 
-class Sequencer(Runner, Generic[Event]):
+class Sequencer(Task, Generic[Event]):
     """Executes a client's events one after the other, each at once or by `run`."""
 
     __slots__ = ("_request_id", "_waiting")

@@ -18,7 +18,7 @@ from node.session.clients.client import ClientSession
 from node.session.delivery.consumer import NO_CREDIT, ClientConsumer
 from node.session.delivery.read_ahead import AGE_MS_MAX, SLOW_MS
 from node.session.flow_control.windows import NARROW_WINDOW
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 
 POLL_MS: Final = SLOW_MS // 2
 """A consumer's window is closed when it has had no credit from one poll to the next."""
@@ -178,13 +178,13 @@ class ClientCredit:
         if self.timer_due_ms == NEVER_MS:
             self._session.context.timers.after(POLL_MS, self, self._session)
 
-    def _drain_round(self, runner: Runner, consumer: ClientConsumer) -> Script:
+    def _drain_round(self, task: Task, consumer: ClientConsumer) -> Script:
         """Ask the group whether it has more. Its reply follows all that it assigns up to then."""
         group, flows, before = consumer.group, self._flows, consumer.assigned_count
         can_tell = self._session.node.has_version(group, Behaviour.RELEASE_1_0)
         self._session.context.consumers.submit_settlements(group)
         self._is_syncing = True
-        pending = yield from (self._query_pending if can_tell else self._guess_pending)(runner, consumer)
+        pending = yield from (self._query_pending if can_tell else self._guess_pending)(task, consumer)
         self._is_syncing = False
         if consumer.writer is None:
             return
@@ -203,10 +203,10 @@ class ClientCredit:
         else:
             self._end_drain(consumer)
 
-    def _query_pending(self, runner: Runner, consumer: ClientConsumer) -> Generator[None, Any, Pending]:
-        return Pending((yield from runner.ask(consumer.group, query_pending, consumer.id)))
+    def _query_pending(self, task: Task, consumer: ClientConsumer) -> Generator[None, Any, Pending]:
+        return Pending((yield from task.ask(consumer.group, query_pending, consumer.id)))
 
-    def _guess_pending(self, runner: Runner, consumer: ClientConsumer) -> Generator[None, Any, Pending]:
+    def _guess_pending(self, task: Task, consumer: ClientConsumer) -> Generator[None, Any, Pending]:
         """For a group of release 0.5. More may come unless a round brings nothing.
 
         In a busy queue none does. There a later round is enough that has filled neither the window nor an entry.
@@ -215,13 +215,13 @@ class ClientCredit:
         room = consumer.window - consumer.unacked + (consumer.depth if consumer.reads_stream else 0)
         few = max(min(room, TURN_SLICES), 1) if self._drain_rounds else 1
         self._drain_rounds += 1
-        node.submit(group, commands.sync_point(runner.request(group)))
+        node.submit(group, commands.sync_point(task.request(group)))
         record = node.metadata.topology.queue_by_uid(consumer.uid)
         if record is None or consumer.reads_stream or record.settings.order_by:
             yield
             has_ready = False
         else:
-            node.query_queue(group, consumer.uid, runner.request(group))
+            node.query_queue(group, consumer.uid, task.request(group))
             replies = (yield), (yield)
             state = next((each for each in replies if isinstance(each, QueueState)), QueueState(0, 0))
             has_ready = state.ready > 0 and not (record.settings.single_active and state.consumers > 1)

@@ -17,7 +17,7 @@ from node.broker.effects import Challenged, Vouched
 from node.broker.queues import commands
 from node.broker.version import Behaviour
 from node.session.delivery.consumer import Consumers
-from node.session.pending_requests import AnyRunner, Script, Signal
+from node.session.pending_requests import Script, Signal, Task
 
 PAUSES = Backoff(20, 500)
 
@@ -63,7 +63,7 @@ class Successions:
             group, Behaviour.RELEASE_0_5
         )
 
-    def pause(self, script: AnyRunner, newcomer: Newcomer) -> Script:
+    def pause(self, script: Task, newcomer: Newcomer) -> Script:
         """Wait until the next attach is due. Each pause is about as long as all before it."""
         if not newcomer.is_vouched_for:
             yield from script.wait(newcomer.vouched, PAUSES.bound(self._node.now_ms() - newcomer.since_ms))

@@ -27,7 +27,7 @@ from node.session.flow_control.backpressure import BackPressure
 from node.session.flow_control.budget import Budget
 from node.session.flow_control.charges import Charge, Need
 from node.session.interfaces import HTTP_API
-from node.session.pending_requests import AnyRunner, NoReply, PendingRequests, Runner, Script, Signal
+from node.session.pending_requests import NoReply, PendingRequests, Script, Signal, Task
 
 UNMEASURED_TICKS: Final = 2 * REPORT_MS_MAX // TICK_MS
 """From a charge until a peer has applied it, measured its memory, and reported that."""
@@ -245,7 +245,7 @@ class MemoryGuard:
             return f"low on memory: no room for a new {charge.what} now; try again, or {REMEDY}"
         return self.take(session, charge)
 
-    def admit(self, script: AnyRunner, charge: Charge) -> Generator[None, Any, str]:
+    def admit(self, script: Task, charge: Charge) -> Generator[None, Any, str]:
         """Charge the running request of a script, after those that wait for a measurement already."""
         account = self._account(charge)
         if account.must_wait:
@@ -259,21 +259,21 @@ class MemoryGuard:
         if account.must_wait and session not in self._paused:
             self._requests.run(self._pause, session, charge, session=session)
 
-    def _pause(self, runner: Runner, session: ClientConnection, charge: Charge) -> Script:
+    def _pause(self, task: Task, session: ClientConnection, charge: Charge) -> Script:
         end_pause = self._pressure.pause_for_a_while(session)
         self._paused.add(session)
         try:
-            yield from runner.wait(self._account(charge).measured)
+            yield from task.wait(self._account(charge).measured)
         finally:
             self._paused.remove(session)
             end_pause()
 
-    def await_relief(self, runner: Runner, charge: Charge) -> Script:
+    def await_relief(self, task: Task, charge: Charge) -> Script:
         """Wait until no alarm concerns a charge. Raises NoReply if the script's connection ends first."""
         while self.is_low(charge):
-            if runner.session is not None and runner.session.ended:
+            if task.session is not None and task.session.ended:
                 raise NoReply(is_expired=False)
-            yield from runner.wait(self.relieved)
+            yield from task.wait(self.relieved)
 
     def is_low(self, charge: Charge) -> bool:
         """Whether an alarm concerns it."""

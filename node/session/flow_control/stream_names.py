@@ -16,7 +16,7 @@ from node.broker.version import Behaviour
 from node.errors import ResourceError
 from node.session.flow_control import charges
 from node.session.flow_control.memory_guard import MemoryGuard
-from node.session.pending_requests import NoReply, PendingRequests, Runner, Script
+from node.session.pending_requests import NoReply, PendingRequests, Script, Task
 
 WAITS: Final = "low on memory: an offset with a new name waits for the end of the memory alarm"
 GIVEN_UP: Final = "low on memory: an offset with a new name is not stored, because its connection has ended"
@@ -39,26 +39,24 @@ class StreamNames:
         self._guard = guard
         self._waiting: dict[_OffsetKey, int] = {}  # the latest offset of each
 
-    def admit(
-        self, runner: Runner, record: QueueRecord, name: bytes, *, is_publisher: bool = False
-    ) -> Script:
+    def admit(self, task: Task, record: QueueRecord, name: bytes, *, is_publisher: bool = False) -> Script:
         """For a request that has an answer. Raises 506 if the name is new, and there is no memory for it."""
         if self._node.knows_name(record.group, record.uid, name, is_publisher=is_publisher):
             return
         charge = charges.PUBLISHER_NAME if is_publisher else charges.READER_NAME
-        refusal = yield from self._guard.admit(runner, charge.times(1, len(name)))
-        if refusal and not (yield from self._has_name(runner, record, name, is_publisher=is_publisher)):
+        refusal = yield from self._guard.admit(task, charge.times(1, len(name)))
+        if refusal and not (yield from self._has_name(task, record, name, is_publisher=is_publisher)):
             raise ResourceError(refusal)
 
     def admit_offset(
-        self, runner: Runner, record: QueueRecord, name: bytes, offset: int, log: Callable[[str], None]
+        self, task: Task, record: QueueRecord, name: bytes, offset: int, log: Callable[[str], None]
     ) -> Generator[None, Any, int | None]:
         """For an offset that gets no answer, and so cannot be refused. Returns the one to store now, if there is any.
 
         Under a new name it waits for the end of an alarm, without holding up the client's other requests. Later offsets
         of the name take its place. A connection with more such names than its reserve holds is closed.
         """
-        session, guard = runner.session, self._guard
+        session, guard = task.session, self._guard
         assert session is not None, "only clients store offsets in this way"
         if (key := (session.conn, record.uid, name)) in self._waiting:
             self._waiting[key] = offset
@@ -70,16 +68,16 @@ class StreamNames:
             guard.pace(session, charge)
             return offset
         if session.ended or guard.take(session, charges.WAITING_OFFSET):
-            if session.ended and (yield from self._has_name(runner, record, name, is_publisher=False)):
+            if session.ended and (yield from self._has_name(task, record, name, is_publisher=False)):
                 return offset
             session.fail(ResourceError(TOO_MANY_WAITING))
             log(f"{GIVEN_UP}: {_describe(record, name, offset)}")
             return None
         self._waiting[key] = offset
         try:
-            if not (yield from self._has_name(runner, record, name, is_publisher=False)):
+            if not (yield from self._has_name(task, record, name, is_publisher=False)):
                 log(f"{WAITS}: {_describe(record, name, offset)}")
-                yield from guard.await_relief(runner, charge)
+                yield from guard.await_relief(task, charge)
                 guard.pace(session, charge)
             return self._waiting[key]
         except NoReply:
@@ -89,21 +87,21 @@ class StreamNames:
             del self._waiting[key]
             guard.release(session, charges.WAITING_OFFSET)
 
-    def await_offset(self, runner: Runner, record: QueueRecord, name: bytes) -> Script:
+    def await_offset(self, task: Task, record: QueueRecord, name: bytes) -> Script:
         """Let a query follow an offset that its client has sent before, unless that waits for the end of an alarm."""
-        if runner.session is not None and (runner.session.conn, record.uid, name) in self._waiting:
+        if task.session is not None and (task.session.conn, record.uid, name) in self._waiting:
             yield from self._has_name(
-                runner, record, name, is_publisher=False
+                task, record, name, is_publisher=False
             )  # its reply comes after the other's
 
     def _has_name(
-        self, runner: Runner, record: QueueRecord, name: bytes, *, is_publisher: bool
+        self, task: Task, record: QueueRecord, name: bytes, *, is_publisher: bool
     ) -> Generator[None, Any, bool]:
         """Ask the group: the local replica may lag, or there may be none."""
         node = self._node
         if not node.has_version(record.group, Behaviour.RELEASE_1_0):
             return False
-        node.query_stream(record.group, record.uid, runner.request(record.group), name, commands.NEXT)
+        node.query_stream(record.group, record.uid, task.request(record.group), name, commands.NEXT)
         if isinstance(reply := (yield), Rejection):
             return False
         facts = StreamFacts.unpack(reply)

@@ -30,7 +30,7 @@ from node.message.records import Record, joined_record, pack_record, parts_of, r
 from node.session.context import SessionContext
 from node.session.forwarding.outbox_sender import BatchScript, OutboxSender, Outcome, enqueue
 from node.session.interfaces import NodeInterface
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 from node.session.publishing.route_cache import NOWHERE, RoutePlan
 from node.session.publishing.router import NoPlanYet
 
@@ -157,20 +157,20 @@ class DeadLetterForwarder:
         self._version = -1
         self._cache: dict[tuple[bytes, bytes, DeathReason, int, Arrival, int], Prepared] = {}
 
-    def run(self, runner: Runner, outbox: Callable[[], Outbox], next_turn: Callable[[], Script]) -> Script:
+    def run(self, task: Task, outbox: Callable[[], Outbox], next_turn: Callable[[], Script]) -> Script:
         """It goes on until it is closed. The replies to the batches that are in flight then no longer matter."""
         sync = self._context.metadata_sync
         try:
             while True:
                 if paused_ms := self._sender.pause_left_ms():
-                    yield from runner.sleep(paused_ms)
+                    yield from task.sleep(paused_ms)
                 elif not sync.need():
-                    yield from sync.await_current(runner)
+                    yield from sync.await_current(task)
                 else:
                     self.forward(outbox())
                     if self._unroutable > self._current:
                         # A binding made on another node may not be here yet. Slowness is no reason to drop a message.
-                        yield from runner.barrier()
+                        yield from task.barrier()
                         self._current = self._unroutable
                     yield from next_turn()
         finally:
@@ -386,12 +386,12 @@ class DeadLetterForwarder:
                 partial(self._enqueue, batch, low), last=batch.last, size_bytes=batch.size_bytes
             )
 
-    def _enqueue(self, batch: DeadLetterBatch, low: int, runner: Runner) -> BatchScript:
+    def _enqueue(self, batch: DeadLetterBatch, low: int, task: Task) -> BatchScript:
         priority, ttl_ms, bcc = batch.options
         options = MessageOptions(
             priority, ttl_ms, source_uid=self._uid, source_low=low, source_seq=batch.first, bcc=bcc
         )
-        awaited = enqueue(runner, batch.plan, batch.packed, options, batch.marks)
+        awaited = enqueue(task, batch.plan, batch.packed, options, batch.marks)
         batch.packed, is_refused, missing = [], False, 0
         full: list[commands.Range] = []
         for _ in range(awaited):

@@ -17,7 +17,7 @@ from typing import Any
 from node.broker.queues import commands
 from node.broker.version import Behaviour
 from node.session.context import SessionContext
-from node.session.pending_requests import NoReply, Runner, Script
+from node.session.pending_requests import NoReply, Script, Task
 from node.session.publishing.route_cache import RoutePlan, options_for
 
 
@@ -34,17 +34,17 @@ BatchScript = Generator[None, Any, Outcome]
 
 
 def enqueue(
-    runner: Runner,
+    task: Task,
     plan: RoutePlan,
     packed: Sequence[bytes],
     options: commands.MessageOptions,
     marks: commands.Marks | None = None,
 ) -> int:
     """Submit messages whose `options` have their source, first number and mark. Returns how many replies will come."""
-    node = runner.requests.node
+    node = task.requests.node
     options = options_for(node, plan.groups, options)
     for group, targets in zip(plan.groups, plan.targets, strict=True):
-        parts = commands.enqueue_with(runner.request(group), targets, len(packed), packed, options)
+        parts = commands.enqueue_with(task.request(group), targets, len(packed), packed, options)
         is_marked = marks and node.has_version(group, Behaviour.RELEASE_1_0)
         node.submit(group, commands.trace(marks) + parts if marks and is_marked else parts)
     return len(plan.groups)
@@ -95,7 +95,7 @@ class OutboxSender:
         self._in_flight.clear()
         self.in_flight_bytes = self.sent = 0
 
-    def send(self, script: Callable[[Runner], BatchScript], *, last: int, size_bytes: int = 0) -> None:
+    def send(self, script: Callable[[Task], BatchScript], *, last: int, size_bytes: int = 0) -> None:
         """Start the batch that has the numbers after `sent`, up to `last`."""
         batch = _Batch(last, size_bytes)
         self._in_flight.append(batch)
@@ -103,9 +103,9 @@ class OutboxSender:
         self.sent = last
         self._context.requests.run(self._run, batch, script)
 
-    def _run(self, runner: Runner, batch: _Batch, script: Callable[[Runner], BatchScript]) -> Script:
+    def _run(self, task: Task, batch: _Batch, script: Callable[[Task], BatchScript]) -> Script:
         try:
-            self._end(batch, (yield from script(runner)))
+            self._end(batch, (yield from script(task)))
         except NoReply:
             self._end(batch, Outcome.INTERRUPTED)
         except Exception:

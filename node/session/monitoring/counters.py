@@ -15,7 +15,7 @@ from cluster.replication.histogram import Histogram
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import QueueRecord
 from node.session.monitoring.latencies import Latencies
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 
 Counts = tuple[int, ...]
 Counted = Mapping[str, tuple[int, float]]
@@ -183,18 +183,18 @@ class NodeCounters:
         for uid in uids:
             self.queue(uid).publish += count
 
-    def sample(self, runner: Runner) -> Script:
+    def sample(self, task: Task) -> Script:
         """Drop the counters of what is deleted, and sample all others."""
         self.due_ms = self._now_ms() + SAMPLE_MS
         self.collect()
-        self._drop_deleted(runner.requests.node.metadata)
+        self._drop_deleted(task.requests.node.metadata)
         self._drop_leftovers()
         self.churn.sample(self._now_ms())
         unsampled = [*self.vhosts.values(), *self.exchanges.values(), *self.queues.values()]
         count = max(SAMPLES_PER_TICK_MIN, -(-len(unsampled) // SAMPLING_TICKS))
         for first in range(0, len(unsampled), count):
             if first:
-                yield from runner.next_tick()
+                yield from task.next_tick()
             now_ms = self._now_ms()
             for traffic in unsampled[first : first + count]:
                 traffic.sample(now_ms)

@@ -17,7 +17,7 @@ from node.broker.metadata.events import events_of
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
 from node.session.monitoring.sender import BoundedSender
-from node.session.pending_requests import PendingRequests, Runner, Script, Waiter
+from node.session.pending_requests import PendingRequests, Script, Task, Waiter
 from node.session.publishing.route_cache import RoutePlan
 from node.session.publishing.router import NoPlanYet
 from node.session.topology.metadata_sync import MetadataSync
@@ -99,18 +99,18 @@ class EventPublisher:
                 event = Event("alarm.set" if is_set else "alarm.cleared", headers)
                 Worker(self._requests).run(self._publish_when_current, event, self._node.now_ms())
 
-    def _publish_when_current(self, runner: Runner, event: Event, time_ms: int) -> Script:
+    def _publish_when_current(self, task: Task, event: Event, time_ms: int) -> Script:
         """A node without clients may not know of the newest bindings, or of deleted queues."""
         if self._node.metadata.topology.has_event_bindings:
-            yield from self._metadata_sync.await_current(runner)
+            yield from self._metadata_sync.await_current(task)
             self.publish(event, time_ms)
 
-    def _catch_up(self, runner: Runner) -> Script:
+    def _catch_up(self, task: Task) -> Script:
         while self._held or self._backlog or self._steps_left < STEPS_MAX:
             while self._held:
-                plan = yield from self.sender.await_plan(runner, EVENT_VHOST, *self._held[0])
+                plan = yield from self.sender.await_plan(task, EVENT_VHOST, *self._held[0])
                 self._submit(plan, *self._held.popleft())
-            yield from self.sender.await_turn(runner)
+            yield from self.sender.await_turn(task)
             self._steps_left = STEPS_MAX
             self._drain()
 
@@ -133,6 +133,6 @@ class EventPublisher:
 
 
 def _actor(waiter: Waiter | None) -> str:
-    if isinstance(waiter, Runner) and waiter.session is None:
+    if isinstance(waiter, Task) and waiter.session is None:
         return waiter.user
     return INTERNAL_USER if waiter is None or waiter.session is None else waiter.session.user

@@ -19,7 +19,7 @@ from node.message.field_types import FieldValue, Table, cut_to_shortstr
 from node.message.properties import ORIGINAL_HEADER, BasicProperties, encode_header
 from node.message.records import Record, head_of, read_record, stored_form
 from node.session.monitoring.sender import BoundedSender
-from node.session.pending_requests import PendingRequests, Runner, Script
+from node.session.pending_requests import PendingRequests, Script, Task
 from node.session.publishing.route_cache import NOWHERE, RoutePlan
 from node.session.publishing.router import NoPlanYet
 from node.session.worker import Worker
@@ -93,12 +93,12 @@ class Firehose:
         if not self._worker.is_busy:
             self._worker.run(self._copy_all)
 
-    def _copy_all(self, runner: Runner) -> Script:
+    def _copy_all(self, task: Task) -> Script:
         while self._backlog:
-            yield from self.sender.await_turn(runner)
-            yield from self._copy_portion(runner)
+            yield from self.sender.await_turn(task)
+            yield from self._copy_portion(task)
 
-    def _copy_portion(self, runner: Runner) -> Script:
+    def _copy_portion(self, task: Task) -> Script:
         """Neighbours that go the same way are one command. A message that meets a bug is not tried again."""
         sender, backlog = self.sender, self._backlog
         plan, copies, size_bytes, work = NOWHERE, list[bytes](), 0, 0
@@ -119,7 +119,7 @@ class Firehose:
                 sender.submit(plan, copies)
                 plan, following = (
                     NOWHERE,
-                    (yield from sender.await_plan(runner, client.vhost, key, properties)),
+                    (yield from sender.await_plan(task, client.vhost, key, properties)),
                 )
             if following is not plan or size_bytes >= RUN_BYTES_MAX_DEFAULT:
                 sender.submit(plan, copies)

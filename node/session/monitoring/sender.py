@@ -13,7 +13,7 @@ from node.limits import NEVER_MS
 from node.message.properties import BasicProperties
 from node.session.flow_control.backpressure import BackPressure
 from node.session.interfaces import EventsDropped, Output
-from node.session.pending_requests import PendingRequests, Runner, Script, Signal
+from node.session.pending_requests import PendingRequests, Script, Signal, Task
 from node.session.publishing.route_cache import RoutePlan
 from node.session.publishing.router import MetadataBehind, QueueMoving, Router
 
@@ -58,11 +58,11 @@ class BoundedSender:
     def is_at_quota(self, vhost: str) -> bool:
         return vhost in self._pressure.full_vhosts
 
-    def await_turn(self, runner: Runner) -> Script:
+    def await_turn(self, task: Task) -> Script:
         """Wait until the next portion may be sent."""
-        yield from runner.next_tick()
+        yield from task.next_tick()
         while self.is_busy:
-            yield from runner.wait(self._stored)
+            yield from task.wait(self._stored)
 
     def plan(
         self, vhost: str, key: str, properties: BasicProperties, *, is_current: bool = False
@@ -72,16 +72,16 @@ class BoundedSender:
         return router.plan(router.node_plans(vhost), self._exchange, (key,), message, is_current=is_current)
 
     def await_plan(
-        self, runner: Runner, vhost: str, key: str, properties: BasicProperties
+        self, task: Task, vhost: str, key: str, properties: BasicProperties
     ) -> Generator[None, Any, RoutePlan]:
         is_current = False
         while True:
             try:
                 return self.plan(vhost, key, properties, is_current=is_current)
             except QueueMoving:
-                yield from runner.wait(self._router.moves.ended)
+                yield from task.wait(self._router.moves.ended)
             except MetadataBehind:
-                yield from runner.barrier()
+                yield from task.barrier()
                 is_current = True
 
     def submit(self, plan: RoutePlan, records: Sequence[bytes], *, is_urgent: bool = False) -> None:
@@ -104,11 +104,11 @@ class BoundedSender:
         return self.shortage_bytes <= SHORTAGE_BYTES_MAX
 
     def _enqueue(
-        self, runner: Runner, group: int, targets: bytes, records: Sequence[bytes], size_bytes: int
+        self, task: Task, group: int, targets: bytes, records: Sequence[bytes], size_bytes: int
     ) -> Script:
         self._in_flight_bytes += size_bytes
         try:
-            reply = yield from runner.ask(group, commands.enqueue, targets, len(records), records)
+            reply = yield from task.ask(group, commands.enqueue, targets, len(records), records)
         except Exception:
             self._answered(ALL_REFUSED, len(records), size_bytes)
             raise

@@ -6,7 +6,7 @@ from node.broker.effects import Overflowed
 from node.broker.queues.commands import Mark
 from node.broker.version import Behaviour
 from node.limits import RUN_BYTES_MAX_DEFAULT
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 from node.session.publishing.bundle import Bundle
 from node.session.publishing.publisher import Publisher
 from node.session.publishing.route_cache import RoutePlan
@@ -92,9 +92,9 @@ class Receipt:
             else:
                 context.requests.run(self._finish_when_leased, owner=self.session)
 
-    def _finish_when_leased(self, runner: Runner) -> Script:
+    def _finish_when_leased(self, task: Task) -> Script:
         """The cluster may have been retired, and its successor may lack these messages. Then the client is closed."""
-        yield from self.session.context.metadata_sync.await_current(runner)
+        yield from self.session.context.metadata_sync.await_current(task)
         self._finish()
 
     def expired(self) -> None:

@@ -36,7 +36,7 @@ from node.session.access.remote_checks import decided
 from node.session.access.token_scopes import Identity
 from node.session.clients.sequencer import Sequencer
 from node.session.flow_control import charges
-from node.session.pending_requests import Fields, Runner, Script
+from node.session.pending_requests import Fields, Script, Task
 from node.session.topology import direct_reply, repeats
 from node.session.topology.lookup import (
     await_metadata,
@@ -224,7 +224,7 @@ def purge_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, int]:
 
 def _remove(
     script: Sequencer[Any],
-    steps: Callable[[Runner, QueueRecord, Command], Removal],
+    steps: Callable[[Task, QueueRecord, Command], Removal],
     record: QueueRecord,
     command: Command,
 ) -> Removal:
@@ -233,24 +233,22 @@ def _remove(
     return script.shield(steps, record, command, has_deadline=script.has_deadlines)
 
 
-def _delete_and_record(runner: Runner, record: QueueRecord, command: Command) -> Removal:
-    value: int | Rejection = yield from runner.ask(record.group, command)
+def _delete_and_record(task: Task, record: QueueRecord, command: Command) -> Removal:
+    value: int | Rejection = yield from task.ask(record.group, command)
     if value is Rejection.NO_QUEUE:
-        yield from runner.ask(METADATA_GROUP, changes.delete_queue, record.uid)
+        yield from task.ask(METADATA_GROUP, changes.delete_queue, record.uid)
     elif isinstance(value, int):
         # Another client may find the queue gone from its group, and take it out of the metadata first.
         detail = detailed(Detail("queue", "deleted", record.vhost, record.name, messages=value))
-        yield from runner.ask(
-            METADATA_GROUP, lambda number: detail + changes.delete_queue(number, record.uid)
-        )
+        yield from task.ask(METADATA_GROUP, lambda number: detail + changes.delete_queue(number, record.uid))
     return value
 
 
-def _purge_and_record(runner: Runner, record: QueueRecord, command: Command) -> Removal:
-    value: int | Rejection = yield from runner.ask(record.group, command)
+def _purge_and_record(task: Task, record: QueueRecord, command: Command) -> Removal:
+    value: int | Rejection = yield from task.ask(record.group, command)
     if isinstance(value, int) and value:
         detail = Detail("queue", "purged", record.vhost, record.name, messages=value)
-        yield from runner.ask(METADATA_GROUP, note, detail)
+        yield from task.ask(METADATA_GROUP, note, detail)
     return value
 
 

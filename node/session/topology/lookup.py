@@ -15,7 +15,7 @@ from node.errors import AccessRefused, AmqpError, InternalError, NotFound, Preco
 from node.session.clients.client import ClientSession
 from node.session.clients.sequencer import Sequencer
 from node.session.interfaces import NodeInterface
-from node.session.pending_requests import AnyRunner, Script
+from node.session.pending_requests import Script, Task
 
 RANDOM_BYTES = 17
 """Random bytes in a server-generated name. As URL-safe base64, the first 22 characters hold 132 bits of them."""
@@ -26,7 +26,7 @@ def generate_name(session: ClientSession, prefix: str) -> str:
     return prefix + urlsafe_b64encode(session.node.random_bytes(RANDOM_BYTES)).decode("ascii")[:22]
 
 
-def await_metadata(script: AnyRunner) -> Script:
+def await_metadata(script: Task) -> Script:
     """Wait until the local metadata has every change that any node has answered. Mostly the lease proves that."""
     if not script.requests.node.lease_proves():
         yield from script.barrier()
@@ -62,7 +62,7 @@ def auto_delete_record(session: ClientSession, uid: int) -> QueueRecord | None:
     return record if record is not None and record.auto_delete else None
 
 
-def forget_if_ended(script: AnyRunner, node: NodeInterface, record: QueueRecord) -> Script:
+def forget_if_ended(script: Task, node: NodeInterface, record: QueueRecord) -> Script:
     """If a consumer has just ended its auto-delete queue, wait until no node routes to that any more.
 
     Otherwise a client could know that the queue is gone, and still lose a message to it that should be unroutable.

@@ -14,7 +14,7 @@ from contextlib import suppress
 
 from node.limits import NEVER_MS
 from node.session.clients.connection import ClientConnection
-from node.session.pending_requests import AnyRunner, NoReply, PendingRequests, Runner, Script, Signal
+from node.session.pending_requests import NoReply, PendingRequests, Script, Signal, Task
 from node.session.worker import Worker
 
 LINGER_MS = 10_000
@@ -40,11 +40,11 @@ class MetadataSync:
         self._syncing, self._became_current = Worker(requests), Signal()
         self._sharing, self._next_passed = Worker(requests), Signal()  # the barriers of `await_latest`
 
-    def await_current(self, script: AnyRunner) -> Script:
+    def await_current(self, script: Task) -> Script:
         if not self.need():
             yield from script.wait(self._became_current)
 
-    def await_latest(self, script: AnyRunner) -> Script:
+    def await_latest(self, script: Task) -> Script:
         """Wait until every change is applied that any node has answered, but only for a while.
 
         Anybody can cause a refused login, and a barrier takes a round of the cluster. So only one is in flight. Who
@@ -56,11 +56,11 @@ class MetadataSync:
         self._sharing.run(self._share_barriers)
         yield from script.wait(passed, WAIT_MS_MAX)
 
-    def _share_barriers(self, runner: Runner) -> Script:
+    def _share_barriers(self, task: Task) -> Script:
         while True:
             passed, self._next_passed = self._next_passed, Signal()
             with suppress(NoReply):
-                yield from runner.barrier()
+                yield from task.barrier()
             passed.fire()
             if not self._next_passed.waits:
                 return
@@ -97,9 +97,9 @@ class MetadataSync:
         if self._became_current.waits:
             self.need()
 
-    def _become_current(self, runner: Runner) -> Script:
+    def _become_current(self, task: Task) -> Script:
         self._node.subscribe_metadata(is_needed=True)
-        yield from runner.barrier()
+        yield from task.barrier()
         self._is_current = True
         self._timers.after(LINGER_MS, self)
         self.release()

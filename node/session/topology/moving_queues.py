@@ -13,7 +13,7 @@ from node.broker.metadata.records import Move, Phase
 from node.broker.queues import commands
 from node.broker.queues.moves import commands as moving
 from node.session.delivery.consumer import ClientConsumer, Consumers
-from node.session.pending_requests import PendingRequests, Runner, Script, Signal
+from node.session.pending_requests import PendingRequests, Script, Signal, Task
 from node.session.publishing.bundle import Bundle
 from node.session.worker import Worker
 
@@ -124,7 +124,7 @@ class MovingQueues:
 
     def _reach(
         self,
-        runner: Runner,
+        task: Task,
         local: _LocalMove,
         goal: Progress,
         group: int,
@@ -132,5 +132,5 @@ class MovingQueues:
     ) -> Script:
         """If the command is lost with its epoch, a later step repeats it."""
         self._consumers.submit_settlements(group)
-        yield from runner.ask(group, command)
+        yield from task.ask(group, command)
         local.progress = goal

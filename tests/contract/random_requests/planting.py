@@ -18,7 +18,7 @@ import pytest
 from node.runtime.protocols import PROTOCOLS
 from node.session.faults import Faults
 from node.session.interfaces import Fault
-from node.session.pending_requests import Runner
+from node.session.pending_requests import Task
 from tests.contract.random_requests.play import play
 
 ROOT = Path(__file__).parents[3]
@@ -94,16 +94,16 @@ class Planter:
         return False
 
     def _patch(self, patch: pytest.MonkeyPatch) -> None:
-        step, crash = Runner.step, Faults.crash
+        step, crash = Task.step, Faults.crash
 
-        def step_or_raise(runner: Runner, value: object, error: Exception | None = None) -> None:
-            is_planted = error is None and self._takes(_suspended_at(runner.script))
+        def step_or_raise(task: Task, value: object, error: Exception | None = None) -> None:
+            is_planted = error is None and self._takes(_suspended_at(task.script))
             outer = sys.gettrace()
             sys.settrace(
                 None if self._planted else self._trace_call
             )  # it is slow, so only while a script runs
             try:
-                step(runner, value, Planted() if is_planted else error)
+                step(task, value, Planted() if is_planted else error)
             finally:
                 sys.settrace(outer)
 
@@ -112,8 +112,8 @@ class Planter:
             crash(faults, owner, cause)
             self._closed.append((owner, [each for each in open_ones if each.ended]))
 
-        patch.setattr(Runner, "step", step_or_raise)
-        patch.setattr(Runner, "answered", step_or_raise)
+        patch.setattr(Task, "step", step_or_raise)
+        patch.setattr(Task, "answered", step_or_raise)
         patch.setattr(Faults, "crash", watch_crash)
 
     def _trace_call(self, frame: FrameType, _event: str, _argument: object) -> Any:

@@ -7,7 +7,7 @@ from node.session.clients.closes import Closes
 from node.session.clients.timers import Timers
 from node.session.faults import Faults
 from node.session.forwarding.outbox_sender import BatchScript, OutboxSender, Outcome
-from node.session.pending_requests import PendingRequests, Runner
+from node.session.pending_requests import PendingRequests, Task
 
 GROUP, PAUSE_MS = 1, 100
 
@@ -26,8 +26,8 @@ class Scene:
             self.sender.send(_ends_as_answered, last=last, size_bytes=5)
 
 
-def _ends_as_answered(runner: Runner) -> BatchScript:
-    runner.request(GROUP)
+def _ends_as_answered(task: Task) -> BatchScript:
+    task.request(GROUP)
     return (yield)
 
 

@@ -17,7 +17,7 @@ from node.protocols.amqp091.wire import methods as m
 from node.session.access.token_scopes import Identity, read_scopes
 from node.session.interfaces import HTTP_API, NETWORK, ClientKind, LocalEnd
 from node.session.monitoring import events, sender
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 from tests.session.client import Client, content
 from tests.session.loopback import OTHER_NODE, SHARDS, Loopback
 
@@ -207,8 +207,8 @@ def test_administration_makes_the_events_of_rabbitmq() -> None:
 
 
 def test_event_names_the_user_for_whom_the_node_asks() -> None:
-    def add_vhost(runner: Runner) -> Script:
-        context.node.submit(0, changes.add_vhost(runner.request(0), "v"))
+    def add_vhost(task: Task) -> Script:
+        context.node.submit(0, changes.add_vhost(task.request(0), "v"))
         yield
 
     audit = Audit("vhost.*")

@@ -10,7 +10,7 @@ from node.broker.queues.commands import MessageAction, MessageRange
 from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.message.records import read_record
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 from tests.amqp_client import Received
 from tests.sim.checks.history import Message
 from tests.sim.clients.actors import Actor, Consumer
@@ -90,9 +90,9 @@ class Operator(Actor):
             self.run.history.acked[self.feature.name, message] = None
         self.run.world.note(f"n{core.node_id}", action.name.lower(), *message_range)
 
-        def operate(runner: Runner) -> Script:
+        def operate(task: Task) -> Script:
             """If all messages were there, none of those that it deletes may come again."""
-            request_id = runner.request(group, has_deadline=True)
+            request_id = task.request(group, has_deadline=True)
             core.submit(
                 group,
                 commands.message_op(request_id, record.uid, action, value.get(action, 0), [message_range]),

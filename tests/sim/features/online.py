@@ -15,7 +15,7 @@ from node.broker.queues.handlers import reconfigure
 from node.broker.queues.state import packed
 from node.core import NodeCore
 from node.errors import AmqpError
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 from node.session.topology.queue_creation import arguments_command
 from tests.sim.clients.actors import Actor, Consumer
 from tests.sim.features.base import FeaturePublisher, Plain
@@ -120,9 +120,9 @@ class Administrator(Actor):
             if expected != [(run[6][1], run[6][2] if queue.counts_bytes else 0)]:
                 self.run.violate("not reviewed", f"n{core.node_id} {run}, by its entry {judged}")
 
-    def _change(self, runner: Runner, core: NodeCore, group: int, command: Command) -> Script:
+    def _change(self, task: Task, core: NodeCore, group: int, command: Command) -> Script:
         """Has the queue's own group follow. Without a reply, the leader brings the change, if it was made."""
-        core.submit(group, command(runner.request(group, has_deadline=True)))
+        core.submit(group, command(task.request(group, has_deadline=True)))
         self.run.world.wake(self.run.world.nodes[core.node_id])
         reply = yield
         if isinstance(reply, AmqpError):
@@ -132,4 +132,4 @@ class Administrator(Actor):
             record = core.metadata.topology.queue("/", self.feature.name)
             if record is not None and self.rng.random() < 0.8:  # else who asked has died in between
                 follow = partial(arguments_command, core.metadata, record.uid)
-                yield from self._change(runner, core, record.group, follow)
+                yield from self._change(task, core, record.group, follow)

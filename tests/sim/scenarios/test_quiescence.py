@@ -17,7 +17,7 @@ from cluster.timeouts import ELECTION_TIMEOUT_MS, FAILOVER_MS_MAX
 from node.broker.queues.machine import QueueMachine
 from node.control.reconciler import Reconciler
 from node.core import NodeCore
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 from tests.amqp_client import Received
 from tests.sim.cluster import SimCluster
 from tests.sim.limits import Limits
@@ -126,8 +126,8 @@ def test_a_timer_that_is_set_during_a_sleep_fires_on_time(time_ms: int) -> None:
     cluster, woke_ms = idle_cluster(), []
     core, world = cluster.cores[1], cluster.world
 
-    def sleep(runner: Runner) -> Script:
-        yield from runner.sleep(time_ms)
+    def sleep(task: Task) -> Script:
+        yield from task.sleep(time_ms)
         woke_ms.append(world.now_ms)
 
     def begin() -> None:

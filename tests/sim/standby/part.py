@@ -18,7 +18,7 @@ from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.sites import Retirement
 from node.broker.queues.commands import Parts
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 from tests.sim.backups import Commits, Taken, check_restored, holds_nothing
 from tests.sim.checks.history import Violation, require
 from tests.sim.checks.hollow import serves
@@ -199,8 +199,8 @@ class PlannedSwitch(Standby):
         def command(request_id: int) -> Parts:
             return changes.retire(request_id, "standby", is_final=is_final)
 
-        def ask(runner: Runner) -> Script:
-            answers.append((yield from runner.ask(METADATA_GROUP, command)))
+        def ask(task: Task) -> Script:
+            answers.append((yield from task.ask(METADATA_GROUP, command)))
             if len(answers) == 1:
                 world.note("-", "is retired", answers[0])
                 on_answer()

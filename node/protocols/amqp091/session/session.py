@@ -31,7 +31,7 @@ from node.session.channels.session import SessionWithChannels
 from node.session.clients.client import EXPIRED, Handshake, Row
 from node.session.context import SessionContext
 from node.session.flow_control import charges
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 
 
 class AmqpSession(SessionWithChannels[AmqpChannel, OwnEvent]):
@@ -112,7 +112,7 @@ class AmqpSession(SessionWithChannels[AmqpChannel, OwnEvent]):
             case Login():
                 charge = charges.LOGIN.with_table(self.core.client_properties)
                 self.log_in(
-                    lambda runner: login.authenticate(runner, self, event, charge), self.core.login_accepted
+                    lambda task: login.authenticate(task, self, event, charge), self.core.login_accepted
                 )
             case Open(vhost):
                 self.log_in(partial(self.enter, vhost=vhost), self.core.open_accepted)
@@ -126,7 +126,7 @@ class AmqpSession(SessionWithChannels[AmqpChannel, OwnEvent]):
             error.class_id, error.method_id = ConnectionOpen.class_id, ConnectionOpen.method_id
         return error
 
-    def _update_secret(self, runner: Runner, token: str) -> Script:
+    def _update_secret(self, task: Task, token: str) -> Script:
         """After a password login it has no effect, as in RabbitMQ."""
         if self.waiting_login is not None:
             self._refuse(
@@ -135,7 +135,7 @@ class AmqpSession(SessionWithChannels[AmqpChannel, OwnEvent]):
             return
         try:
             if isinstance(self.grant, Grant):
-                yield from login.renew_token(runner, self, token)
+                yield from login.renew_token(task, self, token)
         except login.LoginFailed:
             self._refuse(NotAllowed("New secret was refused by one of the backends"), ConnectionUpdateSecret)
         else:

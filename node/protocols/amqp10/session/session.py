@@ -47,7 +47,7 @@ from node.session.clients.client import Handshake, Row
 from node.session.context import SessionContext
 from node.session.delivery.consumer import ClientConsumer
 from node.session.flow_control import charges
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 
 _LINK = charges.CHANNEL._replace(what="link")
 
@@ -136,12 +136,12 @@ class Amqp10Session(SessionWithChannels[LinkChannel, OwnEvent]):
             self.fail(ResourceError(refusal))
         return not refusal
 
-    def _open(self, runner: Runner, vhost: str) -> Script:
+    def _open(self, task: Task, vhost: str) -> Script:
         for name, value in (self.core.peer_open.properties or {}).items():
             with suppress(AmqpError):  # they are only shown
                 self._properties |= to_table({name: value})
         login.take(self, charges.LOGIN.with_table(self._properties))
-        yield from self.enter(runner, vhost)
+        yield from self.enter(task, vhost)
 
     # Transactions
 

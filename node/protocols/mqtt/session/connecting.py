@@ -31,7 +31,7 @@ from node.session.access.access_control import has_tag
 from node.session.access.remote_grant import RemoteGrant
 from node.session.flow_control import charges
 from node.session.interfaces import LINK, RequestRefused
-from node.session.pending_requests import NoReply, Runner, Script
+from node.session.pending_requests import NoReply, Script, Task
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
 
 ASSIGNED_ID_BYTES: Final = 12
@@ -198,7 +198,7 @@ def _open_in_turn(
 
 
 def _open_session(
-    runner: Runner,
+    task: Task,
     session: MqttClient,
     vhost: str,
     packet: Connect,
@@ -211,7 +211,7 @@ def _open_session(
     will, session.has_will = packet.will, True
     stored_user = session.user if session.grant is None else None
     vhost_uid = session.node.metadata.vhosts.uid_of(vhost)
-    opening = runner.ask(
+    opening = task.ask(
         session.home,
         mqtt_commands.open_session,
         session.id,
@@ -230,31 +230,31 @@ def _open_session(
         reply = yield from opening
     except Exception as error:
         if not isinstance(error, NoReply):
-            runner.requests.run(_end_if_open, session, vhost_uid)
+            task.requests.run(_end_if_open, session, vhost_uid)
         raise
     if isinstance(reply, SessionOpened):
         session.uid, session.generation = reply.session, reply.generation
         session.service.sessions[session.id] = session
         if replaces:
-            runner.requests.run(_record_replacement, vhost, session.client_id, session=session)
+            task.requests.run(_record_replacement, vhost, session.client_id, session=session)
     if session.ended:
         end_connection(session, 0)
     return reply
 
 
-def _end_if_open(runner: Runner, session: MqttClient, vhost_uid: int) -> Script:
+def _end_if_open(task: Task, session: MqttClient, vhost_uid: int) -> Script:
     """A bug has lost the reply, so only the home shard knows whether the connection has the session."""
-    reply = yield from runner.ask(session.home, mqtt_commands.find_session, vhost_uid, session.client_id)
+    reply = yield from task.ask(session.home, mqtt_commands.find_session, vhost_uid, session.client_id)
     for found in decode_sessions(reply):
         if (found.node, found.connection) == (session.node.node_id, session.id):
             session.uid, session.service.sessions[session.id] = found.session, session
             end_connection(session, 0)
 
 
-def _record_replacement(runner: Runner, vhost: str, client_id: str) -> Script:
+def _record_replacement(task: Task, vhost: str, client_id: str) -> Script:
     """The record of the session's queue names only the broker."""
     detail = Detail("mqtt_session", "deleted", vhost, client_id, cause="another user has taken its client id")
-    yield from runner.ask(METADATA_GROUP, note, detail)
+    yield from task.ask(METADATA_GROUP, note, detail)
 
 
 def end_connection(session: MqttClient, first_unsent: int) -> None:

@@ -15,7 +15,7 @@ from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import pack_records, unpack_records
 from node.protocols.mqtt.session.delivery.options import MESSAGE_BYTES, Options
 from node.protocols.mqtt.session.service import MqttService
-from node.session.pending_requests import AnyRunner
+from node.session.pending_requests import Task
 
 
 def store_command(
@@ -74,9 +74,7 @@ class RetainedScan:
     def is_done(self) -> bool:
         return self._position is None
 
-    def read_page(
-        self, script: AnyRunner
-    ) -> Generator[None, Any, Iterator[tuple[Header, list[bytes], Options]]]:
+    def read_page(self, script: Task) -> Generator[None, Any, Iterator[tuple[Header, list[bytes], Options]]]:
         position = self._position
         assert position is not None, "it is not done"
         page = yield from self._service.retained_reads.read(

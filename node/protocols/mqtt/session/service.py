@@ -20,7 +20,7 @@ from node.protocols.mqtt.session.system_metrics import SystemMetrics
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.context import SessionContext
 from node.session.frontend import Frontend
-from node.session.pending_requests import AnyRunner, Runner, Script, Signal
+from node.session.pending_requests import Script, Signal, Task
 from node.session.service import Service
 from node.session.worker import Worker
 
@@ -58,20 +58,16 @@ class RetainedReads:
         self._in_flight = 0
         self._answered = Signal()
 
-    def read(
-        self, script: AnyRunner, shard: int, command: Callable[[int], Parts]
-    ) -> Generator[None, Any, object]:
+    def read(self, script: Task, shard: int, command: Callable[[int], Parts]) -> Generator[None, Any, object]:
         if self._in_flight >= READS_MAX:
             yield from script.wait(self._answered)
         return (yield from script.shield(self._read, shard, command))
 
-    def _read(
-        self, runner: Runner, shard: int, command: Callable[[int], Parts]
-    ) -> Generator[None, Any, object]:
+    def _read(self, task: Task, shard: int, command: Callable[[int], Parts]) -> Generator[None, Any, object]:
         """A read counts until its reply, also if its client has gone."""
         self._in_flight += 1
         try:
-            page = yield from runner.ask(shard, command)
+            page = yield from task.ask(shard, command)
         except Exception:
             self._end_read()
             raise
@@ -97,9 +93,9 @@ class QueueExpiry:
         self._suspects[uid] = None
         self._worker.run(self._expire_all)
 
-    def _expire_all(self, runner: Runner) -> Script:
+    def _expire_all(self, task: Task) -> Script:
         while uids := list(self._suspects):
-            yield from runner.barrier()
+            yield from task.barrier()
             for uid in uids:
                 del self._suspects[uid]
                 self._expire(uid)

@@ -48,7 +48,7 @@ from node.session.delivery.consumer import ClientConsumer
 from node.session.flow_control import charges
 from node.session.flow_control.accounting import EVENT_BYTES
 from node.session.monitoring.stats import consumer_row
-from node.session.pending_requests import NoReply, Runner, Script
+from node.session.pending_requests import NoReply, Script, Task
 
 EARLY_PAUSE_BYTES: Final = 64 << 10
 """A client that has sent more than this behind its CONNECT is not read until CONNACK."""
@@ -393,9 +393,9 @@ class MqttSession(MqttClient):
         else:
             self._free()
 
-    def _free_when_stored(self, runner: Runner, groups: list[int]) -> Script:
+    def _free_when_stored(self, task: Task, groups: list[int]) -> Script:
         for group in groups:
-            self.node.submit(group, commands.sync_point(runner.request(group, has_deadline=True)))
+            self.node.submit(group, commands.sync_point(task.request(group, has_deadline=True)))
         with suppress(NoReply):
             for _ in groups:
                 yield

@@ -13,7 +13,7 @@ from node.broker.effects import AskedToLeave, Rejection
 from node.limits import RELEASE_TIMEOUT_MS
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.refusal import taken_over
-from node.session.pending_requests import Runner, Script, Signal
+from node.session.pending_requests import Script, Signal, Task
 
 QUICK_ATTEMPTS: Final = 3
 """Without a pause. An owner whose client has said DISCONNECT needs no more rounds than that."""
@@ -79,7 +79,7 @@ def stays_for(session: MqttClient, asked: AskedToLeave) -> bool:
     return not is_leaving and 0 < asked.hung_up_accepted_ms < accepted_ms(session)
 
 
-def step_down(runner: Runner, session: MqttClient, give_up: Callable[[], None]) -> Script:
+def step_down(task: Task, session: MqttClient, give_up: Callable[[], None]) -> Script:
     """Close when the socket has been read and quiet for a while: a DISCONNECT may be in it, or behind a backlog.
 
     `give_up` frees the session without waiting for its requests.
@@ -88,7 +88,7 @@ def step_down(runner: Runner, session: MqttClient, give_up: Callable[[], None]) 
     asked_ms = read_ms = node.now_ms()  # since when the socket is read
     while not (session.ended or session.mqtt.closing):
         read_count = session.read_count
-        yield from runner.sleep(QUIET_MS)
+        yield from task.sleep(QUIET_MS)
         now_ms, is_blocked = node.now_ms(), session.mqtt.reading_paused or session.has_input
         read_ms = now_ms if is_blocked else read_ms
         is_quiet = session.read_count == read_count and not is_blocked
@@ -96,6 +96,6 @@ def step_down(runner: Runner, session: MqttClient, give_up: Callable[[], None]) 
             session.leave(taken_over())
     session.changed = session.changed or Signal()
     while session.uid and (left_ms := asked_ms + RELEASE_TIMEOUT_MS - node.now_ms()) > 0:
-        yield from runner.wait(session.changed, left_ms)
+        yield from task.wait(session.changed, left_ms)
     if session.uid:
         give_up()

@@ -19,7 +19,7 @@ from node.protocols.stomp.session.channel import StompChannel
 from node.protocols.stomp.session.subscribing import open_temp_queue, subscribe, unsubscribe
 from node.session.channels.commit import commit
 from node.session.channels.transaction import Transaction
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 
 
 def start(channel: StompChannel, step: Step) -> None:
@@ -64,11 +64,11 @@ def _execute(
     channel.done(step)
 
 
-def _await_settled(runner: Runner, channel: StompChannel, step: Step, group: int) -> Script:
+def _await_settled(task: Task, channel: StompChannel, step: Step, group: int) -> Script:
     """It runs beside the later frames, so a receipt on each ACK does not cost a round each."""
     channel.in_flight += 1
     channel.session.context.consumers.submit_settlements(group)
-    channel.session.node.submit(group, commands.sync_point(runner.request(group)))
+    channel.session.node.submit(group, commands.sync_point(task.request(group)))
     yield
     channel.done(step)
     channel.answer_received()

@@ -20,7 +20,7 @@ from node.session.channels.session import SessionWithChannels
 from node.session.clients.client import Handshake
 from node.session.context import SessionContext
 from node.session.flow_control import charges
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 from node.session.topology.declare import SERVER_NAME_PREFIX
 from node.session.topology.lookup import generate_name
 
@@ -68,13 +68,13 @@ class StompSession(SessionWithChannels[StompChannel, Connect]):
     def _control(self, event: Connect) -> None:
         self.log_in(partial(self._check, connect=event), self._open)
 
-    def _check(self, runner: Runner, connect: Connect) -> Script:
+    def _check(self, task: Task, connect: Connect) -> Script:
         vhost = self._wanted_vhost = connect.host or self._options.vhost
         charge = charges.LOGIN.plus(charges.CHANNEL.size_bytes + sum([len(each or "") for each in connect]))
         credentials = self._credentials(connect, vhost)
         self._mechanism = credentials.mechanism
-        yield from login.authenticate(runner, self, credentials, charge)
-        yield from self.enter(runner, vhost)
+        yield from login.authenticate(task, self, credentials, charge)
+        yield from self.enter(task, vhost)
 
     def _word_refusal(self, error: AmqpError) -> AmqpError:
         if isinstance(error, login.LoginFailed):

@@ -14,7 +14,7 @@ from node.session.channels.channel import ClientChannel
 from node.session.channels.streams import declare_publisher
 from node.session.clients.client import ClientSession, Row
 from node.session.flow_control import charges
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 from node.session.publishing.named import NamedPublisher
 
 
@@ -90,10 +90,10 @@ class PublisherChannel(StreamChannel):
             self._is_refused = True
             self.session.requests.run(self._end_when_confirmed, error, session=self.session)
 
-    def _end_when_confirmed(self, runner: Runner, error: AmqpError) -> Script:
+    def _end_when_confirmed(self, task: Task, error: AmqpError) -> Script:
         """The client must declare it again. Messages from before the refusal get their confirms first."""
-        yield from runner.next_tick()  # the rest of the burst goes first
-        yield from self.await_confirms(runner)
+        yield from task.next_tick()  # the rest of the burst goes first
+        yield from self.await_confirms(task)
         if not (self.is_silenced or self._is_leaving):
             self.fail(error)
 

@@ -27,7 +27,7 @@ from node.session.clients.client import Handshake, Row
 from node.session.context import SessionContext
 from node.session.delivery.consumer import ClientConsumer
 from node.session.flow_control import charges
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 
 _MAPPED_PREFIX: Final = "::ffff:"
 """A socket for both families shows an IPv4 address with this prefix."""
@@ -94,9 +94,9 @@ class StreamSession(SessionWithChannels[StreamChannel, OwnEvent]):
 
     # The login
 
-    def _authenticate(self, runner: Runner, credentials: Login) -> Script:
+    def _authenticate(self, task: Task, credentials: Login) -> Script:
         charge = charges.LOGIN.plus(charges.CHANNEL.size_bytes).with_table(self.core.client_properties)
-        yield from login.authenticate(runner, self, credentials, charge)
+        yield from login.authenticate(task, self, credentials, charge)
         self.core.user = self.user
 
     def _open(self) -> None:
@@ -104,7 +104,7 @@ class StreamSession(SessionWithChannels[StreamChannel, OwnEvent]):
         channel.wire.session = self.channels[channel.id] = channel
         self.core.accept_open(*self._advertised)
 
-    def _renew(self, runner: Runner, event: RenewLogin) -> Script:
+    def _renew(self, task: Task, event: RenewLogin) -> Script:
         """A token takes the place of the last one. A password is only checked."""
         credentials = event.credentials
         refusal: AmqpError | None = None
@@ -112,11 +112,11 @@ class StreamSession(SessionWithChannels[StreamChannel, OwnEvent]):
             if self.waiting_login is not None:
                 refusal = NotAllowed("a new secret has come before the last one was checked")
             elif isinstance(self.grant, Grant):
-                yield from login.renew_token(runner, self, credentials.password)
+                yield from login.renew_token(task, self, credentials.password)
             elif credentials.user != self.user:
                 refusal = StreamError(Code.SASL_CANNOT_CHANGE_USER, "a connection cannot change its user")
             else:
-                yield from login.check_again(runner, self, credentials)
+                yield from login.check_again(task, self, credentials)
             if refusal is not None:
                 self.log(refusal.text)
         except login.LoginFailed:

@@ -11,7 +11,7 @@ from node.session.access import login
 from node.session.access.token_scopes import Grant
 from node.session.clients.client import ClientSession
 from node.session.clients.sequencer import Sequencer
-from node.session.pending_requests import NoReply, Runner, Script
+from node.session.pending_requests import NoReply, Script, Task
 
 
 def put(script: Sequencer[Any], body: Any) -> Handling:
@@ -28,10 +28,10 @@ def put(script: Sequencer[Any], body: Any) -> Handling:
     return HTTPStatus.NO_CONTENT, None
 
 
-def _renew(runner: Runner, session: ClientSession, token: str) -> Script:
+def _renew(task: Task, session: ClientSession, token: str) -> Script:
     """A script of the connection, because the link may end before the token is checked."""
     try:
         with suppress(NoReply):  # the client has gone, and its link must go on to its end
-            yield from login.renew_token(runner, session, token)
+            yield from login.renew_token(task, session, token)
     except login.LoginFailed:
         session.fail(AccessRefused("the new token was refused"))

@@ -16,7 +16,7 @@ from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.session.retained import RetainedScan
 from node.protocols.mqtt.wire.reasons import Reason
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 
 CROWDED_BYTES_MAX: Final = 256 << 10
 """The limit of one backlog while all of them together exceed the node's budget."""
@@ -125,9 +125,9 @@ class Backlog:
         outbound.write(header, payloads, outbound.new_ids(count) if has_ids else (), options)
         return True
 
-    def _read_page(self, runner: Runner, scan: RetainedScan) -> Script:
+    def _read_page(self, task: Task, scan: RetainedScan) -> Script:
         scan.is_waiting = True
-        page = yield from scan.read_page(runner)
+        page = yield from scan.read_page(task)
         scan.is_waiting = False
         if not self.session.ended:
             self._prepend(list(self._retained_in(page)))

@@ -23,7 +23,7 @@ from node.protocols.mqtt.wire.reasons import Reason
 from node.session.access.access_control import ReadableTopics
 from node.session.clients.client_events import traced_client
 from node.session.delivery.consumer import ClientConsumer
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 
 WINDOW_MAX: Final = 2_048
 """Deliveries in flight, whatever the client offers. Telegraf holds 1,000 before it acknowledges any."""
@@ -204,10 +204,10 @@ class Outbound:
         session.requests.run(self._commit_release, consumer.id, deliveries, packet_ids, session=session)
 
     def _commit_release(
-        self, runner: Runner, consumer_id: int, deliveries: list[tuple[int, int]], packet_ids: list[int]
+        self, task: Task, consumer_id: int, deliveries: list[tuple[int, int]], packet_ids: list[int]
     ) -> Script:
         session = self.session
-        request_id = runner.request(session.home)
+        request_id = task.request(session.home)
         command = mqtt_commands.release_qos2(request_id, session.id, session.uid, consumer_id, deliveries)
         session.node.submit(session.home, command)
         if session.is_still_owner((yield)):
@@ -227,10 +227,10 @@ class Outbound:
         self.stages.update(dict.fromkeys(packet_ids, Stage.END_COMMITTED))
         session.requests.run(self._commit_end, packet_ids, session=session)
 
-    def _commit_end(self, runner: Runner, packet_ids: list[int]) -> Script:
+    def _commit_end(self, task: Task, packet_ids: list[int]) -> Script:
         session = self.session
         forget = mqtt_commands.forget_released(session.id, session.uid, packet_ids)
-        session.node.submit(session.home, forget + commands.sync_point(runner.request(session.home)))
+        session.node.submit(session.home, forget + commands.sync_point(task.request(session.home)))
         if session.is_still_owner((yield)):
             self._complete(packet_ids)
             session.flush()

@@ -19,7 +19,7 @@ from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.options import Options, identifiers, merged
 from node.protocols.mqtt.session.delivery.outbound import WINDOW_MAX, Outbound, derived_ids
 from node.protocols.mqtt.session.retained import RetainedScan
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 
 
 class SessionConsumer(QueueConsumer):
@@ -118,11 +118,11 @@ class SessionConsumer(QueueConsumer):
             self.session.requests.run(self._read_stored, topics, session=self.session)
         raise RepairPending
 
-    def _read_stored(self, runner: Runner, topics: list[str]) -> Script:
+    def _read_stored(self, task: Task, topics: list[str]) -> Script:
         session, stored = self.session, dict[str, int | None].fromkeys(topics)
         scan = RetainedScan(session.service, session.vhost, [(topic, Subscription(0)) for topic in stored])
         while not scan.is_done:
-            for header, payloads, _ in (yield from scan.read_page(runner)):
+            for header, payloads, _ in (yield from scan.read_page(task)):
                 stored[header.topic] = zlib.crc32(payloads[-1])
         self._stored, self._is_reading = stored, False
         self.flush()

@@ -14,7 +14,7 @@ from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.options import Options, size_of
 from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.session.delivery.consumer import UNLIMITED, ClientConsumer
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 
 SHARE_WINDOW_MAX: Final = 100
 """Messages that one member of a shared subscription holds. More would wait behind a slow one."""
@@ -93,8 +93,8 @@ class ShareConsumer(QueueConsumer):
             self._submit(commands.resize(self.id, self.window + self._extra_window))
         return has_sent
 
-    def _return_after(self, runner: Runner, pause_ms: int) -> Script:
-        yield from runner.sleep(pause_ms)
+    def _return_after(self, task: Task, pause_ms: int) -> Script:
+        yield from task.sleep(pause_ms)
         self._return_withheld()
 
     def _return_withheld(self) -> None:
@@ -137,7 +137,7 @@ class ShareConsumer(QueueConsumer):
 
     def _settle_and_send(
         self,
-        runner: Runner,
+        task: Task,
         header: Header,
         payloads: list[bytes],
         options: Subscription | Options,
@@ -145,7 +145,7 @@ class ShareConsumer(QueueConsumer):
     ) -> Script:
         session = self.session
         self._settling += len(payloads)
-        sync_point = commands.sync_point(runner.request(self.group))
+        sync_point = commands.sync_point(task.request(self.group))
         session.node.submit(self.group, commands.settle(self.id, ranges) + sync_point)
         yield
         self._settling -= len(payloads)

@@ -38,7 +38,7 @@ from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.access.remote_grant import RemoteGrant
 from node.session.clients.client_events import traced_client
-from node.session.pending_requests import Runner, Script, Signal
+from node.session.pending_requests import Script, Signal, Task
 from node.session.publishing.bundler import Bundler
 from node.session.publishing.route_cache import RoutePlan
 from node.session.publishing.router import MetadataBehind, QueueMoving, TopicPlans
@@ -505,10 +505,10 @@ class Publishing:
         else:
             self._complete(packet_ids)
 
-    def _commit_release(self, runner: Runner, packet_ids: list[int]) -> Script:
+    def _commit_release(self, task: Task, packet_ids: list[int]) -> Script:
         session = self.session
         command = mqtt_commands.forget_received(
-            runner.request(session.home), session.id, session.uid, packet_ids
+            task.request(session.home), session.id, session.uid, packet_ids
         )
         session.node.submit(session.home, command)
         if session.is_still_owner((yield)):

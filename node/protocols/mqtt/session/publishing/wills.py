@@ -30,7 +30,7 @@ from node.session.access.token_scopes import Identity
 from node.session.forwarding.outbox_sender import enqueue
 from node.session.interfaces import RequestRefused
 from node.session.monitoring.firehose import Client
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import Script, Task
 from node.session.publishing.router import QueueMoving, TopicPlans
 
 BATCH_WILLS_MAX: Final = 128
@@ -48,21 +48,19 @@ class _Will(NamedTuple):
     payload: bytes
 
 
-def send_wills(runner: Runner, service: MqttService, shard: int, due: Iterable[DueWill]) -> Script:
+def send_wills(task: Task, service: MqttService, shard: int, due: Iterable[DueWill]) -> Script:
     """Send the first batch of them. It ends when the shard has removed the batch, or when that must be sent again."""
     batch = next(pages(due, lambda will: len(will.record), BATCH_WILLS_MAX, BATCH_BYTES_MAX))
-    if (yield from _publish(runner, service, shard, batch)):
+    if (yield from _publish(task, service, shard, batch)):
         done = mqtt_commands.wills_done(batch[-1].number)
-        yield from runner.ask(shard, lambda request_id: done + commands.sync_point(request_id))
+        yield from task.ask(shard, lambda request_id: done + commands.sync_point(request_id))
     else:
-        yield from runner.sleep(RETRY_MS)
+        yield from task.sleep(RETRY_MS)
 
 
-def _publish(
-    runner: Runner, service: MqttService, shard: int, due: list[DueWill]
-) -> Generator[None, Any, bool]:
+def _publish(task: Task, service: MqttService, shard: int, due: list[DueWill]) -> Generator[None, Any, bool]:
     """False: send them again, as to a queue that has moved. A full queue refuses a will as it would any message."""
-    yield from runner.barrier()
+    yield from task.barrier()
     wills = list(_decoded(service, due))
     if not all(service.is_ready(service.shard_of(will.vhost)) for will in wills):
         return False
@@ -70,11 +68,11 @@ def _publish(
     for will in retained:
         store, source = service.shard_of(will.vhost), (shard, will.number)
         service.node.submit(
-            store, store_command(service, runner.request(store), will.vhost, [will[3:]], source)
+            store, store_command(service, task.request(store), will.vhost, [will[3:]], source)
         )
     for _ in retained:
         yield
-    awaited = [_route(runner, service, shard, will, due[0].number) for will in wills]
+    awaited = [_route(task, service, shard, will, due[0].number) for will in wills]
     has_moved = None in awaited
     for _ in range(sum(filter(None, awaited))):
         has_moved |= (yield) is Rejection.MOVED
@@ -102,7 +100,7 @@ def _decoded(service: MqttService, due: list[DueWill]) -> Iterator[_Will]:
             yield _Will(number, vhost, client_id, header._replace(published_ms=published_ms), payload)
 
 
-def _route(runner: Runner, service: MqttService, shard: int, will: _Will, low: int) -> int | None:
+def _route(task: Task, service: MqttService, shard: int, will: _Will, low: int) -> int | None:
     """Return how many replies will come. None: one of its queues is moving."""
     header, plans = will.header, TopicPlans(service.context.router, will.vhost, is_local=True)
     own = service.node.metadata.topology.queue(will.vhost, session_queue_name(will.client_id))
@@ -124,4 +122,4 @@ def _route(runner: Runner, service: MqttService, shard: int, will: _Will, low: i
         source_low=low,
         source_seq=will.number,
     )
-    return enqueue(runner, plan, [packed], options)
+    return enqueue(task, plan, [packed], options)

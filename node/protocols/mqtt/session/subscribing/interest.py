@@ -21,7 +21,7 @@ from node.broker.topics.filter_trie import FilterTrie
 from node.broker.version import Behaviour
 from node.protocols.mqtt.session.pages import pages
 from node.session.context import SessionContext
-from node.session.pending_requests import AnyRunner, Runner, Script, Signal
+from node.session.pending_requests import Script, Signal, Task
 from node.session.worker import Worker
 
 PAGE_FILTERS_MAX: Final = 2_000
@@ -99,8 +99,8 @@ class Interest:
         self._joining.run(self._join)
         return self._joined
 
-    def _join(self, runner: Runner) -> Script:
-        uid = yield from runner.ask(METADATA_GROUP, join_mqtt, self._node.shard_count)
+    def _join(self, task: Task) -> Script:
+        uid = yield from task.ask(METADATA_GROUP, join_mqtt, self._node.shard_count)
         assert isinstance(uid, int), uid
         self.begin(uid)
 
@@ -119,7 +119,7 @@ class Interest:
         self._round.changes[vhost, topic_filter] = is_wanted
         self.has_changes = True
 
-    def await_metadata(self, script: AnyRunner) -> Script:
+    def await_metadata(self, script: Task) -> Script:
         """Wait until the peers route by the filters that the metadata has here: by their leases, as for a binding."""
         revision = self._node.metadata.revision
         if self._has_leases:
@@ -129,7 +129,7 @@ class Interest:
             self._round.revision = max(self._round.revision, revision)
             yield from self.await_peers(script)
 
-    def await_peers(self, script: AnyRunner) -> Script:
+    def await_peers(self, script: Task) -> Script:
         """Wait until the peers route by all changes so far."""
         self.has_changes = True
         yield from script.wait(self._round.arrived)
@@ -192,9 +192,9 @@ class Interest:
                     self._send_page(peer, is_first=True)
         self._paging.run(self._send_pages)
 
-    def _send_pages(self, runner: Runner) -> Script:
+    def _send_pages(self, task: Task) -> Script:
         while self._pages:
-            yield from runner.next_tick()
+            yield from task.next_tick()
             for peer in list(self._pages):
                 with self._or_forget(peer):
                     self._send_page(peer)
@@ -209,9 +209,9 @@ class Interest:
         ]
         self._announce(peer, Announcement(self.join_uid, changes, is_first, is_last))
 
-    def _await_arrival(self, runner: Runner, sent: _Round, peer: int, announcement: Announcement) -> Script:
+    def _await_arrival(self, task: Task, sent: _Round, peer: int, announcement: Announcement) -> Script:
         with self._or_forget(peer):
-            self._announce(peer, announcement, runner.request(transient_group_of(peer)))
+            self._announce(peer, announcement, task.request(transient_group_of(peer)))
             yield
         self._arrived(sent, peer)
 
