@@ -1,13 +1,15 @@
-"""Reads the body of a request, within the limits of its caller and its resource."""
+"""Reads the body of a request, within the limits of its caller and its resource, and within the node's memory."""
 
+import asyncio
 from typing import Any, Final
 
-from aiohttp import web
+from aiohttp import StreamReader, web
 
 from node.config.textfile import TextError, decode
-from node.errors import drop_traceback
+from node.errors import ResourceError, drop_traceback
 from node.management.api import errors
 from node.management.api.parsing.json_reader import (
+    SHORT_BYTES,
     VALUES_MAX,
     VALUES_OF_ADMINISTRATOR_MAX,
     TooDeep,
@@ -18,6 +20,8 @@ from node.management.api.parsing.multipart import uploaded_file
 from node.management.api.request import NO_JSON, ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.definitions.files import note_repeated
+from node.session.flow_control.budget import Budget, Tenant
+from node.session.flow_control.input_budget import STALL_TIMEOUT_MS
 
 BULK_BYTES_PER_VALUE: Final = 100
 """An import takes some 400 bytes of memory for each value. Its body may have a tenth of the node's memory, so with one
@@ -25,30 +29,85 @@ value for each 100 bytes of that it stays below half."""
 NOT_JSON: Final = "failed_to_parse_json"
 """RabbitMQ's reason for unparsable definitions. The cause goes into the field `file`."""
 IN_PARTS: Final = "; `warren definitions import` sends definitions of any size, in parts"
+CHECKS_MAX: Final = 8
+"""A body that needs more checks than this would not arrive within the time limit of its connection."""
+WIDE_BYTES: Final = 4
+"""One character beyond ASCII can make each one of its text take so many bytes."""
 
 
-async def read_content(http: web.Request, resource: Resource, request: ApiRequest) -> Any:
+class Bodies:
+    """The long bodies of all users. Like unfinished messages, they take turns, and a user within its share goes on."""
+
+    def __init__(self, bytes_max: int) -> None:
+        self._budget: Budget[StreamReader] = Budget(bytes_max, ())
+        self._turn = asyncio.Lock()
+        self._freed = asyncio.Event()
+
+    async def reserve(self, body: StreamReader, user: Tenant, size_bytes: int) -> None:
+        """Wait for room. Meanwhile, requests whose bodies come too slowly are refused."""
+        budget = self._budget
+        if not budget.is_modest(user, size_bytes):
+            async with self._turn:
+                while not self._fits(size_bytes):
+                    await self._await_room(size_bytes)
+        budget.set(body, user, size_bytes)
+
+    def _fits(self, size_bytes: int) -> bool:
+        return not self._budget.holders or self._budget.size_bytes + size_bytes <= self._budget.bytes_max
+
+    async def _await_room(self, size_bytes: int) -> None:
+        budget = self._budget
+        due = {each: each.total_bytes + budget.held_by(each) // CHECKS_MAX for each in budget.holders}
+        try:
+            async with asyncio.timeout(STALL_TIMEOUT_MS / 1000):
+                while not self._fits(size_bytes):
+                    self._freed.clear()
+                    await self._freed.wait()
+        except TimeoutError:
+            for body, due_bytes in due.items():
+                if body.total_bytes < due_bytes and not body.is_eof():
+                    body.set_exception(TimeoutError())
+
+    def weigh(self, body: StreamReader, user: Tenant, raw: bytearray, free_bytes: int) -> None:
+        """Count a body at the size of its text. Raises 503 unless the texts and their values fit."""
+        is_narrow = raw.isascii() and b"\\u" not in raw
+        self._budget.set(body, user, len(raw) * (1 if is_narrow else WIDE_BYTES))
+        self._freed.set()
+        if 2 * self._budget.size_bytes > free_bytes and not self._budget.is_modest(user):
+            raise ResourceError("low on memory: no room for so large a body now; try again, or send less")
+
+    def remove(self, body: StreamReader) -> None:
+        self._budget.remove(body)
+        self._freed.set()
+
+
+async def read_content(http: web.Request, resource: Resource, request: ApiRequest, bodies: Bodies) -> Any:
     """See `ApiRequest.content`. A compressed body is rejected: a small one can inflate to gigabytes.
 
     Raises:
-        ApiError: 413, too large; 415, compressed; 400, nested too deep or truncated.
+        ApiError: 413, too large; 415, compressed; 400, nested too deep or truncated; 408, too slow.
+        ResourceError: the node has no memory for it.
     """
     if http.headers.get("Content-Encoding", "identity").lower() != "identity":
         raise errors.ApiError(415, "bad_request", "the body must not be compressed")
     bytes_max = http.client_max_size
     values_max = VALUES_OF_ADMINISTRATOR_MAX if request.has_tag(Tag.ADMINISTRATOR) else VALUES_MAX
-    advice = ""
+    context, advice = request.node.core.frontend.context, ""
     if resource.is_bulk:
         # An export grows with what the cluster holds, and that grows with the memory of its nodes.
-        share_bytes = request.node.core.frontend.context.options.budget_bytes_max
+        share_bytes = context.options.budget_bytes_max
         bytes_max = max(bytes_max, share_bytes)
         values_max = max(values_max, share_bytes // BULK_BYTES_PER_VALUE)
         advice = IN_PARTS
-    raw = await _read(http, bytes_max)
+    # An import may take minutes, for which the others cannot wait. Only administrators send one.
+    user = None if resource.is_bulk else Tenant("", request.caller.name)
+    raw = await _read(http, bytes_max, bodies, user)
     if raw is None:
         raise errors.ApiError(413, "bad_request", f"the body has more than {bytes_max} bytes{advice}")
-    if resource.is_bulk:
+    if user is None:
         raw = uploaded_file(http.headers.get("Content-Type", ""), raw)
+    elif len(raw) > SHORT_BYTES:
+        bodies.weigh(http.content, user, raw, context.memory.own_room.free_bytes)
     repeated: list[str] = []
     try:
         content = (
@@ -78,17 +137,24 @@ def _cause(raw: bytearray, error: ValueError) -> str:
     return f"the file is not JSON: {error}"
 
 
-async def _read(http: web.Request, bytes_max: int) -> bytearray | None:
+async def _read(http: web.Request, bytes_max: int, bodies: Bodies, user: Tenant | None) -> bytearray | None:
     """The body. None: it is too large."""
     if (http.content_length or 0) > bytes_max:
         return None
     raw = bytearray()
     try:
         async for chunk in http.content.iter_any():
+            if user is not None and len(raw) <= SHORT_BYTES < len(raw) + len(chunk):
+                await bodies.reserve(http.content, user, http.content_length or bytes_max)
             raw += chunk
             if len(raw) > bytes_max:
                 return None
     except ConnectionError as error:
         drop_traceback(error)
         raise errors.bad_request("the connection ended before the body did") from None
+    except TimeoutError as error:
+        drop_traceback(error)
+        raise errors.ApiError(
+            408, "bad_request", "the body comes too slowly, and others wait for its memory"
+        ) from None
     return raw

@@ -30,7 +30,7 @@ from node.errors import (
 from node.management.api import errors
 from node.management.api.parsing.json_reader import SHORT_BYTES
 from node.management.api.request import ApiRequest, ManagedNode, Tag
-from node.management.api.request_body import read_content
+from node.management.api.request_body import Bodies, read_content
 from node.management.api.resource import (
     Created,
     EventStream,
@@ -82,6 +82,7 @@ class Api:
         self._node = managed
         self._failed_logins = failed_logins
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by user
+        self._bodies = Bodies(managed.core.frontend.context.options.budget_bytes_max)
 
     async def answer(self, http: web.Request) -> web.StreamResponse:
         try:
@@ -95,6 +96,8 @@ class Api:
             if http.writer.output_size:  # the client must see that the answer is cut off
                 raise ConnectionAbortedError from None
             return _finalize(_error_response(fault))
+        finally:
+            self._bodies.remove(http.content)
 
     async def _authorize(self, http: web.Request) -> web.StreamResponse:
         route = find(_segments(http.rel_url.raw_path, http.query))
@@ -140,7 +143,7 @@ class Api:
         is_large = resource.is_long or _has_long_body(http)
         lock = self._locks.setdefault(request.caller.name, asyncio.Lock()) if is_large else nullcontext()
         async with lock:
-            request = replace(request, content=await read_content(http, resource, request))
+            request = replace(request, content=await read_content(http, resource, request, self._bodies))
             result = await _call_handler(resource, request)
             if isinstance(result, EventStream):
                 poll = partial(self._poll, http, request, result.paths)

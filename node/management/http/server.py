@@ -42,6 +42,8 @@ SHARE: Final = web.AppKey[Callable[[Budget], int]]("share")
 """Selects an application's connection limit from the file descriptor budget."""
 BODY_BYTES_MAX: Final = 32 << 20
 """Allows for a message published over HTTP, which base64 enlarges by a third."""
+UNREAD_BYTES: Final = 16 << 10
+"""A socket is not read while twice as much of its body waits. Hundreds of requests can wait for their turn."""
 
 
 class AdminServer:
@@ -58,6 +60,7 @@ class AdminServer:
             logger=malformed_requests.logger,
             shutdown_timeout=SHUTDOWN_S,
             auto_decompress=False,
+            read_bufsize=UNREAD_BYTES,
         )
         self._servers: list[asyncio.Server] = []
         self._share = app[SHARE]
