@@ -115,13 +115,25 @@ def test_unfinished_messages_of_many_connections_hold_up_no_small_user(start, vh
 
 
 @MAIN
-def test_users_take_turns_with_their_large_messages(start, monkeypatch) -> None:
-    monkeypatch.setattr(input_budget, "STALL_TIMEOUT_MS", 1_000)
+def test_users_take_turns_with_their_large_messages(start) -> None:
     broker = start(**SMALL_NODE)
     other, stuck = neighbour(broker, VHOST), [begin_message(broker, 250_000) for _ in range(6)]
     assert other.publish(body=bytes(250_000)) is WAITING
-    broker.wait_until(lambda: other.outcome is DONE)
-    assert sum([each.outcome is REFUSED for each in stuck]) == 2
+    stuck[0].link.reset()
+    broker.wait()
+    assert other.outcome is WAITING
+    stuck[1].link.reset()
+    broker.wait()
+    assert other.outcome is DONE
+
+
+@MAIN
+def test_large_message_passes_those_of_a_user_who_keeps_the_budget(start) -> None:
+    broker = start(**SMALL_NODE)
+    other, slow = neighbour(broker, VHOST), [begin_message(broker, 250_000) for _ in range(6)]
+    assert other.publish(body=bytes(250_000)) is WAITING
+    broker.wait(input_budget.POLL_MS + 100)
+    assert other.outcome is DONE and all(each.is_open for each in slow)
 
 
 @MAIN
@@ -172,3 +184,37 @@ def test_input_that_expands_waits_for_room_and_nothing_is_lost(start, dialect) -
     broker.wait_until(lambda: not frontend.context.pressure.paused and not frontend.pending_bytes)
     assert broker.cores[1].queues[1].counts(store.uid)[0] == len(clients) * (1 + count)
     assert frontend.partial_bytes == 0
+
+
+def flood(broker: Broker, client: Client, size_bytes: int) -> Client:
+    """It sends a frame of this size, which begins with more batches than a stalled disk leaves room for."""
+    entry = stream.sub_entry([stream.data_message(bytes(50_000))] * 2, "gzip")
+    padding = stream.sub_entry([stream.data_message(bytes(size_bytes))], "none")
+    client.link.send(stream.publish(0, list(enumerate([*[entry] * 8, padding], start=1000))))
+    broker.wait()
+    return client
+
+
+@pytest.mark.parametrize("dialect", [each for each in main_dialects() if each.column == "stream"], ids=str)
+@pytest.mark.parametrize("is_overdrawn", [False, True])
+def test_frames_that_expand_do_not_keep_the_budget_from_another_user(
+    start, monkeypatch, *, is_overdrawn: bool
+) -> None:
+    """Their batches never get room here. Only if a second flood has overdrawn the budget does a client give way."""
+    monkeypatch.setattr(input_budget, "STALL_TIMEOUT_MS", 1_000)
+    broker = start(**SMALL_NODE)
+    broker.add_store()
+    broker.change(*user_with_rights("carol", VHOST))
+    clients, second = [ready(broker.client()) for _ in range(5)], ready(broker.client("carol", PASSWORD))
+    other = ready(neighbour(broker, "other"))
+    broker.world.stall_disk(1)
+    for client in clients:
+        flood(broker, client, 120_000)
+    if is_overdrawn:
+        flood(broker, second, 250_000)
+        broker.wait(input_budget.POLL_MS)
+    other.publish(body=bytes(250_000))
+    assert other.link.unsent_bytes
+    broker.wait(2 * input_budget.POLL_MS)
+    assert not other.link.unsent_bytes and other.outcome is not REFUSED
+    assert sum([each.outcome is REFUSED for each in (*clients, second)]) == is_overdrawn

@@ -5,7 +5,9 @@ finish each message that it begins. If the budget is used up, the node stops rea
 A client within its share of the budget need not wait, so small messages always get through (budget.py).
 
 A client that sends half a message and falls silent must not hold up the others. So while somebody waits, the node
-closes the connection of a client that has a large reservation and hardly sends.
+closes the connection of a client that has a large reservation and hardly sends. Others keep theirs for minutes through
+no fault: they are blocked, have a slow line, or have a frame that expands. So a user within its share who has waited
+may overdraw the budget by one message. If it stays overdrawn, the largest holder gives way unless it is being read.
 """
 
 from collections.abc import Mapping
@@ -94,7 +96,8 @@ class InputBudget:
 
     def _make_wait(self, session: ClientConnection) -> str:
         """Returns why it may not. If the node has no room for the beginning of its message, a larger user gives way."""
-        if refusal := self._memory.take_spare(session, WAITING_MESSAGE):
+        read_bytes = min(session.core.arrived_bytes, WAITING_MESSAGE.size_bytes)
+        if refusal := self._memory.take_spare(session, WAITING_MESSAGE, read_bytes):
             if (other := self.waiting.last_of_longer(session)) is None:
                 return refusal
             other.fail(ResourceError(refusal))
@@ -102,8 +105,7 @@ class InputBudget:
         self._pressure.stop(session)
         self._timers.after(POLL_MS, self)
         # Its reservation may be that of a message that is done. If all kept theirs, none could go on.
-        uncharged_bytes = max(session.core.arrived_bytes - WAITING_MESSAGE.size_bytes, 0)
-        self._set(session, min(session.partial_bytes, uncharged_bytes))
+        self._set(session, min(session.partial_bytes, session.core.arrived_bytes - read_bytes))
         if self.waiting.owners:
             self._admit_waiting()
         return ""
@@ -125,6 +127,24 @@ class InputBudget:
             if not is_first:
                 for session in stalled:
                     session.fail(self._stall_error(session))
+                while self._next_modest() and (largest := self._overdrawing()):
+                    largest.fail(self._stall_error(largest))
+        if self.budget.size_bytes <= self.budget.bytes_max and (modest := self._next_modest()):
+            self._admit(modest)
+
+    def _next_modest(self) -> ClientConnection | None:
+        """The first that waits for nothing but the budget, and whose user is within its share."""
+        is_modest, is_over = self.budget.is_modest, self._pressure.is_over
+        return next((each for each in self.waiting if is_modest(each) and not is_over(each)), None)
+
+    def _overdrawing(self) -> ClientConnection | None:
+        """The largest holder of an overdrawn budget, unless its socket is read."""
+        largest = self.budget.largest() if self.budget.size_bytes > self.budget.bytes_max else None
+        return largest if isinstance(largest, ClientConnection) and self._is_held_up(largest) else None
+
+    def _is_held_up(self, session: ClientConnection) -> bool:
+        """It has a backlog or has submitted too much, so its socket is not read, and its silence is no fault."""
+        return session.core.has_backlog or self._pressure.is_over(session)
 
     def _holders(self) -> list[ClientConnection]:
         return [each for each in self.budget.holders if isinstance(each, ClientConnection)]
@@ -134,9 +154,8 @@ class InputBudget:
 
         If all clients with a large reservation wait for more, that is a deadlock. Then it is the one that has most.
         """
-        # If a client has a backlog or has submitted too much, its socket is not read. So its silence is no fault.
         large = [each for each in self._holders() if not self.budget.is_small(each, each.partial_bytes)]
-        holders = [each for each in large if not (each.core.has_backlog or self._pressure.is_over(each))]
+        holders = [each for each in large if not self._is_held_up(each)]
         sending = [session for session in holders if session not in self.waiting.owners]
         if holders and not sending and len(holders) == len(large):
             return [max(holders, key=lambda session: session.partial_bytes)]

@@ -238,12 +238,18 @@ class MemoryGuard:
             return ""
         return f"low on memory: no new {charge.what} until the memory alarm ends; {REMEDY}"
 
-    def take_spare(self, session: ClientConnection, charge: Charge) -> str:
-        """Like `take`, for what only publishing frees. It must not cause the alarm, which would block that for good."""
+    def take_spare(self, session: ClientConnection, charge: Charge, used_bytes: int) -> str:
+        """Like `take`, for what only publishing frees. It must not cause the alarm, which would block that for good.
+
+        Its `used_bytes` are in memory already, so they correct the last measurement, and the next one includes them.
+        """
         account = self._account(charge)
-        if not account.is_low and account.available_bytes(is_urgent=False) <= 0:
+        if account.is_low:
+            return self.take(session, charge)
+        if used_bytes > account.available_bytes(is_urgent=False):
             return f"low on memory: no room for a new {charge.what} now; try again, or {REMEDY}"
-        return self.take(session, charge)
+        account.room = account.room._replace(free_bytes=account.room.free_bytes - used_bytes)
+        return ""
 
     def admit(self, script: Task, charge: Charge) -> Generator[None, Any, str]:
         """Charge the running request of a script, after those that wait for a measurement already."""

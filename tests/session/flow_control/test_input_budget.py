@@ -6,9 +6,8 @@ from node.broker.metadata.records import Scope
 from node.message.properties import BasicProperties, encode_header
 from node.protocols.amqp091.wire import methods as m
 from node.protocols.amqp091.wire.methods import method_frame
-from node.session.flow_control.charges import WAITING_MESSAGE
 from node.session.flow_control.input_budget import STALL_TIMEOUT_MS
-from node.session.flow_control.memory_guard import Room
+from node.session.flow_control.memory_guard import UNMEASURED, Room
 from tests.session.access.test_connection_limits import limited
 from tests.session.client import Client
 from tests.session.loopback import Loopback
@@ -182,13 +181,29 @@ def test_beginnings_of_messages_that_wait_are_charged() -> None:
     """Each has been read as far as one read goes, so thousands of them would fill the node."""
     broker = Loopback(budget_bytes_max=ROOM)
     clients = [ready(broker) for _ in range(4)]
-    broker.frontend.context.memory.set_rooms(Room(3 * WAITING_MESSAGE.size_bytes, 0), [])
+    broker.frontend.context.memory.set_rooms(Room(5 * PIECE // 2, 0), [])
     for client in clients:
         _begin(client)
     assert [[close.reply_code for close in _closes(client)] for client in clients] == [[], [], [], [506]]
+    broker.frontend.context.memory.set_rooms(UNMEASURED, [])
     for client in clients[:3]:
         _finish(client)
     assert ready_count(watched(broker)) == 3
+
+
+def test_publishers_wait_as_long_as_their_beginnings_fit() -> None:
+    """What a measurement has found does not count a second time."""
+    broker = Loopback(budget_bytes_max=ROOM)
+    clients = [ready(broker) for _ in range(20)]
+    for number, client in enumerate(clients):
+        free_bytes = (len(clients) - number + 1) * FRAME
+        broker.frontend.context.memory.set_rooms(Room(free_bytes, 0), [])
+        _begin(client)
+    assert broker.frontend.waiting_count == len(clients) - 1
+    broker.frontend.context.memory.set_rooms(UNMEASURED, [])
+    for client in clients:
+        _finish(client)
+    assert ready_count(watched(broker)) == len(clients)
 
 
 def test_no_message_begins_to_wait_just_below_the_alarm() -> None:
@@ -205,7 +220,7 @@ def test_user_with_most_waiting_messages_gives_a_place_to_another() -> None:
     broker = limited(Scope.USER, "u")
     broker.frontend.context.input_budget.budget.bytes_max = ROOM
     clients, other = [ready(broker) for _ in range(3)], broker.connect().login(user="u").open()
-    broker.frontend.context.memory.set_rooms(Room(3 * WAITING_MESSAGE.size_bytes, 0), [])
+    broker.frontend.context.memory.set_rooms(Room(5 * PIECE // 2, 0), [])
     for client in (*clients, other):
         _begin(client)
     assert [len(_closes(client)) for client in (*clients, other)] == [0, 0, 1, 0]
