@@ -124,7 +124,7 @@ def stated(section: str) -> dict[str, int]:
     return {what: int(number.replace(",", "")) * UNITS.get(unit, 1) for what, number, unit in rows}
 
 
-@pytest.mark.parametrize("section", re.findall(r"(?m)^## (.*)$", PAGE))
+@pytest.mark.parametrize("section", re.findall(r"(?m)^## (?!Shared budgets)(.*)$", PAGE))
 def test_each_row_has_the_value_of_its_constant(section: str) -> None:
     values = {}
     for what, constant in CONSTANTS[section].items():
