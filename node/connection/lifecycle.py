@@ -334,6 +334,8 @@ class ProtocolConnection(ABC, Generic[Event]):
         events.append(ConnectionClosed(error.text.strip()))
 
     def _close(self, error: AmqpError | None) -> None:
+        if isinstance(error, ResourceError) and self.partial_bytes:
+            self._discard_input()  # to find its answer, the node would keep a frame of each client that it refuses
         if wait_ms := self._say_farewell(error):
             self._enter(CLOSING, wait_ms)
         else:

@@ -216,6 +216,17 @@ def test_no_message_begins_to_wait_just_below_the_alarm() -> None:
     assert (_closes(first), [close.reply_code for close in _closes(second)]) == ([], [506])
 
 
+def test_nothing_is_kept_of_a_client_that_is_refused_within_a_message() -> None:
+    """It sends on, and a frame of each of thousands would fill the node."""
+    broker = Loopback(budget_bytes_max=ROOM)
+    first, second = ready(broker), ready(broker)
+    broker.frontend.context.memory.set_rooms(Room(0, 0), [])
+    _begin(first)
+    _begin(second)
+    second.write(_frame(3, 1, bytes(FRAME))[:-1])
+    assert (len(_closes(second)), broker.frontend._sessions[second.conn].core.arrived_bytes) == (1, 0)
+
+
 def test_user_with_most_waiting_messages_gives_a_place_to_another() -> None:
     broker = limited(Scope.USER, "u")
     broker.frontend.context.input_budget.budget.bytes_max = ROOM
