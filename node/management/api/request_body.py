@@ -31,8 +31,8 @@ NOT_JSON: Final = "failed_to_parse_json"
 IN_PARTS: Final = "; `warren definitions import` sends definitions of any size, in parts"
 CHECKS_MAX: Final = 8
 """A body that needs more checks than this would not arrive within the time limit of its connection."""
-WIDE_BYTES: Final = 4
-"""One character beyond ASCII can make each one of its text take so many bytes."""
+WIDEST: Final = (b"\xf0", b"\xf1", b"\xf2", b"\xf3", b"\xf4", rb"\ud", rb"\uD")
+"""How the characters that take four bytes begin. All characters of a text take as many as its widest."""
 
 
 class Bodies:
@@ -70,8 +70,9 @@ class Bodies:
 
     def weigh(self, body: StreamReader, user: Tenant, raw: bytearray, free_bytes: int) -> None:
         """Count a body at the size of its text. Raises 503 unless the texts and their values fit."""
-        is_narrow = raw.isascii() and b"\\u" not in raw
-        self._budget.set(body, user, len(raw) * (1 if is_narrow else WIDE_BYTES))
+        is_ascii = raw.isascii() and rb"\u" not in raw
+        width_bytes = 1 if is_ascii else 4 if any(start in raw for start in WIDEST) else 2
+        self._budget.set(body, user, len(raw) * width_bytes)
         self._freed.set()
         if 2 * self._budget.size_bytes > free_bytes and not self._budget.is_modest(user):
             raise ResourceError("low on memory: no room for so large a body now; try again, or send less")

@@ -79,7 +79,9 @@ def test_body_that_does_not_go_on_gives_way(api: ApiDriver, monkeypatch: pytest.
     asyncio.run(scene())
 
 
-@pytest.mark.parametrize(("first", "status"), [("x", 200), ("\N{RABBIT}", 503), (r"\ud83d\udc07", 503)])
+@pytest.mark.parametrize(
+    ("first", "status"), [("x", 200), ("é", 200), ("\N{RABBIT}", 503), (r"\ud83d\udc07", 503)]
+)
 def test_body_is_refused_if_its_text_does_not_fit(api: ApiDriver, first: str, status: int) -> None:
     api.core.frontend.context.memory.set_rooms(Room(1_000_000, 0), [])
     body = f'{START}{first}{"x" * 200_000}"}}'.encode()
