@@ -109,13 +109,15 @@ class Raw:
                 return data
             data += more
 
-    def open(self, channel: int = 1, frame_max: int = FRAME_MAX) -> "Raw":
-        """The whole handshake, and a channel."""
+    def open(
+        self, channel: int = 1, frame_max: int = FRAME_MAX, *, user: str = "guest", vhost: str = "/"
+    ) -> "Raw":
+        """The whole handshake, and a channel. The password is the name of the user."""
         self.send(HEADER)
         self.wait(10, 10)
         capabilities = short("authentication_failure_close") + b"t\x01"
         table = short("capabilities") + b"F" + struct.pack(">I", len(capabilities)) + capabilities
-        response = b"\0guest\0guest"
+        response = f"\0{user}\0{user}".encode()
         self.send(
             method(
                 0, 10, 11,
@@ -125,7 +127,7 @@ class Raw:
         )  # fmt: skip
         self.wait(10, 30)
         self.send(method(0, 10, 31, struct.pack(">HIH", 2047, frame_max, 0)))
-        self.send(method(0, 10, 40, short("/") + short("") + b"\0"))
+        self.send(method(0, 10, 40, short(vhost) + short("") + b"\0"))
         self.wait(10, 41)
         self.send(method(channel, 20, 10, short("")))
         self.wait(20, 11)

@@ -52,17 +52,21 @@ class RawStream:
             unconfirmed -= set(self.wait(frames.PUBLISH_CONFIRM).value[1])
 
     def wait(self, key: int) -> Frame:
-        """The next frame with this key; others are skipped. Raises ConnectionError if the node closes or refuses."""
-        while True:
-            while not self._frames:
-                if not (data := self.socket.recv(1 << 16)):
-                    raise ConnectionError(f"closed before a frame with the key {key}")
-                self._frames += self._decoder.feed(data)
-            frame = self._frames.popleft()
-            if frame.key == key:
-                return frame
-            if frame.key in (frames.CLOSE, frames.PUBLISH_ERROR):
-                raise ConnectionError(frame)
+        """The next frame with this key; others are skipped."""
+        while (frame := self.read()).key != key:
+            pass
+        return frame
+
+    def read(self) -> Frame:
+        """The next frame. Raises ConnectionError if the node closes the client, or refuses a message."""
+        while not self._frames:
+            if not (data := self.socket.recv(1 << 16)):
+                raise ConnectionError("closed without an answer")
+            self._frames += self._decoder.feed(data)
+        frame = self._frames.popleft()
+        if frame.key in (frames.CLOSE, frames.PUBLISH_ERROR):
+            raise ConnectionError(frame)
+        return frame
 
 
 def _port(node: Node) -> int:

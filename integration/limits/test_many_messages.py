@@ -18,14 +18,14 @@ DAY_MS = 86_400_000
 BEGIN, END = publish(1, QUEUE), frame(BODY, 1, bytes(16))
 
 
-def capped(data_bytes: int) -> tuple[str, ...]:
+def capped(data_bytes: int, program: tuple[str, ...] = PROGRAM) -> tuple[str, ...]:
     """The program of a node, started as by `prlimit --data`."""
     script = (
         "import os, resource, sys;"
         f"resource.setrlimit(resource.RLIMIT_DATA, ({data_bytes}, {data_bytes}));"
         "os.execv(sys.executable, [sys.executable, '-P', *sys.argv[1:]])"
     )
-    return ("-c", script, *PROGRAM)
+    return ("-c", script, *program)
 
 
 def _time_ms(number: int) -> int:
