@@ -19,6 +19,7 @@ from node.broker.queues.commands import (
     links,
     pause_queue,
 )
+from node.broker.queues.commands.forgetting import Remembered, forget
 from node.broker.queues.commands.internal import announce
 from node.broker.queues.commands.publishing import PublishingIds
 from node.broker.queues.moves import commands as moving
@@ -129,6 +130,7 @@ VALID = [
     streams.store_last_offset(REQUEST_ID, 2, b"a", 1),
     streams.query_stream(REQUEST_ID, 2, b"a"),
     streams.answer_turn(3, streams.Seek(streams.Whence.FIRST)),
+    forget(REQUEST_ID, 2, Remembered.STORED_OFFSETS, 5),
 ]
 INTEGERS = [0, 1, 2, 7, 8, 9, 0xFFFF, 1 << 31, (1 << 32) - 1, 1 << 63, (1 << 64) - 1]
 

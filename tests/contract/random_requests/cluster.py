@@ -11,7 +11,7 @@ from node.broker.metadata import changes
 from node.broker.version import NEWEST, Behaviour
 from node.config.settings import Config, load
 from node.core import NodeCore
-from node.protocols.mqtt.session import retained_reads
+from node.protocols.mqtt.session import service
 from node.protocols.mqtt.session.publishing import batch
 from node.protocols.stream.connection import unpacking
 from node.runtime.protocols import services_of
@@ -52,7 +52,7 @@ LONG_TIMEOUT_MS = 60_000
 def draw_limits(rng: Random) -> Limits:
     """Small bounds make the few requests of a seed wait where otherwise only a flood would."""
     bounds = (
-        (retained_reads, "READS_MAX", 1),
+        (service, "READS_MAX", 1),
         (batch, "BATCH_RUNS_MAX", 2),
         (unpacking, "STEP_BYTES", 1_000),
     )
