@@ -215,7 +215,7 @@ class StreamKind(Kind[Queue, Engine]):
 
     def count_memory(self, uid: int, sizes: Sizes) -> None:
         stream = self.stream
-        pairs = len(stream.answers_due) + len(stream.incarnations) + len(stream.to_wake or ())
+        pairs = len(stream.answers_due) + len(stream.incarnations) + 2 * len(stream.to_wake or ())
         sizes.add(Holder.QUEUES, STREAM_BYTES + PAIR_BYTES * pairs)
         if stream.offsets or stream.offsets.dirty:
             sizes.add(Holder.STORED_OFFSETS, stream.offsets_bytes, uid=uid)

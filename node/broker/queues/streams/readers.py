@@ -118,9 +118,9 @@ def give_back(queue: Queue, engine: Engine, reader: Consumer, ranges: Ranges, *,
 
 def wake(queue: Queue, stream: Stream) -> None:
     """Call this when the stream has grown."""
-    waiting = queue.consumers.by_key if stream.to_wake is None else stream.to_wake
-    stream.to_wake = {}
-    for reader in sorted(waiting.values(), key=_number_of):
+    by_key = queue.consumers.by_key
+    keys, stream.to_wake = by_key if stream.to_wake is None else stream.to_wake, {}
+    for reader in sorted(filter(None, map(by_key.get, keys)), key=_number_of):
         queue.consumers.serve(reader)
 
 
@@ -160,6 +160,6 @@ def assign(queue: Queue, stream: Stream, engine: Engine) -> None:
 
 def _note_for_wake(queue: Queue, stream: Stream, reader: Consumer) -> None:
     if stream.to_wake is not None:
-        stream.to_wake[reader.number] = reader
+        stream.to_wake[reader.key] = None
         if len(stream.to_wake) > len(queue.consumers.by_key):  # readers come and go in an idle stream
             stream.to_wake = None

@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from cluster.replication.incarnations import Incarnation
-from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.queues.state.history import History
 from node.broker.queues.streams.names import NameTable
 
@@ -43,7 +43,7 @@ class Stream:
         incarnations: those of its group in which it has taken messages, each with its first offset. After a restore or
             a recovery an offset is given out again, but in another incarnation.
         incarnation: the id of the last one; 0: there is none.
-        to_wake: the readers that have left the rotations since the stream last grew, by their numbers. None: any may
+        to_wake: the readers that have left the rotations since the stream last grew, by their keys. None: any may
             have. It is not saved, because to wake the others changes nothing.
     """
 
@@ -58,7 +58,7 @@ class Stream:
     is_merge_due: bool = False
     overtaken_end: int = 0
     overtaken_ts: int = 0
-    to_wake: dict[int, Consumer] | None = None
+    to_wake: dict[ConsumerKey, None] | None = None
     incarnations: tuple[Incarnation, ...] = ()
     incarnation: int = 0
 
