@@ -158,9 +158,13 @@ class ClusterHealth:
         blocking = blocking_shortages(self._health, self._membership)
         if needed := [node for node in nodes if resource in blocking.get(node, Health(0))]:
             text = f"publishers are blocked because {name} is low on {self._join_names(needed)}: "
-            text += f"consume or purge messages, or add {name} there"
             if resource == Health.LOW_ON_DISK:
-                text += "; the alarm there names the streams and retained messages that take space"
+                text += (
+                    "consume or purge messages, or add disk space there; the alarm there names the streams and "
+                    "retained messages that take space"
+                )
+            else:
+                text += "follow the alarm there, which names what holds it, or add memory there"
         else:
             text = (
                 f"{name} is low on {self._join_names(nodes)}, and the shards do without it: add {name} there"

@@ -12,7 +12,7 @@ from node.core import NodeCore
 from node.management.interfaces import Metric
 from node.sizes import Holder
 from node.system import memory
-from node.system.cooperative import yield_if_due
+from node.system.cooperative import TIME_SLICE_S, yield_to_loop
 
 NAMED_MAX: Final = 3
 NAMED_PARTS: Final = 10
@@ -21,6 +21,9 @@ NAME_SIZE_MAX: Final = 100
 REST_S_MIN: Final = 1.0
 REST_FACTOR: Final = 20
 """After a survey, so many times its work passes before the next. So surveys take a twentieth of the time at most."""
+SLICE_S_MAX: Final = 0.025
+RECENT_S: Final = 10.0
+"""An alarm does not name the holders of an older survey than this, because they may have changed."""
 WAIT_S_MAX: Final = 0.5
 """A request gets the last survey if a new one takes longer."""
 
@@ -154,9 +157,9 @@ class MemoryHolders:
                 self._task = asyncio.get_running_loop().create_task(self._survey())
 
     def restart(self) -> None:
-        """What was found so far is out of date: forget it, and begin a survey."""
-        self.stop()
-        self.last, self._due_s = None, 0.0
+        """An alarm has begun. One that comes and goes must not keep each survey from its end, so recent ones stay."""
+        if time.monotonic() - self._ended_s > RECENT_S:
+            self.last, self._due_s = None, 0.0
         self.refresh()
 
     def stop(self) -> None:
@@ -214,13 +217,16 @@ class MemoryHolders:
         return self.recent()
 
     async def _survey(self) -> None:
-        work_s, begun_s = 0.0, time.thread_time()
+        """On a busy node, each turn of the event loop is long. With slices of a fixed size, no survey would end."""
+        work_s, begun_s, slice_s = 0.0, time.thread_time(), TIME_SLICE_S
         self._due_s = time.monotonic() + REST_S_MIN
         with suppress(OSError, MemoryError):  # no descriptor or no memory is left: the last survey stands
             for _ in self._steps():
-                work_s += time.thread_time() - begun_s
-                await yield_if_due()
-                begun_s = time.thread_time()
+                if (paused_s := time.thread_time()) - begun_s >= slice_s:
+                    work_s += paused_s - begun_s
+                    await yield_to_loop()
+                    begun_s = time.thread_time()
+                    slice_s = min(max((begun_s - paused_s) / 2, TIME_SLICE_S), SLICE_S_MAX)
         self._due_s = time.monotonic() + max(REST_S_MIN, REST_FACTOR * work_s)
 
     def _steps(self) -> Iterator[None]:

@@ -108,3 +108,13 @@ def test_each_holder_has_advice_that_the_manual_knows() -> None:
     named = re.findall(r"`(warren [a-z -]+?)(?: --.*)?`", "\n".join(advice for _, advice in WORDS.values()))
     assert named
     assert [each for each in named if f"# {each}\n" not in commands] == []
+
+
+def test_alarm_that_comes_again_keeps_a_recent_survey_but_no_old_one(api: ApiDriver, monkeypatch) -> None:
+    holders = MemoryHolders(api.core)
+    holders.present()
+    holders.restart()
+    assert "still counting" not in holders.alarm("low")
+    monkeypatch.setattr("node.management.memory_holders.RECENT_S", -1)
+    holders.restart()
+    assert "still counting" in holders.alarm("low")
