@@ -29,6 +29,8 @@ FULL_GC_ALLOCATIONS = 500_000_000
 """Allocations between two full collections. One takes 0.2 s with 5,000 connections."""
 LARGE_BYTES = 4 << 20
 """Only a password check or a large message takes more at once. In the heap, such a block would leave a hole."""
+LARGE_PARTS = 1024
+"""A block is also large if it takes one of so many parts of RLIMIT_DATA."""
 FREE_TOP_BYTES_MAX = 16 << 20
 """So much may stay free at the top of the heap, so that a busy node does not return and take it all the time."""
 STACK_BYTES = 2 << 20
@@ -221,10 +223,13 @@ def tune_malloc() -> None:
 
     A large block goes back to the kernel as soon as it is freed. By default only the first one does: malloc then raises
     its threshold. And all threads share one arena, because `trim` leaves the free top of every other arena resident.
+
+    RLIMIT_DATA counts the holes in the heap too, even trimmed ones. So under a small limit, smaller blocks are large.
     """
+    large_bytes = min(process_limit(resource.RLIMIT_DATA) // LARGE_PARTS or LARGE_BYTES, LARGE_BYTES)
     with contextlib.suppress(AttributeError):  # not every C library has such a setting
         library = ctypes.CDLL(None)
-        library.mallopt(_MMAP_THRESHOLD, LARGE_BYTES)
+        library.mallopt(_MMAP_THRESHOLD, large_bytes)
         library.mallopt(_TRIM_THRESHOLD, FREE_TOP_BYTES_MAX)
         library.mallopt(_ARENA_MAX, 1)
 

@@ -89,6 +89,26 @@ def test_password_checks_leave_no_memory_behind() -> None:
     assert int(result.stdout) < MIB
 
 
+HOLES = """
+import resource
+from node.system.memory import tune_malloc, usage
+
+resource.setrlimit(resource.RLIMIT_DATA, (320 << 20, 320 << 20))
+tune_malloc()
+before = usage().data
+pairs = [(bytes(1 << 20), bytes(20_000)) for _ in range(60)]
+kept = [small for _, small in pairs]
+del pairs
+print(usage().data - before)
+"""
+
+
+@pytest.mark.skipif(not hasattr(ctypes.CDLL(None), "mallinfo2"), reason="this C library has no such setting")
+def test_messages_leave_no_holes_that_count_against_a_small_data_limit() -> None:
+    result = subprocess.run([sys.executable, "-c", HOLES], capture_output=True, check=True, text=True)
+    assert int(result.stdout) < 4 * MIB
+
+
 THREAD_PEAK = """
 import threading
 from node.system.memory import trim, tune_malloc, usage
