@@ -31,6 +31,7 @@ ADVICE = {
     "`warren streams forget-offsets": "streams forget-offsets --all --before now",
     "`warren queues forget-ids": "queues forget-ids --all",
     "commit the transactions, or close": "connections close --user holder",
+    "close the connections of user 'compressor'": "connections close --user compressor",
 }
 """Words of the memory alarm, and the command by which the operator follows them."""
 ROLES = """

@@ -109,10 +109,15 @@ class Alarms:
     def _unfinished_messages(self) -> Iterator[AlarmStatus]:
         frontend = self._core.frontend
         if waiting := frontend.waiting_count:
+            budget = frontend.context.input_budget.budget
+            vhost, user, _ = budget.holders[budget.largest()] if budget.holders else ("", "", 0)
+            closing = f", close the connections of user {user!r}, who holds most in vhost {vhost!r}" * bool(
+                user
+            )
             text = (
                 f"partially received messages take {frontend.partial_bytes >> 20} MiB, about all that "
                 f"memory_bytes_max leaves for them: {waiting} connections wait for others to complete theirs; "
-                "wait for them, or raise that setting"
+                f"wait for them{closing}, or raise that setting"
             )
             yield AlarmStatus("memory", text, self._onsets.note("unfinished messages"))
 
