@@ -99,7 +99,11 @@ class MetadataSync:
 
     def _become_current(self, task: Task) -> Script:
         self._node.subscribe_metadata(is_needed=True)
-        yield from task.barrier()
-        self._is_current = True
+        while not self._is_current:
+            with suppress(
+                NoReply
+            ):  # the epoch has ended. A backoff would only hold up the logins of the next one.
+                yield from task.barrier()
+                self._is_current = True
         self._timers.after(LINGER_MS, self)
         self.release()
