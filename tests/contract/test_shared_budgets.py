@@ -3,6 +3,7 @@
 import pytest
 
 from node.broker.metadata import changes
+from node.runtime.core_factory import MEMORY_SHARES
 from node.session.flow_control import input_budget, output_budget
 from tests.contract.broker import PASSWORD, VHOST, WITNESS, Broker, user_with_rights
 from tests.contract.client import DONE, REFUSED, WAITING, Client
@@ -106,7 +107,8 @@ def test_small_user_is_read_while_many_connections_fill_the_node(start, sees, vh
 @MAIN
 @VHOSTS
 def test_unfinished_messages_of_many_connections_hold_up_no_small_user(start, vhost: str) -> None:
-    broker = start(memory_bytes_max=1, message_size_bytes_max=BUDGET_BYTES)
+    """The greatest size is about theirs, because a protocol that does not announce a size reserves that."""
+    broker = start(memory_bytes_max=2 * BUDGET_BYTES * MEMORY_SHARES, message_size_bytes_max=101_000)
     small = neighbour(broker, vhost)
     for _ in range(12):
         begin_message(broker, 100_000)

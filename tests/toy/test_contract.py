@@ -56,9 +56,23 @@ def without_dialects(test: Callable[..., None]) -> Callable[..., None]:
     return copy
 
 
+def is_for_every_protocol(test: Callable[..., None]) -> bool:
+    """Some need what only a few protocols have, such as transactions, and some choose their protocols themselves."""
+    marks = {
+        mark.args[0]: mark.args[1] for mark in getattr(test, "pytestmark", []) if mark.name == "parametrize"
+    }
+    if "dialect" in marks:
+        return {each.protocol for each in marks["dialect"]} >= PROTOCOLS.keys()
+    return not marks.keys() & {"protocol", "protocols"}
+
+
 def copies_of(module: str) -> dict[str, Callable[..., None]]:
     members = vars(import_module(f"tests.contract.{module}"))
-    return {name: without_dialects(test) for name, test in members.items() if name.startswith("test_")}
+    return {
+        name: without_dialects(test)
+        for name, test in members.items()
+        if name.startswith("test_") and is_for_every_protocol(test)
+    }
 
 
 globals().update(
