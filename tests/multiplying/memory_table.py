@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
+from cluster.replication.envelope import Health
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata import changes
 from node.broker.metadata.records import Scope, VhostMetadata
@@ -12,7 +13,9 @@ from node.broker.queues.replay.commands import Period, start_replay
 from node.management.links import LinkChanges
 from node.message.properties import BasicProperties, encode_header
 from node.protocols.amqp091.wire import methods as m
+from node.protocols.amqp091.wire.link_methods import LINK_ARGUMENT
 from node.protocols.amqp10.wire import performatives as p
+from node.session.flow_control.memory_guard import Room
 from node.session.monitoring.taps import COPIES_MAX, TAPS_MAX, Target
 from tests.contract.driver import Dialect
 from tests.contract.drivers import dialects, main_dialects
@@ -112,6 +115,7 @@ def _amqp091() -> Iterator[Row]:
     yield Row("channel with transactions", partial(_channel, first=m.TxSelect()), {"channel"})
     yield Row("message in a transaction", _transaction, {TRANSACTIONS, "uncommitted run"})
     yield Row("consumer", _consumer, {"consumer"})
+    yield Row("consumer of a link that has left", _left_link, {"consumer of a link"} | RUN)
     yield Row("consumer of direct replies", _reply_consumer, {"channel", "consumer"})
     for name, arguments in {
         "reader": {},
@@ -171,6 +175,18 @@ def _consumer(
             for key, value in (arguments or {}).items()
         }
         scene.call(client, m.BasicConsume(queue="q", arguments=table))
+
+    return create
+
+
+def _left_link(scene: Scene) -> Create:
+    """The queue reserves a message for each."""
+    client = _with_single_runs(scene)
+
+    def create(number: int) -> None:
+        consume = m.BasicConsume(queue="q", arguments={LINK_ARGUMENT: 1 + number})
+        scene.call(client, m.ChannelOpen(), m.BasicQos(prefetch_count=1), consume, channel=2)
+        scene.call(client, m.ChannelClose(200, "", 0, 0), channel=2)
 
     return create
 
@@ -432,6 +448,7 @@ def _stream() -> Iterator[Row]:
     yield Row("named stream publisher", named, {"publisher", "name of a publisher"})
     stored = partial(_in_stream, lambda number: stream.store_offset(f"{number:0255}", "s", 1))
     yield Row("stored offset", stored, {"name of a stored offset"}, ("stream_names",))
+    yield Row("offset that waits for the end of an alarm", _waiting_offset, {"waiting offset"}, count=8)
     filters = {f"filter.{number}": f"value-{number}" for number in range(100)}
     for name, properties in {
         "subscription to a stream": {},
@@ -444,6 +461,15 @@ def _stream() -> Iterator[Row]:
 
 def _stream_publisher(reference: str, number: int) -> bytes:
     return stream.declare_publisher(9, number, "s", reference.format(number))
+
+
+def _waiting_offset(scene: Scene) -> Create:
+    store = _in_stream(lambda number: stream.store_offset(f"{number:0255}", "s", 1), scene)
+    scene.wait(0.25)
+    scene.core.host.health.set_shortage(Health.LOW_ON_MEMORY)
+    scene.core.memory_reports.report(*Room(0, 16 << 20))
+    scene.wait(0.25)
+    return store
 
 
 def _in_stream(request: Callable[[int], bytes], scene: Scene) -> Create:
