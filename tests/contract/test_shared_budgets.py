@@ -9,6 +9,7 @@ from tests.contract.broker import PASSWORD, VHOST, WITNESS, Broker, user_with_ri
 from tests.contract.client import DONE, REFUSED, WAITING, Client
 from tests.contract.driver import Message
 from tests.contract.drivers import main_dialects
+from tests.management.test_status import status_of
 from tests.protocols.mqtt import client as mqtt
 from tests.protocols.stream import frames as stream
 
@@ -114,6 +115,15 @@ def test_unfinished_messages_of_many_connections_hold_up_no_small_user(start, vh
         begin_message(broker, 100_000)
     assert broker.cores[1].frontend.waiting_count
     assert small.publish(body=bytes(100_000)) is DONE
+
+
+@MAIN
+def test_alarm_names_the_user_whose_unfinished_messages_fill_the_budget(start) -> None:
+    broker = start(**SMALL_NODE)
+    for _ in range(6):
+        begin_message(broker, 250_000)
+    (text,) = [alarm.text for alarm in status_of(broker, 1, {}).alarms() if alarm.name == "memory"]
+    assert f"close the connections of user 'ann', who holds most in vhost '{VHOST}'" in text
 
 
 @MAIN
