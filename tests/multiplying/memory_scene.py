@@ -222,12 +222,20 @@ def _ledger() -> Iterator[Counter[str]]:
         )
         return function(self, *args)
 
+    take_spare = MemoryGuard.take_spare
+
+    def recording_spare(guard: MemoryGuard, session: Any, charge: Charge, used_bytes: int) -> str:
+        if not guard.is_low(charge):  # or it calls `take`
+            ledger[charge.what] += used_bytes
+        return take_spare(guard, session, charge, used_bytes)
+
     def patch(owner: type, name: str) -> Any:
         record = partial(recording, getattr(owner, name))
         return mock.patch.object(owner, name, lambda *args: record(*args))  # noqa: PLW0108 - a partial is not bound
 
     with (
         patch(MemoryGuard, "take"),
+        mock.patch.object(MemoryGuard, "take_spare", recording_spare),
         patch(MemoryGuard, "pace"),
         patch(MemoryGuard, "spend"),
         patch(Transaction, "_charge"),
