@@ -80,9 +80,8 @@ class Site:
     def length(self, queue: str) -> int | None:
         """Its messages, wherever they wait. None: no leader has applied all that is committed."""
         record = self.cores()[0].metadata.topology.queue("/", queue) if self.cores() else None
-        if record is None:
+        if record is None or not (replicas := self.cluster.replicas(record.group).values()):
             return None
-        replicas = self.cluster.replicas(record.group).values()
         leader = max(replicas, key=lambda each: (each.raft.term, each.leads))
         log, machine = leader.raft.log, leader.machine
         is_current = (
