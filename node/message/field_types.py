@@ -58,6 +58,9 @@ class UnsignedInt(int):
     type_name: ClassVar[str] = "unsignedint"
 
 
+LONG_MAX = (1 << 63) - 1
+
+
 class Long(int):
     """Tag l (or L), 64 bits signed."""
 

@@ -4,11 +4,11 @@ from typing import Final
 
 from node.errors import AmqpError
 from node.limits import STOMP_HEAD_BYTES_MAX
+from node.message.field_types import LONG_MAX
 from node.protocols.stomp.wire.errors import FrameRefused
 from node.protocols.stomp.wire.frames import DIGITS_MAX, V12, Frame, natural, read_frame, skip_gap
 
 ID_SEPARATOR: Final = b"@@"
-_NUMBER_MAX: Final = 10**DIGITS_MAX - 1
 
 AckRange = tuple[bytes, int, int]
 """The prefix of a subscription's message ids, and the first and the last of neighbouring numbers."""
@@ -49,7 +49,7 @@ def _skip_successors(
     if is_near_limit or b"\\" in prefix or not data.startswith(message_id, id_at):
         return number, end
     before, after = data[start:id_at] + prefix, data[id_at + len(message_id) : end]
-    while number < _NUMBER_MAX and data.startswith(successor := b"%b%d%b" % (before, number + 1, after), end):
+    while number < LONG_MAX and data.startswith(successor := b"%b%d%b" % (before, number + 1, after), end):
         number += 1
         end += len(successor)
     return number, skip_gap(data, end)

@@ -9,12 +9,12 @@ from typing import Final, NamedTuple
 
 from node.errors import AmqpError, FrameError, PreconditionFailed
 from node.limits import STOMP_HEAD_BYTES_MAX, STOMP_HEADERS_MAX
+from node.message.field_types import LONG_MAX
 from node.protocols.stomp.wire.errors import FrameRefused, StompError, quoted, words_of
 
 V10, V11, V12 = VERSIONS = ("1.0", "1.1", "1.2")
 HEARTBEAT: Final = b"\n"
-DIGITS_MAX: Final = 18
-"""Such a number fits into 63 bits."""
+DIGITS_MAX: Final = len(str(LONG_MAX))
 
 Headers = dict[bytes, bytes]
 """Without escapes. Of a repeated header, the first one counts."""
@@ -122,10 +122,12 @@ def _content_length(text: bytes, bytes_max: int) -> int:
 
 def natural(text: bytes) -> int | None:
     digits = text.strip()
-    return int(digits) if digits.isdigit() and len(digits) <= DIGITS_MAX else None
+    if not digits.isdigit() or len(digits) > DIGITS_MAX:
+        return None
+    return number if (number := int(digits)) <= LONG_MAX else None
 
 
-def number_in(headers: Headers, name: bytes, value_max: int = 10**DIGITS_MAX - 1) -> int:
+def number_in(headers: Headers, name: bytes, value_max: int = LONG_MAX) -> int:
     """The value of a header that is there. Raises FrameRefused."""
     value = natural(headers[name])
     if value is None or value > value_max:

@@ -7,7 +7,7 @@ from typing import Any, Final
 from node.broker.metadata.records import RESERVED_PREFIX, QueueRecord
 from node.broker.queues.streams.commands import SEEK_VALUE_MAX, Seek, StreamFacts, Whence
 from node.errors import AccessRefused, PreconditionFailed
-from node.message.field_types import Table
+from node.message.field_types import LONG_MAX, Table
 from node.protocols.stream.wire import requests
 from node.protocols.stream.wire.codes import Code
 from node.protocols.stream.wire.requests import OffsetKind, OffsetSpec
@@ -27,7 +27,7 @@ NUMBER_ARGUMENTS: Final = (
     "max-length-bytes", "stream-max-segment-size-bytes", "initial-cluster-size", "stream-filter-size-bytes",
 )  # fmt: skip
 """With `x-` before them, these are arguments of the queue. Any other is ignored, as in RabbitMQ."""
-_NUMBER: Final = re.compile(r"[+-]?[0-9]{1,18}")
+_NUMBER: Final = re.compile(r"[+-]?[0-9]{1,19}")
 _WHENCE: Final = {
     OffsetKind.FIRST: Whence.FIRST,
     OffsetKind.LAST: Whence.LAST,
@@ -52,8 +52,8 @@ def queue_arguments(arguments: dict[str, str]) -> Table:
         if key in TEXT_ARGUMENTS:
             table[f"x-{key}"] = value
         elif key in NUMBER_ARGUMENTS:
-            if not _NUMBER.fullmatch(value):
-                raise PreconditionFailed(f"the argument '{key}' of a stream must be an integer")
+            if not _NUMBER.fullmatch(value) or abs(int(value)) > LONG_MAX:
+                raise PreconditionFailed(f"the argument '{key}' of a stream must be an integer of 64 bits")
             table[f"x-{key}"] = int(value)
     return table
 

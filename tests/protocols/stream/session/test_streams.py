@@ -34,6 +34,14 @@ def test_create_makes_a_stream_and_tells_an_equal_one_from_another(peer: Peer) -
     }
 
 
+def test_size_limit_may_be_any_number_of_64_bits(peer: Peer) -> None:
+    codes = [peer.code(f.create, "t", {"max-length-bytes": str(each)}) for each in (2**63, 2**63 - 1)]
+    assert codes == [Code.PRECONDITION_FAILED, OK]
+    assert (
+        peer.broker.cores[1].metadata.topology.queue(VHOST, "t").arguments["x-max-length-bytes"] == 2**63 - 1
+    )
+
+
 def test_wrong_creation_is_refused_and_the_log_says_why(peer: Peer, caplog) -> None:
     wrong = [("", {}), ("amq.s", {}), ("t", {"max-length-bytes": "many"}), ("t", {"max-age": "soon"})]
     assert {peer.code(f.create, *each) for each in wrong} == {Code.PRECONDITION_FAILED}
