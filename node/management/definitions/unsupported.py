@@ -8,13 +8,13 @@ from node.broker.queue_arguments import QUEUE_ARGUMENTS, STREAM_SETTINGS
 from node.limits import NAME_BYTES_MAX
 from node.links.federation.upstreams import policy_errors
 from node.management.definitions.section import Entity
+from node.protocols.stream.session import super_streams
 
 _FEATURES = {
     "ha-": "every durable queue is replicated without it",
     "stream-max-segment-size-bytes": "a stream has no segments",
     "stream-filter-size-bytes": "filters are exact",
     "initial-cluster-size": "a stream has the replicas of its shard",
-    "super-stream": "the exchange routes to its streams, but Warren has no stream protocol",
 }
 """Why a feature has no effect, by the prefix of its names."""
 
@@ -43,7 +43,7 @@ def ignored_queue_arguments(arguments: Entity) -> Iterator[str]:
 
 def ignored_exchange_arguments(kind: str, arguments: Entity) -> Iterator[str]:
     exchange_type = ExchangeType.by_name.get(kind)
-    effective = exchange_type.fixed_arguments if exchange_type is not None else ()
+    effective = (super_streams.MARK, *(exchange_type.fixed_arguments if exchange_type is not None else ()))
     return (_no_effect("argument", key) for key in arguments if key.startswith("x-") and key not in effective)
 
 

@@ -157,7 +157,7 @@ def test_super_stream_is_imported_and_exported(api: ApiDriver) -> None:
             }
         ],
     }
-    assert api("POST", "definitions", wanted).json["left_out"] == []
+    assert api("POST", "definitions", wanted).status == 204
     assert api.core.metadata.topology.queue("/", "bills-1").settings.max_age == "7D"
     exported = api("GET", "definitions").json
     assert all(each in exported[section] for section, entities in wanted.items() for each in entities)
