@@ -93,6 +93,7 @@ def test_plugins_go_into_their_file_and_missing_ones_are_named(shell: Shell) -> 
     assert (
         output == "rabbitmq-plugins: Warren does not have these plugins: rabbitmq_tracing\n[rabbitmq_mqtt].\n"
     )
+    assert shell.run("rabbitmq-plugins list rabbitmq_mqtt") == "[E ] rabbitmq_mqtt\n"  # its port is closed
     assert shell.run("rabbitmq-plugins disable rabbitmq_mqtt && cat plugins") == "[].\n"
     assert shell.run("rabbitmq-plugins is_enabled rabbitmq_management") == ""
     assert shell.run("rabbitmq-plugins is_enabled rabbitmq_tracing").endswith("[69]\n")

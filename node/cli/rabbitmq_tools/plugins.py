@@ -18,13 +18,15 @@ def run(arguments: list[str]) -> None:
     command, *names = words or [""]
     file = Path(os.environ.get("RABBITMQ_ENABLED_PLUGINS_FILE") or "/etc/rabbitmq/enabled_plugins")
     listed = set(plugins_of(read_text(file), str(file)) if file.exists() else ())
-    enabled = _running() | (listed & PLUGINS_WITH_PORTS)
+    running = _running()
+    enabled = running | (listed & PLUGINS_WITH_PORTS)
     if command == "list":
         for name in sorted(enabled if "enabled" in options else enabled | PLUGINS_WITH_PORTS):
             if all(part.strip("^$") in name for part in names):
-                print(name if "minimal" in options else f"[{'E*' if name in enabled else '  '}] {name}")
+                state = "E*" if name in running else "E " if name in enabled else "  "
+                print(name if "minimal" in options else f"[{state}] {name}")
     elif command == "is_enabled":
-        if missing := [name for name in names if name not in _running()]:
+        if missing := [name for name in names if name not in running]:
             raise Failure(f"These plugins are not enabled: {', '.join(missing)}", UNAVAILABLE)
     elif command in ("enable", "set", "disable"):
         _change(command, set(names), listed, file)
