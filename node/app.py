@@ -48,7 +48,7 @@ from node.runtime.bootstrap_status import BootstrapStatus
 from node.runtime.client_ports import ClientPorts
 from node.runtime.core_factory import make_core
 from node.runtime.default_user import DefaultUser
-from node.runtime.discovery import pause, stale_store_error
+from node.runtime.discovery import no_seeds_alarm, pause, stale_store_error
 from node.runtime.guest_warning import GuestWarning
 from node.runtime.housekeeping import Housekeeping
 from node.runtime.links import LINK_TICKS, LinkRunner
@@ -343,6 +343,7 @@ class Node:
                 LocalAlarm("out_of_memory", lambda: self._out_of_memory.alarm(self._holders.recent)),
                 LocalAlarm("descriptors", self._listener.alarm),
                 LocalAlarm("certificate", self._resources.tls.alarm),
+                LocalAlarm("no_seeds", lambda: no_seeds_alarm(config, core.host.roster)),
                 LocalAlarm("link_stalled", lambda: self._links.alarm),
             ],
             log_bytes=self._store.log_bytes,

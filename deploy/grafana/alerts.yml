@@ -4,7 +4,7 @@ groups:
   - name: warren
     rules:
       - alert: WarrenAlarm
-        expr: max by (job, instance, alarm) (warren_alarm{job="warren", alarm!~"time|move_stuck|few_replicas|placement|internal_error|link_stalled|standby_behind|retired"}) > 0
+        expr: max by (job, instance, alarm) (warren_alarm{job="warren", alarm!~"time|move_stuck|few_replicas|placement|no_seeds|internal_error|link_stalled|standby_behind|retired"}) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -12,7 +12,7 @@ groups:
           description: "`warren status` says more."
 
       - alert: WarrenMembersNeedAttention
-        expr: max by (job, alarm) (warren_alarm{job="warren", alarm=~"move_stuck|few_replicas|placement"}) > 0
+        expr: max by (job, alarm) (warren_alarm{job="warren", alarm=~"move_stuck|few_replicas|placement|no_seeds"}) > 0
         for: 5m
         labels: { severity: warning }
         annotations:

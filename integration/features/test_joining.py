@@ -10,6 +10,7 @@ import pytest
 from integration.harness import END_S_MAX, HOST, READY_S_MAX, SECRET, Cluster, Node, wait_for
 from node.cli.http_client import RequestError
 from node.cli.status import fetch
+from tests.management.advice import advice_of
 
 
 @pytest.fixture
@@ -138,6 +139,29 @@ def test_dead_node_is_replaced_and_joins_again_when_it_wakes(cluster: Cluster) -
     n3.resume()
     wait_members(n1, {"n1": 1, "n2": 2, "n3": 5, "n4": 4})
     cluster.wait_ready([n3])
+
+
+def test_first_node_that_follows_its_alarm_founds_no_second_cluster(cluster: Cluster) -> None:
+    n1, n2, n3, _ = cluster.nodes
+
+    def alarm(node: Node = n1) -> str | None:
+        return next((each["text"] for each in node.status()["alarms"] if each["name"] == "no_seeds"), None)
+
+    start(n1)
+    cluster.wait_ready([n1])
+    assert alarm() is None
+    start(n2, seeds=address(n1))
+    start(n3, seeds=address(n1))
+    cluster.wait_ready([n1, n2, n3])
+    n1.api("PUT", "queues/%2F/kept", {"durable": True})
+    assert wait_for(lambda: all(each["votes"] == 3 for each in n2.status()["members"]), READY_S_MAX)
+    assert alarm(n2) is None
+    with advice_of("no_seeds", alarm) as text:
+        n1.stop()
+        shutil.rmtree(n1.home / "data")
+        start(n1, seeds=text.split('"')[1])
+        cluster.wait_ready([n1, n2, n3])
+    assert n1.api("GET", "queues/%2F/kept")["durable"]
 
 
 def test_founder_without_its_disk_waits_for_a_silent_seed_and_then_resyncs(cluster: Cluster) -> None:

@@ -23,6 +23,7 @@ ALARMS = {
     "move_stuck": Severity.WARNING,
     "few_replicas": Severity.WARNING,
     "placement": Severity.WARNING,
+    "no_seeds": Severity.WARNING,
     "disk": Severity.CRITICAL,
     "peer_disk": Severity.CRITICAL,
     "memory": Severity.CRITICAL,

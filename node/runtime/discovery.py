@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Callable, Collection
 from dataclasses import dataclass
 
 from cluster.membership.bootstrap import NO_STORE, BootstrapRecord, DiscoveryReply, decide
-from cluster.roster import Profile
+from cluster.roster import Profile, Roster
 from cluster.transport.discovery import Discovery
 from cluster.transport.hello import ANYBODY, PeerIdentity, TransportError
 from cluster.transport.join import NO_JOIN_CALL, JoinReply
@@ -256,6 +256,22 @@ class Discoverer:
         if former:
             return f"bootstraps no new cluster: {'; '.join(former)}; the log of that node says what to do"
         return f"waits for {self._local.name_of(1)} to bootstrap the cluster"
+
+
+def no_seeds_alarm(config: Config, roster: Roster) -> str | None:
+    """For a member that would ask no other node after losing its disk, and so bootstrap a second cluster."""
+    if len(config.peers) > 1 or config.standby_of or not config.may_bootstrap:
+        return None
+    own = {config.cluster, config.advertise, *[peer.address for peer in config.peers]}
+    others = [
+        each.profile.address for each in roster.members.values() if each.profile.node_name != config.name
+    ]
+    if not others or not own.issuperset(config.seeds):
+        return None
+    return (
+        f"{config.name} would create a second cluster if it lost its disk: {'remove peers, ' if config.peers else ''}"
+        f'set seeds = "{",".join(others[:NAMED_MAX])}", and restart it'
+    )
 
 
 def own_profile(config: Config, address: Address, store: str) -> Profile:

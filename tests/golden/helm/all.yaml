@@ -1122,7 +1122,7 @@ spec:
         description: '`warren status` says more.'
         summary: '{{ $labels.instance }} shows the alarm {{ $labels.alarm }}'
       expr: max by (job, instance, alarm) (warren_alarm{job="shop-warren-nodes", namespace="sales",
-        alarm!~"time|move_stuck|few_replicas|placement|internal_error|link_stalled|standby_behind|retired"})
+        alarm!~"time|move_stuck|few_replicas|placement|no_seeds|internal_error|link_stalled|standby_behind|retired"})
         > 0
       for: 1m
       labels:
@@ -1132,7 +1132,7 @@ spec:
         description: Queues work. `warren status` and `warren nodes` say more.
         summary: the cluster shows the alarm {{ $labels.alarm }}
       expr: max by (job, alarm) (warren_alarm{job="shop-warren-nodes", namespace="sales",
-        alarm=~"move_stuck|few_replicas|placement"}) > 0
+        alarm=~"move_stuck|few_replicas|placement|no_seeds"}) > 0
       for: 5m
       labels:
         severity: warning
