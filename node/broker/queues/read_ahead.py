@@ -38,7 +38,9 @@ def needs_more(consumer: Consumer) -> bool:
 
 def is_near_timeout(consumer: Consumer, now: int) -> bool:
     """Whether a consumer will time out soon. That marks all its messages as redelivered, also the read-ahead."""
-    return consumer.timeout_ms > 0 and consumer.deadline() <= now + NEAR_TIMEOUT_MS
+    return (
+        consumer.timeout_ms > 0 and not consumer.prepared_id and consumer.deadline() <= now + NEAR_TIMEOUT_MS
+    )
 
 
 def is_worthwhile(queue: Queue, count: int) -> bool:

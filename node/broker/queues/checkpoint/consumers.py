@@ -32,6 +32,7 @@ NAMED = struct.Struct(">BQB")  # flags, first returned id, bytes of the name tha
 IS_STANDBY, IS_MEMBER = 1, 2
 MEMBER = struct.Struct(">iBQ")  # a `Member`, behind the name
 ASSIGNED_AT = struct.Struct(">QQ")  # first delivery id, time of assignment
+PREPARED = struct.Struct(">Q")  # a delivery id before these times. Only the size of the row tells of it
 HELD_VALUE = struct.Struct(">QQIIIHHBQI")
 SINCE = struct.Struct(">Q")  # before the name of the user who has paused the queue
 
@@ -114,7 +115,9 @@ def _consumer_value(consumer: Consumer) -> bytes:
         consumer.number,
     )
     consumer.deadline()  # this also removes old times from `assigned_at`, so that equal states give equal rows
-    return head + ahead + link + named + b"".join([ASSIGNED_AT.pack(*mark) for mark in consumer.assigned_at])
+    times = b"".join([ASSIGNED_AT.pack(*mark) for mark in consumer.assigned_at])
+    prepared = PREPARED.pack(consumer.prepared_id) if consumer.prepared_id else b""
+    return head + ahead + link + named + prepared + times
 
 
 def read_consumer(queue: Queue, key: bytes, value: bytes) -> None:
@@ -149,6 +152,9 @@ def read_consumer(queue: Queue, key: bytes, value: bytes) -> None:
         if role & IS_MEMBER:
             partition, turn, due_ts = MEMBER.unpack_from(value, at)
             consumer.member, at = Member(partition, Turn(turn), due_ts), at + MEMBER.size
+    if (len(value) - at) % ASSIGNED_AT.size:
+        (consumer.prepared_id,) = PREPARED.unpack_from(value, at)
+        at += PREPARED.size
     consumer.assigned_at.extend((first_id, ts) for first_id, ts in ASSIGNED_AT.iter_unpack(value[at:]))
     queue.consumers.by_key[consumer.key] = consumer
     if consumer.request_id:

@@ -80,6 +80,7 @@ class Consumer(CountedByOwner):
     is_dated: bool = False  # it gets the times of its messages
     member: Member | None = None  # its name is that of a group
     returned_id: int = 0  # the first delivery that a named reader has returned; 0: none
+    prepared_id: int = 0  # a delivery that a running commit will settle. Until then there is no timeout
     chunks: dict[int, list[Held]] = field(default_factory=dict)  # ascending numbers, each list ascending ids
     dirty_chunks: dict[int, None] = field(default_factory=dict)
     assigned_at: deque[tuple[int, int]] = field(default_factory=deque)  # (first id, when), with a timeout
@@ -123,6 +124,8 @@ class Consumer(CountedByOwner):
         """Take the deliveries `first..last` from the consumer. Returns those that it held, in order."""
         low, high, chunks = first >> HELD_SHIFT, last >> HELD_SHIFT, self.chunks
         released: list[Run] = []
+        if first <= self.prepared_id <= last:
+            self.prepared_id = 0
         # A client may name any range, however long. The work must not exceed what the consumer holds.
         numbers: Iterable[int]
         if low == high:
@@ -181,7 +184,7 @@ class Consumer(CountedByOwner):
         oldest = next(iter(self.chunks.values()))[0][0]
         while len(assigned_at) > 1 and assigned_at[1][0] <= oldest:
             assigned_at.popleft()
-        return assigned_at[0][1] + self.timeout_ms
+        return 0 if self.prepared_id else assigned_at[0][1] + self.timeout_ms
 
 
 def read_ahead_count(consumers: Iterable[Consumer]) -> int:
