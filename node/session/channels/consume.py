@@ -166,7 +166,7 @@ def _register(
     )
     traffic = (channel.traffic, of_queue, session.traffic)
     holder = channel.holders[consumer.id] = Holder(
-        group, name, traffic, options, consumer.progress, is_single_active=is_single_active
+        group, consumer.uid, name, traffic, options, consumer.progress, is_single_active=is_single_active
     )
     session.context.consumers.by_id[consumer.id] = consumer
     session.context.windows.add(consumer)
@@ -392,7 +392,7 @@ def _getter_of(channel: ClientChannel, record: QueueRecord) -> Getter:
     )
     traffic = (channel.traffic, session.context.counters.queue(record.uid), session.traffic)
     channel.holders[getter.id] = Holder(
-        record.group, name, traffic, ConsumerOptions({}), getter.progress, getter
+        record.group, record.uid, name, traffic, ConsumerOptions({}), getter.progress, getter
     )
     return getter
 

@@ -37,6 +37,7 @@ class Holder(NamedTuple):
     """
 
     group: int
+    uid: int
     queue: str
     traffic: tuple[Traffic, Traffic, Traffic]
     options: ConsumerOptions
