@@ -50,6 +50,7 @@ def _open(
         will_delay_s=rng.choice((0, 1, 9)),
         replaces=replaces,
         in_turn=rng.random() < 0.3,
+        is_external=connection == 11,
     )
 
 

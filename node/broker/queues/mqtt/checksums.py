@@ -30,7 +30,7 @@ def _of_session(session: Session) -> int:
     parts = (session.will, session.received, session.released, session.pinned_qos)
     sizes = struct.pack(">IIII", *[len(part or ()) for part in parts])
     names = f"{session.client_id}\0{session.user}".encode("utf-8", "surrogateescape")
-    return zlib.crc32(session_head(session) + sizes + names)
+    return zlib.crc32(session_head(session) + sizes + names, session.is_external)
 
 
 def _of_rest(state: MqttState) -> int:

@@ -10,7 +10,15 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from node.broker.queues.commands.consuming import decode_settle, settle
-from node.broker.queues.commands.fields import FieldReader, decode_texts, pack_blob, pack_numbers, pack_text
+from node.broker.queues.commands.fields import (
+    FieldReader,
+    decode_texts,
+    pack_blob,
+    pack_flags,
+    pack_numbers,
+    pack_text,
+    unpack_flags,
+)
 from node.broker.queues.commands.framing import (
     HEAD,
     U64,
@@ -57,7 +65,8 @@ class OpenSession(NamedTuple):
     user: str
     will: bytes
     replaces: int
-    in_turn: int
+    in_turn: bool
+    is_external: bool
     hung_up_accepted_ms: int
 
 
@@ -99,6 +108,7 @@ def open_session(
     will_delay_s: int,
     replaces: int = 0,
     in_turn: bool = False,
+    is_external: bool = False,
     hung_up_accepted_ms: int = 0,
 ) -> Parts:
     """Become the owner of a client id's session. The reply is `SessionOpened`, or `Rejection.OTHER_USER`.
@@ -112,19 +122,21 @@ def open_session(
             it ends any.
         in_turn: an earlier owner stays and gets `AskedToLeave`, and the reply is `Rejection.PRECEDED` (that version).
         hung_up_accepted_ms: for that effect. If the client has hung up already: when it connected, since 1970.
+        is_external: a token or a server gives the user its permissions (`Behaviour.RELEASE_1_1`).
     """
     head = _OPEN.pack(request_id, connection, vhost, clean_start, expiry_s, will_delay_s)
     fields = pack_text(client_id) + pack_text(user) + pack_blob(will)
-    tail = _SUCCESSION.pack(replaces, in_turn, hung_up_accepted_ms) if replaces or in_turn else b""
+    flags = pack_flags(in_turn, is_external)
+    tail = _SUCCESSION.pack(replaces, flags, hung_up_accepted_ms) if replaces or flags else b""
     return frame(CommandKind.OPEN_SESSION, head + fields + tail)
 
 
 def decode_open_session(data: bytes, body: int, end: int) -> OpenSession:
     reader = FieldReader(data, body, end)
     fields = (*reader.fixed(_OPEN), reader.text(), reader.text(), reader.blob())
-    command = OpenSession._make((*fields, *(reader.fixed(_SUCCESSION) if reader.has_more else (0, 0, 0))))
+    replaces, flags, accepted_ms = reader.fixed(_SUCCESSION) if reader.has_more else (0, 0, 0)
     reader.finish()
-    return command
+    return OpenSession._make((*fields, replaces, *unpack_flags(flags, 2), accepted_ms))
 
 
 def attach_session(

@@ -40,6 +40,7 @@ def open_session(state: MqttState, meta: Meta, data: bytes, body: int, end: int)
     session = sessions.find(*client) or sessions.create(*client, command.user, meta.ts)
     session.expiry_s, session.will_delay_s = command.expiry_s, command.will_delay_s
     session.will, session.will_ts, session.ends_ts = command.will, 0, 0
+    session.is_external = command.is_external and state.engine.version >= Behaviour.RELEASE_1_1
     sessions.own(session, meta.origin, command.connection)
     generation = sessions.new_uid(meta.ts) if is_present else session.uid
     sessions.touch(session)

@@ -4,10 +4,10 @@ import struct
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from node.broker.queues.commands.fields import U32, FieldReader, pack_text
+from node.broker.queues.commands.fields import U32, FieldReader, pack_flags, pack_text, unpack_flags
 from node.broker.queues.mqtt.commands import Position
 
-_SESSION = struct.Struct(">QQHQIQQ?II")
+_SESSION = struct.Struct(">QQHQIQQBII")
 _TOPIC = struct.Struct(">QQQ")
 _MATCHES = struct.Struct(">II")
 _LAST_PAGE = 0xFFFFFFFF
@@ -20,6 +20,7 @@ class SessionInfo(NamedTuple):
         node, connection: its owner. Node 0: it has no connection.
         expires_ts: when it ends, in ms since 1970. 0: it has a connection, or does not expire.
         queue_uid: 0: it has no queue.
+        is_external: see `Session`.
         received_count: QoS 2 messages from the client that wait for PUBREL.
         released_count: QoS 2 messages to the client that wait for PUBCOMP.
     """
@@ -34,6 +35,7 @@ class SessionInfo(NamedTuple):
     expires_ts: int
     queue_uid: int
     has_will: bool
+    is_external: bool
     received_count: int
     released_count: int
 
@@ -57,14 +59,18 @@ Matches = tuple[int, int, bytes]
 
 
 def encode_session(info: SessionInfo) -> bytes:
-    return pack_text(info.client_id) + pack_text(info.user) + _SESSION.pack(*info[2:])
+    client_id, user, *numbers, has_will, is_external, received, released = info
+    fixed = _SESSION.pack(*numbers, pack_flags(has_will, is_external), received, released)
+    return pack_text(client_id) + pack_text(user) + fixed
 
 
 def decode_sessions(page: bytes) -> list[SessionInfo]:
     """By client id, then by vhost. A page may have fewer than were asked for; only an empty one is the last."""
     reader, sessions = FieldReader(page), []
     while reader.has_more:
-        sessions.append(SessionInfo._make((reader.text(), reader.text(), *reader.fixed(_SESSION))))
+        names = (reader.text(), reader.text())
+        *numbers, flags, received, released = reader.fixed(_SESSION)
+        sessions.append(SessionInfo._make((*names, *numbers, *unpack_flags(flags, 2), received, released)))
     return sessions
 
 

@@ -128,6 +128,7 @@ def _info(session: Session) -> SessionInfo:
         session.ends_ts,
         session.queue_uid,
         bool(session.will),
+        session.is_external,
         len(session.received or ()),
         len(session.released or ()),
     )

@@ -28,6 +28,7 @@ PREFIX = b"T"
 _COUNTERS, _SESSION, _WILL, _WAITERS, _RETAINED = (PREFIX + bytes((section,)) for section in range(5))
 _SORTED_BYTES_MAX = 256
 _SESSION_VALUE = struct.Struct(">QHQIQIQQQQQb")
+_IS_EXTERNAL = struct.Struct(">?")
 
 
 def all_rows(state: MqttState) -> list[tuple[bytes, bytes]]:
@@ -114,7 +115,7 @@ def _session_row(uid: int, session: Session | None) -> Row:
         session_head(session),
         pack_blob(session.will),
     ]
-    if received or released or pinned:
+    if received or released or pinned or session.is_external:
         parts += (
             pack_numbers("H", received),
             pack_numbers("Q", received.values()),
@@ -122,6 +123,8 @@ def _session_row(uid: int, session: Session | None) -> Row:
             pack_numbers("Q", pinned),
             pack_numbers("B", pinned.values()),
         )
+    if session.is_external:
+        parts.append(_IS_EXTERNAL.pack(session.is_external))
     return key, b"".join(parts)
 
 
@@ -164,6 +167,8 @@ def _read_session(state: MqttState, key: FieldReader, value: FieldReader) -> Non
         session.received = dict(zip(value.numbers("H"), value.numbers("Q"), strict=True)) or None
         session.released = dict.fromkeys(value.numbers("H")) or None
         session.pinned_qos = dict(zip(value.numbers("Q"), value.numbers("B"), strict=True)) or None
+    if value.has_more:
+        (session.is_external,) = value.fixed(_IS_EXTERNAL)
     state.sessions.add(session)
 
 

@@ -171,19 +171,22 @@ def _may_replace(session: MqttClient, vhost: str, old: SessionInfo, *, clean_sta
         return False
     accounts = session.node.metadata.accounts
     options = session.context.options
-    if accounts.user(old.user) is not None:
+    has_backends = options.takes_tokens or options.has_remote_users
+    if accounts.user(old.user) is not None and not (old.is_external and has_backends):
         refusals = [
             accounts.check_access(old.user, vhost, each, "exchange", TOPIC_EXCHANGE)
             for each in ("read", "write")
         ]
         if not (all(refusals) and options.has_remote_users):  # else a server may give it what it lacks here
             return all(refusals)
-    if not (options.takes_tokens or options.has_remote_users):
+    if not has_backends:
         return True
     if isinstance(session.grant, RemoteGrant):
         return may_configure  # its server knows the client id, and whose it is
-    # The user of a token or a server is not stored either. It is not a deleted one if it is connected. Otherwise only
-    # a stored user takes its place, and only one who could delete its queue anyway.
+    if old.is_external:
+        return False
+    # Its user is deleted, or has last logged in before release 1.1, which may have been by a token or a server. So only
+    # a stored user takes its place, only while it is away, and only one who may configure its queue.
     return not old.node and session.grant is None and may_configure
 
 
@@ -210,6 +213,7 @@ def _open_session(
     """A script of its own: if the client is gone by then, its session must still close."""
     will, session.has_will = packet.will, True
     stored_user = session.user if session.grant is None else None
+    is_external = session.grant is not None and session.kind is not LINK
     vhost_uid = session.node.metadata.vhosts.uid_of(vhost)
     opening = task.ask(
         session.home,
@@ -224,6 +228,7 @@ def _open_session(
         will_delay_s=will.delay_s if will is not None else 0,
         replaces=replaces if session.node.has_version(session.home, Behaviour.RELEASE_0_5) else 0,
         in_turn=in_turn,
+        is_external=is_external and session.node.has_version(session.home, Behaviour.RELEASE_1_1),
         hung_up_accepted_ms=max(takeover.accepted_ms(session), 1) if session.has_hung_up else 0,
     )
     try:

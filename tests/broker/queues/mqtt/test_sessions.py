@@ -185,7 +185,7 @@ def test_sessions_are_listed_by_client_id() -> None:
     client = shard.subscriber(will=WILL, will_delay_s=9)
     shard.close(client)
     assert pages.decode_sessions(shard.ask(mqtt.find_session(1, VHOST, "c"))) == [
-        ("c", "ann", client.opened.session, VHOST, 0, 0, 60, shard.now_ms + 60_000, QUEUE, True, 0, 0)
+        ("c", "ann", client.opened.session, VHOST, 0, 0, 60, shard.now_ms + 60_000, QUEUE, True, False, 0, 0)
     ]
 
 
@@ -207,3 +207,11 @@ def test_damaged_messages_do_not_get_into_the_log() -> None:
 def test_only_commands_with_a_reply_have_request_ids() -> None:
     parts = mqtt.forget_released(1, 2, [3]) + mqtt.wills_done(4) + mqtt.drop_vhost(5) + mqtt.expire_queue(6)
     assert commands.request_ids(parts + mqtt.await_will(7, 1, "c") + announce(8, b"")) == [7, 8]
+
+
+def test_a_session_knows_the_kind_of_its_last_login() -> None:
+    shard = Shard()
+    for is_external in (False, True, False):
+        shard.open(is_external=is_external)
+        (found,) = pages.decode_sessions(shard.ask(mqtt.find_session(1, VHOST, "c")))
+        assert (found.is_external, found.has_will) == (is_external, False)

@@ -303,7 +303,10 @@ def test_a_user_without_permissions_cannot_occupy_a_client_id(fleet: Fleet) -> N
     assert fleet.kept("a", **add_user(fleet, "ann")).connack.reason == 0
 
 
-def test_the_user_of_a_token_is_not_taken_for_a_deleted_one(fleet: Fleet) -> None:
+@pytest.mark.parametrize("has_namesake", [False, True])
+def test_the_user_of_a_token_is_not_taken_for_a_deleted_one(fleet: Fleet, has_namesake: bool) -> None:
+    if has_namesake:
+        add_user(fleet, "ann", allowed="")
     context, eve = fleet.cores[1].frontend.context, add_user(fleet, "eve")
     context.options = replace(context.options, takes_tokens=True)
     grant = read_scopes(["configure:*/*", "write:*/*/*", "read:*/*/*"], "", 1 << 40)
@@ -315,5 +318,7 @@ def test_the_user_of_a_token_is_not_taken_for_a_deleted_one(fleet: Fleet) -> Non
     owner.subscribe(("t", 1))
     assert fleet.connect("a", **eve).connack.reason == NOT_AUTHORIZED
     owner.drop()
-    assert fleet.connect("a", user="bob", password="p").connack.reason == NOT_AUTHORIZED
+    for login in (eve, {"user": "bob", "password": "p"}):
+        assert fleet.connect("a", **login).connack.reason == NOT_AUTHORIZED
+        assert fleet.kept("a", **login).connack.reason == NOT_AUTHORIZED
     assert fleet.kept("a", user="ann", password="p").connack.is_present
