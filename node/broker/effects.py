@@ -59,6 +59,7 @@ class Slice(NamedTuple):
         first_id: delivery id of the first message. The others follow without gaps.
         redelivered: whether the messages were sent to a consumer before.
         attempts: how often their delivery has failed before (x-delivery-count). 0 if the queue does not report it.
+        delivery_count: see `delivery_count_of`. Every queue reports it.
     """
 
     index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
@@ -68,6 +69,7 @@ class Slice(NamedTuple):
     first_id: int
     redelivered: bool
     attempts: int = 0
+    delivery_count: int = 0
 
     @property
     def ids(self) -> tuple[int, int]:

@@ -54,7 +54,7 @@ def encode(items: Iterable[tuple[int, list[Any]]]) -> tuple[list[int], list[Slic
                     effect.is_late * IS_LATE | effect.is_ordered * IS_ORDERED,
                     len(effect.slices),
                 )
-                numbers += chain.from_iterable(effect.slices)
+                _encode_slices(effect.slices, numbers)
                 slices += effect.slices
             elif kind is Followed:
                 numbers += (FOLLOWED, len(blobs), *effect[:-2])
@@ -76,7 +76,8 @@ def _encode_reply(
         numbers += (DONE, request_id)
     elif isinstance(value, GetResult):
         got = (value.slice, *value.ahead)
-        numbers += (GOT, request_id, value.remaining, len(got), *chain.from_iterable(got))
+        numbers += (GOT, request_id, value.remaining, len(got))
+        _encode_slices(got, numbers)
         slices += got
     elif isinstance(value, Overflowed):
         numbers += (OVERFLOWED, request_id, len(value.ranges), *chain.from_iterable(value.ranges))
@@ -93,6 +94,12 @@ def _encode_reply(
         numbers += (REJECTED, request_id, REJECTIONS.index(value))
 
 
+def _encode_slices(slices: Iterable[Slice], numbers: list[int]) -> None:
+    """The delivery count is added to the flag `redelivered`, where release 1.0 takes any number but 0 as true."""
+    for index, offset, record, count, first_id, redelivered, attempts, delivery_count in slices:
+        numbers += (index, offset, record, count, first_id, redelivered + delivery_count, attempts)
+
+
 def decode(numbers: Iterator[int], after: int, blobs: Sequence[bytes] = ()) -> list[QueueEffect]:
     """The effects of the entries above `after`. Raises LookupError, StopIteration or ValueError."""
     effects: list[QueueEffect] = []
@@ -107,7 +114,10 @@ def decode(numbers: Iterator[int], after: int, blobs: Sequence[bytes] = ()) -> l
 
 
 def _slices(take: Next) -> list[Slice]:
-    slices = [Slice(take(), take(), take(), take(), take(), bool(take()), take()) for _ in range(take())]
+    slices = []
+    for _ in range(take()):
+        place, flag, attempts = (take(), take(), take(), take(), take()), take(), take()
+        slices.append(Slice(*place, flag > 0, attempts, flag - 1 if flag > 1 else attempts))
     if not slices or not all(piece.count for piece in slices):
         raise ValueError("a delivery without messages")
     return slices

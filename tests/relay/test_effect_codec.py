@@ -24,7 +24,7 @@ from node.broker.effects import (
 from node.relay import effect_codec, payload
 
 FIRST = Slice(5, 18, 0, 2, 1, redelivered=False)
-SECOND = Slice(1 << 40, 99, 7, 1, 3, redelivered=True, attempts=4)
+SECOND = Slice(1 << 40, 99, 7, 1, 3, redelivered=True, attempts=4, delivery_count=4)
 EFFECTS = [
     Reply(1, None),
     Reply(2, 0),
@@ -57,6 +57,19 @@ def test_effect_comes_back_with_its_types(effect: object) -> None:
     numbers, _, blobs = effect_codec.encode([(7, [effect])])
     received, _, blobs = payload.unpack(payload.pack(numbers, (), blobs))
     assert repr(effect_codec.decode(iter(received), 0, blobs)) == repr([effect])
+
+
+@pytest.mark.parametrize("count", [0, 1, 0xFFFF])
+def test_delivery_count_travels_in_the_numbers_that_release_1_0_reads(count: int) -> None:
+    effect = Deliver(8, [Slice(5, 18, 0, 2, 1, redelivered=True, delivery_count=count)])
+    numbers, _, _ = effect_codec.encode([(7, [effect])])
+    assert numbers[6:] == [5, 18, 0, 2, 1, 1 + count, 0]
+    assert effect_codec.decode(iter(numbers), 0) == [effect]
+
+
+def test_attempts_from_release_1_0_are_the_delivery_count() -> None:
+    numbers = [7, 1, effect_codec.DELIVER, 8, 0, 1, *SECOND[:5], 1, 4]
+    assert effect_codec.decode(iter(numbers), 0) == [Deliver(8, [SECOND])]
 
 
 def test_decode_leaves_out_the_entries_up_to_the_cursor() -> None:

@@ -20,11 +20,11 @@ from node.broker.queues.state.runs import (
     COUNT,
     FIRST,
     LOG_INDEX,
-    RETURNS,
     Run,
     expiry_of,
     first_part,
     last_part,
+    returns_of,
 )
 
 Position = tuple[int, int, int, int, int, int]
@@ -108,7 +108,7 @@ def first_waiting(queue: Queue) -> int:
 
 
 def _browsed(position: Position, state: MessageState, run: Run, since_ms: int = 0) -> BrowsedRun:
-    return BrowsedRun(position, state, run[COUNT], run[RETURNS], expiry_of(run), since_ms)
+    return BrowsedRun(position, state, run[COUNT], returns_of(run), expiry_of(run), since_ms)
 
 
 # --- ready messages ----------------------------------------------------------------------------------

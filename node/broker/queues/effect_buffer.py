@@ -27,7 +27,7 @@ from node.broker.effects import (
 )
 from node.broker.queues.read_ahead import is_near_timeout
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
-from node.broker.queues.state.runs import COUNT, RETURNS, Run
+from node.broker.queues.state.runs import COUNT, RETURNS, Run, delivery_count_of
 from node.broker.queues.witness import Witness
 
 ReplyValue = int | Rejection | Overflowed | GetResult | QueueState | SessionOpened | bytes | Rope | None
@@ -114,7 +114,10 @@ class EffectBuffer:
             effects = self.others.setdefault(origin, [])
         else:
             return
-        piece = _new(Slice, (*run[:RETURNS], first_id, run[RETURNS] > 0, attempts))
+        if run[RETURNS]:
+            piece = _new(Slice, (*run[:RETURNS], first_id, True, attempts, delivery_count_of(run)))
+        else:
+            piece = _new(Slice, (*run[:RETURNS], first_id, False, 0, 0))
         if key in self.deliveries:
             self.deliveries[key].append(piece)
             return

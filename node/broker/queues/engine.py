@@ -283,7 +283,7 @@ class Engine:
             self.effects.cancel(consumer)
         runs = queue.release(consumer, 1, consumer.next_id)
         self.consumers.remove(consumer, queue)
-        queue.kind.take_back(queue, runs, failed=False, now=self.now)
+        queue.kind.take_back(queue, self, runs, failed=False)
         queue.consumers.activate_next()
 
     # --- the end of a queue ---

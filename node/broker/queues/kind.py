@@ -130,7 +130,7 @@ class Kind(Generic[Q, E]):
         """`failed` is 0, 1 or `UNSENT`."""
         raise NotImplementedError
 
-    def take_back(self, queue: Q, runs: list[Run], *, failed: bool, now: int) -> None:
+    def take_back(self, queue: Q, engine: E, runs: list[Run], *, failed: bool) -> None:
         """Take the runs of consumers that have ended."""
         raise NotImplementedError
 

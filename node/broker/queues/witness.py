@@ -16,7 +16,7 @@ from node.broker.queues.commands.tracing import Mark, Marks
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.books import Departure, Exit, ExitObservers
 from node.broker.queues.state.consumer import Consumer
-from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET, RETURNS, Run
+from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET, Run, returns_of
 from node.broker.queues.stream_timelines import Stored, StreamTimelines
 
 WINDOW_MS: Final = 5_000
@@ -237,7 +237,7 @@ class Witness:
         """That is no step yet: only the consumer's node knows whether the message is sent."""
         for message in self._find(consumer.queue_uid, (run,)):
             self._release(message, "")
-            message.step, message.attempt = message.step + 1, run[RETURNS] + 1
+            message.step, message.attempt = message.step + 1, returns_of(run) + 1
             if message.attempt <= ATTEMPTS_MAX:
                 message.holder, message.delivery_id = consumer, first_id + message.name[3] - run[FIRST]
                 self._tell_holder(message, "assigned")

@@ -57,7 +57,7 @@ class Locator:
         """
         if group in self.lapsed or not self._lease.is_valid:
             raise RepairPending
-        index, command_offset, record, count, _, _, attempts = piece
+        index, command_offset, record, count, _, _, attempts, _ = piece
         if group in self._node.relayed:
             data, offset, self.due_ms = self._node.relayed_records(group, piece)
             return _with_attempts(data, offset, count, attempts) if attempts else (data, offset)
@@ -99,7 +99,7 @@ class Locator:
             yield offset - start
 
     def _in_hollow_entry(self, data: bytes, ts: int, piece: Slice) -> tuple[bytes, int]:
-        _, command_offset, record, count, _, _, attempts = piece
+        _, command_offset, record, count, _, _, attempts, _ = piece
         found = commands.find(data, command_offset, record, count)
         if found.messages < count:  # `LostEntry` would settle those that are still here
             raise PartlyLost(piece, found.messages)

@@ -79,7 +79,7 @@ class Progress:
 
         `due_ms` is when they began to wait, by the cluster's time; 0: that is not known.
         """
-        _, _, _, count, first_id, is_redelivered, _ = piece
+        _, _, _, count, first_id, is_redelivered, _, _ = piece
         latencies, marks = self._latencies, self.marks
         if latencies is None:
             latencies = self._latencies = self._stopwatch.latencies_of(uid)

@@ -106,14 +106,17 @@ class ReadAheadBuffer:
     def take(self, count_max: int) -> Slice:
         """Remove and return the next slice, or its first `count_max` messages. The buffer must not be empty."""
         piece = self._slices[0]
-        index, offset, record, count, first_id, redelivered, attempts = piece
+        index, offset, record, count, first_id, redelivered, attempts, delivery_count = piece
         if count > count_max:
             rest = (
                 index, offset, record + count_max, count - count_max, first_id + count_max, redelivered, attempts,
+                delivery_count,
             )  # fmt: skip
             self._slices[0] = _new(Slice, rest)
             count = count_max
-            piece = _new(Slice, (index, offset, record, count, first_id, redelivered, attempts))
+            piece = _new(
+                Slice, (index, offset, record, count, first_id, redelivered, attempts, delivery_count)
+            )
         else:
             self._slices.popleft()
         self.count -= count

@@ -409,7 +409,7 @@ class QueueRules(RuleBasedStateMachine):
                     subscription = self.model.subscriptions[node, effect.consumer]
                     assert subscription.uid not in self.model.paused
                     order = []
-                    for index, offset, first, count, first_id, redelivered, _ in effect.slices:
+                    for index, offset, first, count, first_id, redelivered, *_ in effect.slices:
                         messages = [(index, offset, first + n) for n in range(count)]
                         self.model.deliver((node, effect.consumer), first_id, messages, redelivered)
                         order += messages

@@ -351,6 +351,7 @@ def test_replay_forgets_expiry_and_failures():
         scene.wait(1000)
         scene.replay()
     assert [piece.attempts for piece in scene.slices] == [0, 1, 0, 1, 0]
+    assert [piece.delivery_count for piece in scene.slices] == [0, 1, 1, 1, 1], "a replay is a duplicate"
 
 
 @pytest.mark.parametrize("overflow", ["drop-head", "reject-publish"])

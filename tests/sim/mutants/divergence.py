@@ -69,7 +69,7 @@ def settling_depends_on_who_is_connected_here(patch: Patch) -> None:
 
 def returns_are_not_counted_on_one_replica(patch: Patch) -> None:
     """What comes back is as if it had never been delivered: the number of messages is right."""
-    _plant(patch, lane, "attempted", lambda run, _failed: run)
+    _plant(patch, lane, "attempted", lambda run, *_: run)
 
 
 def sessions_of_a_node_that_is_gone_stay_on_one_replica(patch: Patch) -> None:

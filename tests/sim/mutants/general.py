@@ -328,8 +328,8 @@ def apply_reads_the_clock(patch: Patch) -> None:
     """Whether a returned message counts as failed depends on the time at which a replica applies."""
     original = Queue.requeue
 
-    def requeue(which: Any, runs: Any, *, failed: bool, now: int) -> None:
-        original(which, runs, failed=failed and time.perf_counter_ns() % 2 == 0, now=now)
+    def requeue(which: Any, runs: Any, *, failed: bool, **rest: int) -> None:
+        original(which, runs, failed=failed and time.perf_counter_ns() % 2 == 0, **rest)
 
     patch.setattr(Queue, "requeue", requeue)
 
@@ -350,7 +350,7 @@ def unknown_commands_are_passed_over(patch: Patch) -> None:
 def returned_messages_go_to_the_end(patch: Patch) -> None:
     """A requeued message is put behind the others, as if it were new."""
 
-    def requeue(which: Any, runs: Any, *, failed: bool, now: int) -> None:
+    def requeue(which: Any, runs: Any, **_: int) -> None:
         for run in runs:
             which.put(run)
 

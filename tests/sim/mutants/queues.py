@@ -228,8 +228,8 @@ def requeued_messages_lose_their_priority(patch: Patch) -> None:
     """Messages that come back wait behind all others."""
     original = lane.attempted
 
-    def attempted(run: Any, failed: bool) -> Any:
-        *rest, traits = original(run, failed)
+    def attempted(*values: Any) -> Any:
+        *rest, traits = original(*values)
         return (*rest, (0, *traits[1:]))
 
     patch.setattr(lane, "attempted", attempted)
@@ -253,7 +253,7 @@ def lanes_are_in_reverse_order(patch: Patch) -> None:
 def failures_are_not_counted(patch: Patch) -> None:
     """A delivery that failed is as one that came back."""
     original = lane.attempted
-    patch.setattr(lane, "attempted", lambda run, failed: original(run, failed=False))
+    patch.setattr(lane, "attempted", lambda run, _, bound: original(run, failed=False, returns_max=bound))
 
 
 @needs(features.Retries)
@@ -261,12 +261,12 @@ def one_more_failure_is_allowed(patch: Patch) -> None:
     """A message is given up when it has failed once more than it may."""
     original = Queue.requeue
 
-    def requeue(queue: Any, runs: Any, *, failed: bool, now: int) -> None:
+    def requeue(queue: Any, runs: Any, **rest: Any) -> None:
         settings = queue.settings
         queue.settings = replace(
             settings, delivery_limit=settings.delivery_limit + (settings.delivery_limit >= 0)
         )
-        original(queue, runs, failed=failed, now=now)
+        original(queue, runs, **rest)
         queue.settings = settings
 
     patch.setattr(Queue, "requeue", requeue)

@@ -5,7 +5,7 @@ from node.broker.queues.engine import Engine
 from node.broker.queues.read_ahead import may_read_ahead
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, FAILURES, FIRST, LOG_INDEX, OFFSET, RETURNS, Run
+from node.broker.queues.state.runs import COUNT, FAILURES, RETURNS, Run, delivery_count_of
 
 
 def take(queue: Queue, holder: Consumer, more: int, now: int) -> tuple[Slice, tuple[Slice, ...]]:
@@ -29,7 +29,9 @@ def hold(queue: Queue, holder: Consumer, run: Run) -> Slice:
     if queue.uid in queue.witness.followed:
         queue.witness.assigned(holder, run, first_id)
     attempts = run[FAILURES] if queue.settings.counts_attempts else 0
-    return Slice(run[LOG_INDEX], run[OFFSET], run[FIRST], run[COUNT], first_id, run[RETURNS] > 0, attempts)
+    return Slice(
+        *run[:RETURNS], first_id, run[RETURNS] > 0, attempts, run[RETURNS] and delivery_count_of(run)
+    )
 
 
 def wait(queue: Queue, holder: Consumer, request_id: int, engine: Engine) -> None:

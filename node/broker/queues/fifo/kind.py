@@ -18,7 +18,15 @@ from node.broker.queues.state.books import Exit
 from node.broker.queues.state.consumer import Consumer, ConsumerKey, read_ahead_count
 from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, PRIORITY, TRAITS, Run
+from node.broker.queues.state.runs import (
+    ATTEMPTS_MAX,
+    COUNT,
+    PRIORITY,
+    RETURNS_MAX,
+    TRAITS,
+    Run,
+    as_possible_duplicate,
+)
 from node.broker.version import Behaviour
 
 _ACKED: Final = Exit.ACKED  # enum attribute access is slow
@@ -156,7 +164,7 @@ class FifoKind(ReplayableKind):
 
     def requeue(self, queue: Queue, engine: Engine, consumer: Consumer, ranges: Ranges, failed: int) -> None:
         if failed != UNSENT:
-            queue.requeue(engine.release(consumer, queue, ranges), failed=bool(failed), now=engine.now)
+            _requeue(queue, engine, engine.release(consumer, queue, ranges), failed=bool(failed))
             return
         if consumer.purged:
             purged = [(first, min(last, consumer.purged)) for first, last in pairs(ranges)]
@@ -169,8 +177,10 @@ class FifoKind(ReplayableKind):
         if ranges[-1:] == (ALL_IDS,):
             engine.effects.rewound(consumer.key)
 
-    def take_back(self, queue: Queue, runs: list[Run], *, failed: bool, now: int) -> None:
-        queue.requeue(runs, failed=failed, now=now)
+    def take_back(self, queue: Queue, engine: Engine, runs: list[Run], *, failed: bool) -> None:
+        if not failed and engine.version >= Behaviour.RELEASE_1_1:
+            runs = [as_possible_duplicate(run) for run in runs]
+        _requeue(queue, engine, runs, failed=failed)
 
     def purge(self, queue: Queue) -> None:
         self.replay.end()
@@ -195,3 +205,8 @@ class FifoKind(ReplayableKind):
         if self.replay.remaining or not queue.settings.is_plain_fifo:
             return None
         return _new(QueueFlow, (settled, self.counts(queue)[0], bool(queue.consumers.with_credit)))
+
+
+def _requeue(queue: Queue, engine: Engine, runs: list[Run], *, failed: bool) -> None:
+    returns_max = RETURNS_MAX if engine.version >= Behaviour.RELEASE_1_1 else ATTEMPTS_MAX
+    queue.requeue(runs, failed=failed, now=engine.now, returns_max=returns_max)

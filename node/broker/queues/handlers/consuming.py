@@ -150,7 +150,7 @@ def end_sessions(engine: Engine, sessions: list[ConsumerKey], now: int, *, faile
             if not try_reserve(engine, consumer, queue, now):
                 runs += queue.release(consumer, 1, consumer.next_id)
                 engine.consumers.remove(consumer, queue)
-        queue.kind.take_back(queue, runs, failed=failed, now=now)
+        queue.kind.take_back(queue, engine, runs, failed=failed)
         engine.dirty.touch(uid)
         if not (had_consumers and engine.auto_delete(queue)):
             queue.consumers.activate_next()

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from node.broker.queues.ordering.key_order import KeyOrder
 from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, RETURNS, Run, key_of
+from node.broker.queues.state.runs import COUNT, Run, key_of, returns_of
 
 
 class OrderSummary(NamedTuple):
@@ -44,7 +44,12 @@ def busy_keys(queue: Queue, order: KeyOrder, count: int) -> list[BusyKey]:
         key = key_of(run)
         if key in chosen and key not in found:
             found[key] = BusyKey(
-                run[:COUNT], run[RETURNS], since[key], order.parked.by_key.count_of(key), holder, retry_at_ms
+                run[:COUNT],
+                returns_of(run),
+                since[key],
+                order.parked.by_key.count_of(key),
+                holder,
+                retry_at_ms,
             )
 
     for consumer in queue.consumers.by_key.values():

@@ -380,9 +380,9 @@ class Lane:
         return runs
 
 
-def returned_runs(runs: list[Run], *, failed: bool) -> list[Run]:
+def returned_runs(runs: list[Run], *, failed: bool, returns_max: int) -> list[Run]:
     """Sort runs that have come back, and count one more return for each. If `failed`, count a failure too."""
-    return sorted(map(attempted, runs, repeat(failed)))
+    return sorted(map(attempted, runs, repeat(failed), repeat(returns_max)))
 
 
 def _part(runs: deque[Run], start: int, count: int) -> list[Run]:

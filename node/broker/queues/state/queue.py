@@ -22,6 +22,7 @@ from node.broker.queues.state.lane import BLOCK_RUNS, Lane, returned_runs
 from node.broker.queues.state.parked import ParkedRuns
 from node.broker.queues.state.rewrite import Floors
 from node.broker.queues.state.runs import (
+    ATTEMPTS_MAX,
     COUNT,
     EXPIRES_AT,
     FAILURES,
@@ -33,6 +34,7 @@ from node.broker.queues.state.runs import (
     PRIORITY_MASK,
     RANKED,
     RETURNS,
+    RETURNS_MAX,
     SIZE,
     TRAITS,
     Run,
@@ -307,20 +309,20 @@ class Queue(CountedByOwner):
 
     # --- returned messages ---
 
-    def requeue(self, runs: list[Run], *, failed: bool, now: int) -> None:
+    def requeue(self, runs: list[Run], *, failed: bool, now: int, returns_max: int = RETURNS_MAX) -> None:
         """Make returned runs ready again, in their old order. Each has one more return, and a failure if `failed`."""
         if not runs:
             return
         if self.uid in self.witness.followed:
             self.witness.returned(self.uid, runs, was_sent=True)
         settings = self.settings
-        runs = returned_runs(runs, failed=failed)
+        runs = returned_runs(runs, failed=failed, returns_max=returns_max)
         if settings.delivery_limit >= 0:
             runs = self._within_delivery_limit(runs, now)
         if settings.retries_failed if failed else settings.retries_returned:
             wait_ms_max = max(settings.retry_ms, settings.retry_max_ms)
             for run in runs:
-                times = run[FAILURES] if failed else run[RETURNS]
+                times = run[FAILURES] if failed else run[RETURNS] & returns_max
                 self.delay(run, now + min(settings.retry_ms * times, wait_ms_max))
             return
         self.make_ready_again(runs)
@@ -332,7 +334,7 @@ class Queue(CountedByOwner):
         """
         if self.uid in self.witness.followed:
             self.witness.returned(self.uid, runs, was_sent=False)
-        runs = returned_runs(runs, failed=False) if as_redelivered else sorted(runs)
+        runs = returned_runs(runs, failed=False, returns_max=ATTEMPTS_MAX) if as_redelivered else sorted(runs)
         self.make_ready_again(self._within_delivery_limit(runs, now))
 
     def _within_delivery_limit(self, runs: list[Run], now: int) -> list[Run]:

@@ -46,12 +46,25 @@ NO_ENTRY: Final = 0
 PLAIN: Traits = (0, 0, 0)
 ATTEMPTS_MAX = 0xFFFF
 """The highest count of returns and of failures. A row has 16 bits for each."""
+POSSIBLE_DUPLICATE: Final = 0x8000
+RETURNS_MAX: Final = POSSIBLE_DUPLICATE - 1
+"""From `Behaviour.RELEASE_1_1` on, the highest bit of the returns is a flag: the queue has once taken the run from a
+consumer that gave no outcome, because its node was gone or its time was up."""
 
 count_of: Callable[[Run], int] = itemgetter(COUNT)
 
 
 def key_of(run: Run) -> int:
     return run[TRAITS][PRIORITY] >> KEY_SHIFT
+
+
+def returns_of(run: Run) -> int:
+    return run[RETURNS] & RETURNS_MAX
+
+
+def delivery_count_of(run: Run) -> int:
+    """The failed deliveries, but at least 1 if a consumer may have processed the messages (AMQP 1.0, 3.2.1)."""
+    return run[FAILURES] or int(run[RETURNS] >= POSSIBLE_DUPLICATE or run[TRAITS][EXPIRES_AT] in RANKED)
 
 
 def expiry_of(run: Run) -> int:
@@ -93,15 +106,19 @@ def with_traits(run: Run, traits: Traits) -> Run:
     return (*run[:TRAITS], traits if traits != PLAIN else PLAIN)
 
 
-def attempted(run: Run, failed: bool) -> Run:
-    """Count one more return of a run, and one more failure if `failed`."""
+def as_possible_duplicate(run: Run) -> Run:
+    return (*run[:RETURNS], run[RETURNS] | POSSIBLE_DUPLICATE, *run[FAILURES:])
+
+
+def attempted(run: Run, failed: bool, returns_max: int = RETURNS_MAX) -> Run:
+    """Count one more return of a run, in the bits of `returns_max`, and one more failure if `failed`."""
     index, offset, first, count, returns, failures, traits = run
     return (
         index,
         offset,
         first,
         count,
-        returns + (returns < ATTEMPTS_MAX),
+        returns + (returns & returns_max < returns_max),
         failures + (failed and failures < ATTEMPTS_MAX),
         traits,
     )

@@ -134,7 +134,7 @@ class StreamKind(Kind[Queue, Engine]):
     def requeue(self, queue: Queue, engine: Engine, consumer: Consumer, ranges: Ranges, failed: int) -> None:
         readers.give_back(queue, engine, consumer, ranges, is_unsent=failed == UNSENT)
 
-    def take_back(self, queue: Queue, runs: list[Run], *, failed: bool, now: int) -> None:
+    def take_back(self, queue: Queue, engine: Engine, runs: list[Run], *, failed: bool) -> None:
         queue.gone += runs
 
     def purge(self, queue: Queue) -> None:

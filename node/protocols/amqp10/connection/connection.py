@@ -242,6 +242,7 @@ class Connection(ProtocolConnection[Event]):
 
     def _receive_frame(self, channel: int, body: object, payload: bytes) -> None:
         if type(body) is p.Close:
+            self._shared.has_peer_failed = body.error is not None
             self._receive_close()
         elif self.state is not OPEN:
             pass

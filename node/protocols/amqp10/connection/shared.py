@@ -24,16 +24,18 @@ class Shared:
         partial_bytes: the expected size of all messages that have begun to arrive.
         arrived_bytes: what has come of them.
         held_bytes: of transfers that wait for the window of their session.
+        has_peer_failed: the client has closed the connection with an error.
     """
 
     __slots__ = (
-        "_kept_bytes", "_peak_bytes", "arrived_bytes", "chunks", "events", "frame_max", "held_bytes", "leaving",
-        "message_bytes_max", "now_ms", "outcomes", "partial_bytes", "transactions",
+        "_kept_bytes", "_peak_bytes", "arrived_bytes", "chunks", "events", "frame_max", "has_peer_failed",
+        "held_bytes", "leaving", "message_bytes_max", "now_ms", "outcomes", "partial_bytes", "transactions",
     )  # fmt: skip
 
     def __init__(self, chunks: list[bytes], message_bytes_max: int) -> None:
         self.message_bytes_max = message_bytes_max
         self.now_ms = 0
+        self.has_peer_failed = False
         self.frame_max = FRAME_BYTES_MIN
         self.chunks = chunks
         self.events: Events = []

@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 from node.broker.effects import PartlyLost, Slice
 from node.broker.metadata.accounts.permissions import resource_name
+from node.broker.version import Behaviour
 from node.errors import ContentTooLarge
 from node.limits import NAME_BYTES_MAX
 from node.message.channel_events import Request, Settle
@@ -35,7 +36,7 @@ class _Retire(NamedTuple):
 class ConsumingLink(LinkChannel):
     """`on_held` is called when its frames have to wait for the session window."""
 
-    __slots__ = ("_credit", "_on_held", "_returned_count")
+    __slots__ = ("_credit", "_on_held")
 
     wire: OutgoingLink
 
@@ -45,16 +46,12 @@ class ConsumingLink(LinkChannel):
         super().__init__(session, wire, on_end)
         self.limit = self._credit = ClientCredit(session, wire)
         self._on_held = on_held
-        self._returned_count = 0  # the delivery-count of a redelivery, if the queue tells none
 
     def _attach(self, terminus: Terminus, /) -> Script:
         attach, is_settled = self.wire.attach, self.wire.is_presettled
         outbound = yield from terminus.open_source(
             attach.source, is_settled=is_settled, properties=attach.properties
         )
-        record = self.session.node.metadata.topology.queue(self.session.vhost, outbound.queue)
-        if self._fails_by_default and record is not None and not record.settings.counts_attempts:
-            self._returned_count = 1  # JMS has no other sign for JMSRedelivered
         tag = attach.name[:NAME_BYTES_MAX]
         options = ConsumerOptions(outbound.arguments, no_ack=is_settled, filter=outbound.filter)
         yield from consume(self, outbound.queue, tag, options)
@@ -104,7 +101,9 @@ class ConsumingLink(LinkChannel):
 
     def write_records(self, data: bytes, offset: int, piece: Slice, head: bytes, holder: int) -> None:  # noqa: ARG002 - an override
         wire = self.wire
-        _, _, _, count, first_id, redelivered, attempts = piece
+        _, _, _, count, first_id, redelivered, _, delivery_count = piece
+        if redelivered and not delivery_count and self._may_lack_count:
+            delivery_count = 1
         self.count_output(
             wire.send_records(
                 data,
@@ -113,13 +112,22 @@ class ConsumingLink(LinkChannel):
                 holder=holder,
                 first_id=first_id,
                 redelivered=redelivered,
-                attempts=attempts or redelivered * self._returned_count,
+                attempts=delivery_count,
             )
         )
         if wire.is_presettled:
             self._credit.presettled = piece.ids
         if wire.windows.held_handle is not None:
             self._on_held()
+
+    @property
+    def _may_lack_count(self) -> bool:
+        """A leader of release 1.0 relays no count of a classic queue, and JMS has no other sign of a redelivery."""
+        metadata = self.session.node.metadata
+        if metadata.version >= Behaviour.RELEASE_1_1 or not self._fails_by_default:
+            return False
+        record = metadata.topology.queue(self.session.vhost, self.queue)
+        return record is not None and not record.settings.counts_attempts
 
     # The end
 
@@ -144,7 +152,18 @@ class ConsumingLink(LinkChannel):
 
         Clients take hundreds in advance. Those must not reach their delivery limit because links come and go.
         """
-        if not self.session.ended and not self._fails_by_default:
+        if not self.session.ended and (
+            not self._fails_by_default or (is_awaited and self._holds_only_prefetch)
+        ):
             for consumer in self.consumers.values():
                 consumer.release_all()
         super().free(is_awaited=is_awaited)
+
+    @property
+    def _holds_only_prefetch(self) -> bool:
+        """Before Qpid JMS closes in order, it settles what the application has seen, and leaves the rest unsettled.
+
+        Its default outcome would count a failure for up to 1,000 unseen messages, which `maxRedeliveries` discards.
+        """
+        is_qpid_jms = self.session.handshake.client_properties.get("product") == "QpidJMS"
+        return is_qpid_jms and not (self.transactions or self.wire.windows.shared.has_peer_failed)

@@ -6,7 +6,7 @@ from node.broker.queues import commands, engine
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.state.consumer import HELD_SHIFT, Consumer
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import ATTEMPTS_MAX, PLAIN, Run
+from node.broker.queues.state.runs import ATTEMPTS_MAX, PLAIN, RETURNS_MAX, Run, delivery_count_of
 from tests.broker.queues.driver import config, enqueue
 from tests.broker.queues.replicas import Replicas
 
@@ -39,6 +39,12 @@ def test_requeue_merges_in_old_order() -> None:
     queue.put(run(10, 0, 3))
     assert [queue.take(2)[0] for _ in range(7)] == [1, 2, 5, 6, 9, 10, 10]
     assert queue.ready_count == 0
+
+
+def test_releases_never_add_up_to_a_possible_duplicate() -> None:
+    queue = Queue(7, QueueConfig())
+    queue.requeue([run(1, 0, 1, RETURNS_MAX)], failed=False, now=0)
+    assert delivery_count_of(queue.take(1)) == 0
 
 
 def test_attempts_stop_counting_at_their_bound() -> None:

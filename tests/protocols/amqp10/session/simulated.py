@@ -40,8 +40,8 @@ class Peer(SimSocket):
 class Site(SimCluster):
     """Clients connect to `node`. With more than three nodes, that has no replica of the first shard."""
 
-    def __init__(self, nodes: int = 1, shards: int = 1) -> None:
-        super().__init__(1, nodes, shards)
+    def __init__(self, nodes: int = 1, shards: int = 1, **of_cluster: Any) -> None:
+        super().__init__(1, nodes, shards, **of_cluster)
         self.peers: dict[Client, Peer] = {}
         self.until(self.is_placed, step_ms=50)
         self.node = self.gateways(1)[0] if nodes > 3 else 1

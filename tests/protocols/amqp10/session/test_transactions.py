@@ -268,7 +268,7 @@ def test_rollback_as_in_jms_keeps_the_order_and_counts_only_what_was_consumed() 
 
 
 @pytest.mark.parametrize(("source", "count"), [(JMS_SOURCE, 1), (Q, 0)])
-def test_jms_sees_a_redelivery_from_a_queue_that_counts_no_attempts(source: Any, count: int) -> None:
+def test_rollback_counts_as_the_default_outcome_says(source: Any, count: int) -> None:
     site = Site()
     site.declare(count=1)
     client = Controller(site=site)
