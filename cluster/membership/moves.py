@@ -11,6 +11,7 @@ from enum import StrEnum
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.manager import MembershipManager
 from cluster.membership.outage import Outage, lacking
+from cluster.membership.planner import crowding
 from cluster.membership.usage import Room
 from cluster.raft.membership import is_voter
 from cluster.replication import version
@@ -158,9 +159,16 @@ class Moves:
             taken = roster.nodes_of([node for node in wanted if node in staying])
             spare = [node for node in staying if roster.members[node].profile.node_name not in taken]
             cramped = self._room.cramped(gid, is_needed=True)
-            return spare if all(node in cramped or self._problem(node) for node in spare) else []
+            rest = [node for node in wanted if node in staying]
+            ranks = {node: crowding(roster, [*rest, node]) for node in spare}
+            able = [ranks[node] for node in spare if node not in cramped and not self._problem(node)]
+            return [node for node in spare if not able or ranks[node] < min(able)]
         unable = [node for node in wanted if self._problem(node)]
-        return unable if 2 * len(unable) >= len(wanted) else [node for node in unable if node not in voters]
+        if 2 * len(unable) >= len(wanted) or (
+            voters == wanted and self._has_surplus_copies(self._groups[gid])
+        ):
+            return unable
+        return [node for node in unable if node not in voters]
 
     def _problem(self, node: int) -> str:
         is_joining = self._roster.members[node].state is State.JOINING

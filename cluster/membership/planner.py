@@ -4,13 +4,14 @@ It is a pure function of the roster, and moves as little as it can. No two voter
 In the order of their weight, its other aims are: enough voters, none on a member that leaves; none on a member that is
 low on disk; different hosts; different zones; equal shares of votes; equal shares of leaderships. The metadata counts
 for no share, since every member keeps it. The planner never gives a new vote to a member that is unavailable or lacks
-the room, and takes none away because a member is down: that is decided in lifecycle.py. Its result is a fixed point,
-so a cluster at rest stays at rest.
+the room, and takes none away because a member is down: that is decided in lifecycle.py. A move waits for an unavailable
+member if the group would be spread worse without it. The result is a fixed point, so a cluster at rest stays at rest.
 """
 
 from collections import Counter, defaultdict, deque
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
+from itertools import combinations
 
 from cluster.membership.copysets import gather
 from cluster.membership.placement import METADATA_VOTERS_MAX
@@ -80,6 +81,13 @@ def crowding(roster: Roster, voters: Collection[int]) -> tuple[int, int]:
     return _pairs(hosts), _pairs(zones)
 
 
+def _would_spread(roster: Roster, voters: Collection[int], new: int) -> bool:
+    """Whether a group would be spread better with a member in place of one of its voters."""
+    swaps = [[new if node == old else node for node in voters] for old in voters]
+    present = crowding(roster, voters)
+    return any(len(roster.nodes_of(each)) == len(each) and crowding(roster, each) < present for each in swaps)
+
+
 def _pairs(counts: Mapping[str, int]) -> int:
     return sum([count * (count - 1) // 2 for count in counts.values()])
 
@@ -96,6 +104,7 @@ class _VoterPlanner:
         # Two voters survive no failure. If a third is on its way, a group goes from one to three in one change.
         arriving = roster.nodes_of([node for node in roster.ids(State.JOINING) if node in available])
         self._awaits_third = bool(arriving - self._nodes) and len(self._nodes) == 2 and roster.replicas > 2
+        self._available = available
         self._voting = voting
         self._usage = usage
         self._room = room = Room(roster, usage, voting)
@@ -111,10 +120,9 @@ class _VoterPlanner:
     def plan(self) -> list[list[int]]:
         groups = [gid for gid, voters in enumerate(self._voters) if not self._waits(gid, voters)]
         for gid in groups:
-            has_gap = len(self._voters[gid]) < self._count(gid)
-            self._resize(gid)
-            if has_gap:
-                self._revert_if_worse(gid)
+            if len(self._voters[gid]) != self._count(gid):
+                self._resize(gid)
+                self._keep_spread(gid)
         if self._usage.evacuating:
             for gid in sorted(groups, key=lambda gid: -self._usage.stored.get(gid, 0)):
                 self._evacuate(gid)
@@ -159,17 +167,35 @@ class _VoterPlanner:
         while len(voters) > count:
             self._remove(gid, min(voters, key=lambda node: self._worth(gid, node)))
 
-    def _revert_if_worse(self, gid: int) -> None:
-        """Give a move up if its substitute for a member that is down would spread the group worse than it is."""
-        voters, voting, roster = self._voters[gid], self._voting[gid], self._roster
-        may_stay = all(node in self._active and node not in self._usage.evacuating for node in voting)
-        if not (may_stay and len(voters) == len(voting) == len(roster.nodes_of(voting))):
-            return
-        if crowding(roster, voters) > crowding(roster, voting):
-            for node in list(voters):
-                self._remove(gid, node)
-            for node in voting:
-                self._add(gid, node)
+    def _keep_spread(self, gid: int) -> None:
+        """Leave votes where they are, if that spreads the group better than the available members can."""
+        voters, roster, evacuating = self._voters[gid], self._roster, self._usage.evacuating
+        present = [node for node in self._voting[gid] if node not in voters and node not in evacuating]
+        staying = [node for node in present if node in self._active]
+        best = self._best_spread(gid, staying)
+        absent = [node for node in self._active if node not in self._candidates and node not in evacuating]
+        if any(_would_spread(roster, best, node) for node in absent):  # a drain waits for that member
+            best = self._best_spread(
+                gid, [node for node in present if node in staying or node in self._available]
+            )
+        for node in sorted({*voters} - {*best}):
+            self._remove(gid, node)
+        for node in sorted({*best} - {*voters}):
+            self._add(gid, node)
+
+    def _best_spread(self, gid: int, others: list[int]) -> tuple[int, ...]:
+        """The planned voters, with `others` in place of as few as possible. A majority must be available."""
+        voters, roster = self._voters[gid], self._roster
+        choices = [
+            each
+            for each in combinations([*voters, *others], len(voters))
+            if len(roster.nodes_of(each)) == len(each) < 2 * sum([node in self._available for node in each])
+        ]
+
+        def cost(choice: tuple[int, ...]) -> tuple[object, ...]:
+            return crowding(roster, choice), len({*choice} - {*voters}), len({*choice} - {*self._voting[gid]})
+
+        return min([tuple(voters), *choices], key=cost)
 
     def _evacuate(self, gid: int) -> None:
         """Move the votes of members that are low on disk. One for which no other node has room to spare stays."""

@@ -1,6 +1,7 @@
 """What a node reports of members that join, leave or are down: moves, their reasons, readiness and alarms."""
 
 import re
+from dataclasses import replace
 from functools import partial
 
 import pytest
@@ -88,6 +89,25 @@ def test_drain_that_waits_names_the_node_and_becomes_an_alarm(monkeypatch: pytes
     watched.cluster.world.start(2)
     watched.settle()
     assert watched.alarms() == {}
+
+
+def test_drain_waits_for_the_only_other_node_of_its_zone() -> None:
+    watched = Watched(5)
+    cluster = watched.cluster
+    for node, zone in enumerate("aaabb", start=1):
+        cluster.register(node, replace(cluster.profiles[node], zone=zone))
+    watched.run_until(lambda: all(each.profile.zone for each in cluster.roster.members.values()))
+    watched.settle()
+    cluster.crash(5)
+    watched.run(3_000)
+    watched.drain("n4")
+    watched.run(5_000)
+    assert watched.moves()[0].node == "n4"
+    assert {move.waits_for for move in watched.moves()} == {"n5 is down"}
+    assert all({4, 5} & {*each.voters} for each in cluster.roster.placements)
+    cluster.world.start(5)
+    watched.settle()
+    assert 4 not in cluster.roster.members and all(5 in each.voters for each in cluster.roster.placements)
 
 
 def test_change_of_replicas_is_a_move_from_its_first_moment() -> None:

@@ -107,6 +107,46 @@ def test_move_is_given_up_if_it_would_end_worse_without_a_node_that_is_down(
     assert plan(roster, [1, 2, 4], voting, Usage(evacuating=frozenset(evacuating)))[1].voters == wanted
 
 
+@pytest.mark.parametrize(
+    ("leaving", "before", "down", "wanted"),
+    [
+        (1, (2, 4, 5), (3, 5), (2, 3, 4)),
+        (3, (1, 2, 5), (5,), (1, 2, 3)),
+        (3, (1, 2, 5), (3, 5), (1, 2, 4)),
+        (3, (1, 2, 3), (4,), (1, 2, 5)),
+    ],
+    ids=["zone fails", "successor is down", "no live node of the zone", "bystander is down"],
+)
+def test_drain_keeps_a_vote_in_the_second_zone_while_it_can(leaving, before, down, wanted) -> None:
+    roster = set_state(in_zones("aababa"), leaving, State.LEAVING, Departure.DRAINED)
+    roster = replace(roster, placements=(roster.placements[0], Placement(before, 2)))
+    voting = {0: roster.placements[0].voters, 1: (1, 2, 3)}
+    assert plan(roster, roster.members.keys() - down, voting)[1].voters == wanted
+
+
+def test_fewer_replicas_keep_a_failed_zone_but_no_majority_in_failed_zones() -> None:
+    roster = set_replicas(planned(set_replicas(in_zones("aaabc"), 5)), 3)
+    assert {len({4, 5} & {*each.voters}) for each in planned(roster, down=(4, 5)).placements[1:]} == {1}
+
+
+@pytest.mark.parametrize("seed", sweep(range(1000), sample=range(40)))
+def test_failures_during_a_drain_do_not_worsen_the_spread(seed: int) -> None:
+    rng = random.Random(seed)
+    before = in_zones("".join(rng.choices("aaabbc", k=rng.randint(5, 8))))
+    voting = {gid: placement.voters for gid, placement in enumerate(before.placements)}
+    leaving, *down = rng.sample(sorted(before.members), rng.randint(2, 3))
+    undisturbed = planned(set_state(before, leaving, State.LEAVING, Departure.DRAINED))
+    available = before.members.keys() - down
+    after = replace(undisturbed, placements=plan(undisturbed, available, voting))
+    for gid in range(1, SHARDS + 1):
+        if len(available & {*voting[gid]}) >= 2:
+            was, meant, now = [
+                crowding(each, each.placements[gid].voters) for each in (before, undisturbed, after)
+            ]
+            assert now <= max(was, meant)
+    assert plan(after, available, voting) == after.placements
+
+
 def test_leaving_node_keeps_its_votes_until_somebody_can_take_them() -> None:
     roster = set_state(grown(roster_of(3, SHARDS)), 1, State.LEAVING, Departure.DRAINED)
     waiting = planned(roster, down=(4,))

@@ -163,24 +163,32 @@ class MemberChecks:
     def _check_spread(
         self, gid: int, old: tuple[int, ...], new: Configuration, rosters: list[Roster]
     ) -> None:
-        """A move that nothing has forced leaves the voters on as many hosts and zones as before."""
+        """A move leaves the voters on as many hosts and zones as before, but for those that had to go."""
         roster = rosters[-1]
         # A plan may be older than the labels, or than the end of a drain.
         last = max([i for i, each in enumerate(rosters) if each.placements[gid].voters == old], default=0)
-        is_forced = any(
-            each.members.get(node) != roster.members.get(node)
-            or (node in old and (node not in each.members or each.members[node].state is not State.ACTIVE))
-            or (node not in new.voters and node in self._evacuated.get(each.revision, ()))
-            or len(each.placements[gid].voters) != len(old)
+        is_comparable = all(
+            node in each.members
+            and node in roster.members
+            and each.members[node].profile == roster.members[node].profile
+            and len(each.placements[gid].voters) == len(old)
             for each in rosters[last:]
             for node in (*old, *new.voters)
         )
         # A plan that crosses a promotion takes the vote from a node that is down, which is better than to wait for it.
         planned_ms = self._roster_ms[rosters[min(last + 1, len(rosters) - 1)].revision]
-        if is_forced or planned_ms < self._placed_ms[gid] + CROSSING_MS:
+        if not is_comparable or planned_ms < self._placed_ms[gid] + CROSSING_MS:
             return
-        self._counts["free moves"] += 1
-        if _sharing(roster, new.voters) > _sharing(roster, old):
+        forced = {
+            node
+            for each in rosters[last:]
+            for node in old
+            if each.members[node].state is not State.ACTIVE or node in self._evacuated.get(each.revision, ())
+        }
+        self._counts["forced moves" if forced else "free moves"] += 1
+        choices = combinations({*old} - forced | {*new.voters}, len(old))
+        best = min(_sharing(roster, each) for each in choices if len(roster.nodes_of(each)) == len(old))
+        if _sharing(roster, new.voters) > max(best, _sharing(roster, old)):
             raise Violation("spread worsens", f"g{gid} goes from {old} to {new.voters}")
 
     # -- what leaders propose --------------------------------------------------------------------------
