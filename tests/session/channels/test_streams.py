@@ -185,14 +185,14 @@ def test_the_window_grows_with_the_chunks_and_the_reader_gets_all(broker, monkey
     assert [count for _, count, _ in channel.chunks] == [4, 6, 10, 10, 10, 10]
 
 
-def test_a_filter_skips_what_cuts_no_chunk(broker):
+def test_a_chunk_has_only_messages_that_match_the_filter(broker):
     client = writer(broker)
-    for run in ("bb", "babab", "a"):
+    for run in ("bb", "babaab", "a"):
         for_each = [content(1, "s", b"m", headers={"x-stream-filter-value": value}) for value in run]
         client.write(b"".join(for_each))
     channel = Channel(broker)
     channel.read(9, values=[b"a"])
-    assert [chunk[:2] for chunk in channel.chunks] == [(3, 3), (7, 1)]
+    assert [chunk[:2] for chunk in channel.chunks] == [(3, 1), (5, 2), (8, 1)]
 
 
 def test_a_member_forgets_what_it_had_not_sent_when_its_turn_ends(broker):
