@@ -32,7 +32,7 @@ from node.management.interfaces import Caller, Command, StatusSource, Unanswered
 from node.management.queries import Queries
 from node.management.stats.cluster import ClusterStats
 from node.protocols.amqp091.connection.handshake import AmqpOptions
-from node.session.access.access_control import access_error
+from node.session.access.access_control import access_error, permission_error
 from node.session.access.remote_grant import RemoteGrant
 from node.session.access.token_scopes import Identity
 
@@ -194,13 +194,14 @@ class ApiRequest:
             vhost = self.path.get("vhost")
             await self.decided(self.open_vhosts if vhost is None else partial(self.may_enter, vhost))
 
-    async def require_access(self, action: str, kind: str, name: str) -> None:
+    async def require_access(self, action: str, kind: str, name: str, *, as_subscriber: bool = False) -> None:
         """Raise AccessRefused or NotAllowed unless the caller may do that in the vhost of the path."""
         identity, grant = self.identity, self.caller.grant
         # Other users have no permissions in a vhost that is closed to them. The tag administrator does not open it.
         if isinstance(grant, RemoteGrant) and not await self.decided(partial(grant.may_enter, self.vhost)):
             raise vhost_access_error(self.vhost, identity.user)
-        check = partial(access_error, self.node.core, identity, self.vhost, action, kind=kind, name=name)
+        error_of = permission_error if as_subscriber else access_error
+        check = partial(error_of, self.node.core, identity, self.vhost, action, kind=kind, name=name)
         if error := await self.decided(check):
             raise error
 

@@ -4,13 +4,14 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from node.broker.events import EVENT_EXCHANGE, is_event_exchange
 from node.broker.metadata.accounts.permissions import resource_access_error, topic_access_error
 from node.broker.metadata.accounts.topic_patterns import PatternRule
+from node.broker.metadata.changes import strip_name
 from node.broker.metadata.records import BindingRecord
-from node.broker.topics.filter_lists import MARK, FilterListRule, is_filter_list
+from node.broker.topics.filter_lists import MARK, FilterListRule
 from node.broker.topics.names import SYSTEM_LEVEL, binding_key_of, has_wildcards, is_reserved, topic_of
 from node.broker.topics.subscriptions import QUEUE_PREFIXES, SUBSCRIBE_INSTEAD
 from node.errors import AccessRefused, NotAllowed
@@ -22,6 +23,9 @@ from node.session.clients.sequencer import Sequencer
 from node.session.interfaces import NodeInterface
 from node.session.pending_requests import Script
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
+
+ANY_KEY: Final = "#"
+"""A server answers for one routing key at a time. This one stands for all."""
 
 
 def require_access(script: Sequencer[Any], action: str, kind: str, name: str) -> Script:
@@ -88,49 +92,28 @@ def access_error(
 ) -> AccessRefused | None:
     """The 403 that `check_access` would raise, or None.
 
-    The queue of a subscription to topics has all that its filters match: topic permissions apply as it delivers. So a
-    user whom they confine may read it only as a subscriber. Whom a list of filters confines has the rights to these
-    names for nothing but subscribing.
+    The queue of a subscription to topics has all that its filters match, and its name does not tell whose it is. So a
+    user whom topic permissions confine has the rights to such names for nothing but subscribing.
     """
     error = permission_error(node, identity, vhost, action, kind=kind, name=name)
-    if error is not None or not name.startswith(QUEUE_PREFIXES):
+    if error is not None or not strip_name(name).startswith(QUEUE_PREFIXES):
         return error
-    is_read = (kind, action) == ("queue", "read")
-    if (is_read and _is_confined(node, identity, vhost, "read")) or _has_filter_list(node, identity, vhost):
-        return _only_for_subscribing(identity, vhost, kind, name)
-    return forwarding_error(node, identity, vhost, kind=kind, name=name) if kind == "exchange" else None
-
-
-def forwarding_error(
-    node: NodeInterface, identity: Identity, vhost: str, *, kind: str, name: str
-) -> AccessRefused | None:
-    """403 for an exchange, or a queue with dead letters, under a name that a confined user has for subscribing.
-
-    Only the first exchange of a message checks its topic. So either would be a way around the topic permission.
-    """
-    if name.startswith(QUEUE_PREFIXES) and any(
-        _is_confined(node, identity, vhost, action) for action in ("write", "read")
-    ):
+    if any(is_confined(node, identity, vhost, each) for each in ("write", "read")):
         return _only_for_subscribing(identity, vhost, kind, name)
     return None
 
 
-def _is_confined(node: NodeInterface, identity: Identity, vhost: str, action: str) -> bool:
+def is_confined(node: NodeInterface, identity: Identity, vhost: str, action: str) -> bool:
+    """Whether a topic permission limits what the user may `write` or `read` at `amq.topic`."""
     rights = topic_rights(node, identity, vhost, action, None)
-    return rights is not None and bool(rights.rules) and not rights.is_by_filter
+    if rights is None:
+        return False
+    return not rights.allows(ANY_KEY) if rights.is_by_filter else bool(rights.rules)
 
 
 def _only_for_subscribing(identity: Identity, vhost: str, kind: str, name: str) -> AccessRefused:
     text = resource_access_error(kind, name, vhost, identity.user).text
     return AccessRefused(f"{text}: {SUBSCRIBE_INSTEAD}")
-
-
-def _has_filter_list(node: NodeInterface, identity: Identity, vhost: str) -> bool:
-    accounts = node.metadata.accounts
-    patterns = [
-        accounts.topic_pattern(identity.user, vhost, each, TOPIC_EXCHANGE) for each in ("read", "write")
-    ]
-    return identity.grant is None and any(is_filter_list(pattern or "") for pattern in patterns)
 
 
 def permission_error(
@@ -171,6 +154,8 @@ def topic_error(
 ) -> AccessRefused | None:
     """403 where the user may not `write` or `read` with one of these routing keys at the exchange."""
     node, grant = session.node, session.grant
+    if not exchange:
+        return _subscriber_queue_error(session, action, routing_keys)
     if grant is None:
         return node.metadata.accounts.check_topic(
             session.user, session.vhost, action, exchange, routing_keys, client_id=session.client_id
@@ -189,6 +174,16 @@ def topic_error(
     )
 
 
+def _subscriber_queue_error(session: Principal, action: str, queues: Iterable[str]) -> AccessRefused | None:
+    """With a subscriber's queue in its header CC, a message to the default exchange could have any topic."""
+    for name in queues:
+        if name.startswith(QUEUE_PREFIXES):
+            identity = Identity(session.user, session.grant)
+            if is_confined(session.node, identity, session.vhost, action):
+                return _only_for_subscribing(identity, session.vhost, "queue", name)
+    return None
+
+
 def may_write_any_key(session: Principal, exchange: str) -> bool:
     """Whether `topic_error` finds nothing in a publish to an existing exchange, whatever its keys."""
     metadata, grant = session.node.metadata, session.grant
@@ -200,7 +195,7 @@ def may_write_any_key(session: Principal, exchange: str) -> bool:
     return (record is not None and record.type != "topic") or any(rule.allows_all for rule in rules)
 
 
-class _Writer(NamedTuple):
+class Writer(NamedTuple):
     """A `Principal` that does not keep a session in memory."""
 
     node: NodeInterface
@@ -212,7 +207,7 @@ class _Writer(NamedTuple):
 
 def key_check(session: Principal) -> Callable[[str, str], bool]:
     """Tells for an exchange and a routing key whether topic permissions allow a publish. It may outlive the session."""
-    writer = _Writer(session.node, session.user, session.grant, session.vhost, session.client_id)
+    writer = Writer(session.node, session.user, session.grant, session.vhost, session.client_id)
     return lambda exchange, key: topic_error(writer, "write", exchange, (key,)) is None
 
 

@@ -8,7 +8,7 @@ the queue's tombstone.
 from collections import deque
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from cluster.interfaces import LostEntry, RepairPending
 from node.broker.effects import Overflowed, Rejection
@@ -21,7 +21,7 @@ from node.broker.queues.commands.hollow import Found
 from node.broker.queues.death_headers import is_cycle, moved, routing_keys_of, with_death_headers
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeathReason
-from node.broker.topics.names import SHARE_HEADER
+from node.broker.topics.names import SHARE_HEADER, TOPIC_HEADER, record_key_of
 from node.broker.version import Behaviour
 from node.message.content_header import ORIGINAL_PRIORITY
 from node.message.field_types import Long, cut_to_shortstr
@@ -33,6 +33,7 @@ from node.session.interfaces import NodeInterface
 from node.session.pending_requests import Script, Task
 from node.session.publishing.route_cache import NOWHERE, RoutePlan
 from node.session.publishing.router import NoPlanYet
+from node.session.publishing.topic_routes import TOPIC_EXCHANGE
 
 Outbox = Iterable[tuple[int, DeadLetter]]
 """The outbox of one queue: runs, each with the sequence number of its first message."""
@@ -325,6 +326,8 @@ class DeadLetterForwarder:
             is_dead_letter=arrival.is_dead_letter,
             has_key=own_key is not None,
         )
+        if own_key is not None and exchange == TOPIC_EXCHANGE:
+            _drop_unchecked_topic(properties.headers or {}, own_key)
         view = DecodedMessage(properties, node.random_bytes)
         router, plan, if_nowhere = self._context.router, NOWHERE, Exit.UNROUTABLE
 
@@ -414,3 +417,12 @@ class DeadLetterForwarder:
     def _is_at_least_once(self) -> bool:
         record = self._record()
         return record is not None and record.settings.keeps_dead_letters
+
+
+def _drop_unchecked_topic(headers: dict[str, Any], key: str) -> None:
+    """A header chooses among the topics of one key. Only a publish to `amq.topic` with that key has checked it."""
+    topic = headers.get(TOPIC_HEADER)
+    if isinstance(topic, str) and record_key_of(topic) == key:
+        routes = [(death["exchange"], death["routing-keys"][0]) for death in headers["x-death"]]
+        if (TOPIC_EXCHANGE, key) not in routes:
+            del headers[TOPIC_HEADER]

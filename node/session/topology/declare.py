@@ -27,13 +27,12 @@ from node.errors import AccessRefused, AmqpError, NotFound, ResourceError
 from node.message.field_types import Table
 from node.session.access.access_control import (
     check_events,
-    forwarding_error,
     require_access,
     require_any_access,
     topic_error,
 )
+from node.session.access.forwarding import Target, dead_letter_target, forwarding_error
 from node.session.access.remote_checks import decided
-from node.session.access.token_scopes import Identity
 from node.session.clients.sequencer import Sequencer
 from node.session.flow_control import charges
 from node.session.pending_requests import Fields, Script, Task
@@ -72,6 +71,9 @@ def declare_exchange(
     if isinstance(alternate, str):
         yield from require_access(script, "read", "exchange", name)
         yield from require_access(script, "write", "exchange", alternate)
+        yield from _check_forwarding(
+            script, (alternate, None), partial(_has_alternate, script, name, alternate)
+        )
     flags = {"durable": durable, "auto_delete": auto_delete, "internal": internal}
     if repeats.has_exchange(session, name, kind, arguments, **flags):
         return
@@ -260,10 +262,11 @@ def bind(script: Sequencer[Any], binding: BindingRecord) -> Script:
     key = (to_exchange, destination, routing_key, encode_table(arguments))
     if repeats.has_binding(session, source, key):
         return
+    exists = partial(session.node.metadata.topology.has_binding, vhost, source, key)
+    if to_exchange:
+        yield from _check_forwarding(script, (changes.strip_name(destination), None), exists)
     charge = charges.BINDING.with_table(dict(arguments)).plus(charges.WORD_BYTES * routing_key.count("."))
-    yield from _check_memory(
-        script, charge, lambda: session.node.metadata.topology.has_binding(vhost, source, key)
-    )
+    yield from _check_memory(script, charge, exists)
     fields = (vhost, destination, source, routing_key, arguments)
     if to_exchange:
         yield from _change(script, changes.bind_exchange, *fields)
@@ -309,10 +312,28 @@ def _check_dead_letters(script: Sequencer[Any], name: str, arguments: Table) -> 
     if exchange is not None:
         yield from require_access(script, "read", "queue", name)
         yield from require_access(script, "write", "exchange", exchange)
-        session = script.session
-        identity = Identity(session.user, session.grant)
-        if error := forwarding_error(session.node, identity, session.vhost, kind="queue", name=name):
-            raise error
+    if (target := dead_letter_target(arguments)) is not None:
+        yield from _check_forwarding(script, target, partial(_has_dead_letter_target, script, name, target))
+
+
+def _check_forwarding(script: Sequencer[Any], target: Target, exists: Callable[[], bool]) -> Script:
+    """Raise 403 if a new route would pass the user's topic permissions. Anybody may declare again what `exists`."""
+    check = partial(forwarding_error, script.session, target)
+    if exists() or not (yield from decided(script, script.session, check)):
+        return
+    yield from await_metadata(script)  # another node may have declared the route or its exchange a moment ago
+    if not exists() and (error := (yield from decided(script, script.session, check))):
+        raise error
+
+
+def _has_alternate(script: Sequencer[Any], name: str, alternate: str) -> bool:
+    record = script.session.node.metadata.topology.exchange(script.session.vhost, name)
+    return record is not None and record.arguments.get("alternate-exchange") == alternate
+
+
+def _has_dead_letter_target(script: Sequencer[Any], name: str, target: Target) -> bool:
+    record = script.session.node.metadata.topology.queue(script.session.vhost, name)
+    return record is not None and dead_letter_target(record.arguments) == target
 
 
 def _check_memory(script: Sequencer[Any], charge: charges.Charge, find: Callable[[], object]) -> Script:

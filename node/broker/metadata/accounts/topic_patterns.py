@@ -22,6 +22,7 @@ from node.broker.topics.filter_lists import MARK, FilterListRule, check_list, is
 from node.broker.topics.names import routing_key_of
 from node.broker.version import Behaviour
 
+ALLOW_ALL: Final = (".*", "^.*", "^.*$")
 CLIENT_ID: Final = "{client_id}"
 
 _NAMES: Final = ("{username}", "{vhost}")
@@ -41,7 +42,7 @@ class PatternRule(NamedTuple):
 
     @property
     def allows_all(self) -> bool:
-        return self.pattern in (".*", "^.*", "^.*$")
+        return self.pattern in ALLOW_ALL
 
     def allows(self, topic: str) -> bool:
         """The pattern must match the topic both as a routing key and by its levels."""

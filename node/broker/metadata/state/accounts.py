@@ -113,6 +113,11 @@ class Accounts(MetadataPart):
             ]
         )
 
+    def topic_permission(self, user: str, vhost: str, exchange: str) -> TopicPermission | None:
+        """Also if the exchange is missing, or of another type."""
+        row = self._topic_permissions.get((user, vhost), {}).get(exchange)
+        return None if row is None else row.permission
+
     def topic_permissions(self) -> Iterator[tuple[str, str, str, TopicPermission]]:
         return iter(
             [

@@ -8,6 +8,7 @@ dropped or switched off. The same request below `/api/dry-run` only tells that.
 import asyncio
 import json
 from contextlib import suppress
+from functools import partial
 from typing import Annotated, Any
 
 from pydantic import Field
@@ -35,6 +36,9 @@ from node.management.api.responses.pagination import Listing
 from node.management.api.warnings import preview, warning_of
 from node.management.consequences import Proposal
 from node.management.links import LinkChanges
+from node.session.access.access_control import Writer
+from node.session.access.forwarding import forwarding_error, targets_of_policy
+from node.system.cooperative import filter_cooperatively, yield_if_due
 
 
 class PolicyBody(Model):
@@ -186,7 +190,19 @@ async def _propose(request: ApiRequest, *, is_operator: bool) -> tuple[PolicyBod
         raise errors.bad_request(error.text, _field_errors(body, is_operator=is_operator)) from None
     except UnicodeEncodeError:
         raise errors.bad_request("a name or a text is not valid Unicode") from None
-    return body, Proposal().set_policy(vhost, name, **dict(body), is_operator=is_operator)
+    proposal = Proposal().set_policy(vhost, name, **dict(body), is_operator=is_operator)
+    if not request.has_tag(Tag.ADMINISTRATOR) and (policy := proposal.policies[vhost][is_operator, name]):
+        await _check_forwarding(request, policy)
+    return body, proposal
+
+
+async def _check_forwarding(request: ApiRequest, policy: Policy) -> None:
+    """Raises 401 if the policy would pass the caller's topic permissions."""
+    maker = Writer(request.node.core, request.caller.name, request.caller.grant, policy.vhost, None)
+    for target in dict.fromkeys(await filter_cooperatively(bool, targets_of_policy(maker, policy))):
+        if target and (error := await request.decided(partial(forwarding_error, maker, target))):
+            raise errors.not_allowed(error.text)
+        await yield_if_due()
 
 
 def _propose_deletion(request: ApiRequest, *, is_operator: bool) -> Proposal:

@@ -73,7 +73,7 @@ class MqttSession(Resource, path="mqtt/sessions/{vhost}/{client_id}"):
         """End it with its subscriptions and waiting messages. Its connection is closed, and its will is sent."""
         session = await _session(request, Tag.ADMINISTRATOR)
         vhost, client_id, core = request.vhost, session.client_id, request.node.core
-        await request.require_access("configure", "queue", session_queue_name(client_id))
+        await request.require_access("configure", "queue", session_queue_name(client_id), as_subscriber=True)
         if not await request.node.changes.submit(
             request.caller,
             f"delete the MQTT session {client_id!r} in vhost {vhost!r}",
