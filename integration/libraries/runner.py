@@ -134,6 +134,8 @@ LIBRARIES = {
 
 SPRING_JMS = Library("spring-jms", "amqp", partial(_java, "SpringJms"), ("mvn", "javac"))
 """It has no scenes, and a load of its own: test_spring_jms.py."""
+JMS_REDELIVERY = Library("jms-redelivery", "amqp", partial(_java, "JmsRedelivery"), ("mvn", "javac"))
+"""Its scenes have queues of their own: test_jms_redelivery.py."""
 
 
 def declare_queues(node: Node, name: str) -> None:
