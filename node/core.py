@@ -193,7 +193,13 @@ class NodeCore:
         self.retiring = Retiring(frontend, host.handles)
         self.standby_reports = StandbyReports(frontend.context)
         self.survivor = Survivor(
-            membership, host.replicas, host.gateways, detector, host.upgrade, host.adopt_roster
+            membership,
+            host.replicas,
+            host.gateways,
+            host.transients.own,
+            detector,
+            host.upgrade,
+            host.adopt_roster,
         )
 
     def service(self, kind: type[S]) -> S:

@@ -46,6 +46,9 @@ class Counter:
         self._dead.append(meta.index)
         return []
 
+    def rolled_back(self, now: int) -> None:
+        pass
+
     def origin_gone(self, meta: Meta) -> list[Any]:
         return []
 

@@ -7,13 +7,14 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from cluster.backup.stream import Position
-from cluster.replication import origin
+from cluster.replication import origin, rollback
 from cluster.replication.checkpoint import ORIGIN_ROWS, ROSTER_ROW
 from cluster.types import Configuration, Entry, SnapshotMeta
 
 FOUNDER = 1
 NODE_ROWS = (ORIGIN_ROWS, ROSTER_ROW)
 """How the keys of the rows begin that `first_rows` changes."""
+_ROLLBACK_ROW = ORIGIN_ROWS + rollback.ORIGIN.to_bytes(2, "big")
 
 
 class RestoredGroup(NamedTuple):
@@ -30,8 +31,15 @@ def first_snapshot(position: Position) -> SnapshotMeta:
     )
 
 
-def first_rows(rows: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
-    """The rows without the roster. The origins that were alive get `RESTORED_EPOCH`, so the first leader ends them."""
+def first_rows(
+    rows: Iterable[tuple[bytes, bytes]], *, is_rollback: bool = True
+) -> Iterator[tuple[bytes, bytes]]:
+    """The rows without the roster. The origins that were alive get `RESTORED_EPOCH`, so the first leader ends them.
+
+    `is_rollback`: the old cluster may have gone on behind these rows. Only a planned switch rules that out.
+    """
+    if is_rollback:
+        yield _ROLLBACK_ROW, origin.RESTORED_ROW
     for key, value in rows:
         if key.startswith(ORIGIN_ROWS):
             if (restored := origin.restored_row(value)) is not None:

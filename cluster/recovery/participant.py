@@ -15,7 +15,9 @@ from cluster.recovery.survey import Loss, Replica, describe
 from cluster.replication import version
 from cluster.replication.group import Group
 from cluster.replication.origin import GONE, HEADER
-from cluster.roster import NODE_ID_MAX, Roster
+from cluster.replication.rollback import HAS_LOST, ORIGIN
+from cluster.replication.transient_group import TransientGroup
+from cluster.roster import Roster
 from cluster.types import EntryKind, Query
 
 Reply = dict[str, Any]
@@ -23,12 +25,9 @@ Reply = dict[str, Any]
 Repairs = Callable[[int], bytes]
 """The commands that a group must apply before any group goes on with fewer entries than it had."""
 
-ORIGIN = NODE_ID_MAX
-"""Stands for the recovery as the origin of a batch. Its epoch records what happened: generation, one bit for whether
-the group was emptied, term, and one bit for whether entries may be lost."""
+# The epoch of `ORIGIN` records what happened: generation, one bit for whether the group was emptied, term, `HAS_LOST`.
 _GENERATION_SHIFT = 40
 _EMPTIED = 1 << 39
-_HAS_LOST = 1
 
 
 class RecoveryStep(Query, about="recovery step"):
@@ -55,6 +54,7 @@ class Survivor(NamedTuple):
     membership: MembershipManager
     replicas: ReplicaSet
     gateways: Gateways
+    transient: TransientGroup
     detector: FailureDetector
     upgrade: Upgrade
     adopt_roster: Callable[[Roster], None]
@@ -74,6 +74,8 @@ def answer(survivor: Survivor, step: RecoveryStep, repairs: Repairs) -> Reply:
         if node == survivor.membership.node:
             survivor.replicas.create(gid)
     _pause(survivor, step.pause)
+    if step.pause:
+        survivor.transient.submit((repairs(survivor.transient.id),))
     groups = [survivor.replicas.groups.get(gid) for gid in survivor.replicas.handles]
     return {
         "node": survivor.membership.node,
@@ -108,7 +110,7 @@ def _force(survivor: Survivor, restart: Restart, members: Collection[int], comma
     if group.installing or raft.log.pending_snapshot is not None:
         return
     losses = {restart.loss, loss_of(group, roster)} - {Loss.NONE}
-    marks = (_EMPTIED if Loss.ALL in losses else 0) | (_HAS_LOST if losses else 0)
+    marks = (_EMPTIED if Loss.ALL in losses else 0) | (HAS_LOST if losses else 0)
     epoch = roster.generation << _GENERATION_SHIFT | restart.term << 1 | marks
     entries = [
         (EntryKind.BATCH, HEADER.pack(ORIGIN, epoch, 1) + commands),
@@ -123,6 +125,6 @@ def _force(survivor: Survivor, restart: Restart, members: Collection[int], comma
 def loss_of(group: Group, roster: Roster) -> Loss:
     """What the last recovery has cost a group. `UNKNOWN` counts as `NEWEST` here."""
     epoch = group.origins.get(ORIGIN)[0]
-    if epoch >> _GENERATION_SHIFT != roster.generation or not epoch & _HAS_LOST:
+    if epoch >> _GENERATION_SHIFT != roster.generation or not epoch & HAS_LOST:
         return Loss.NONE
     return Loss.ALL if epoch & _EMPTIED else Loss.NEWEST

@@ -17,7 +17,7 @@ from cluster.raft.catch_up_throttle import CatchUpThrottle
 from cluster.raft.core import Raft
 from cluster.raft.ready import Ready, Role
 from cluster.raft.rpc import HeartbeatReply, RaftMessage
-from cluster.replication import roster_register, version
+from cluster.replication import rollback, roster_register, version
 from cluster.replication.checkpoint import GroupState
 from cluster.replication.checksums import compute_report
 from cluster.replication.compactor import Compactor
@@ -505,6 +505,8 @@ class Group:
         if current_epoch != epoch:
             self._begin_incarnation(entry)
             meta = meta._replace(incarnation=self.incarnations.present)
+            if node == rollback.ORIGIN and epoch & rollback.HAS_LOST:
+                self.machine.rolled_back(self.last_ts)
             if expected:
                 self.publish_effects(self.machine.origin_gone(meta), output)
             if self._relays_to(node):
@@ -538,6 +540,8 @@ class Group:
         node, epoch = GONE.unpack(entry.data)
         if not self.origins.end(node, epoch):
             return
+        if (node, epoch) == (rollback.ORIGIN, RESTORED_EPOCH):
+            self.machine.rolled_back(self.last_ts)
         self.intake.refused.pop(node, None)
         if self.outboxes.pop(node, None) is not None:
             self.outboxes.fresh[node] = None
@@ -573,8 +577,10 @@ class Group:
     def _begin_leading(self, output: GroupOutput) -> None:
         self.has_new_status = self.is_relayed
         self.intake.begin(self.origins)
-        for node, epoch in self.origins.alive():
+        for node, epoch in sorted(self.origins.alive(), key=lambda each: each[0] != rollback.ORIGIN):
             if epoch == RESTORED_EPOCH:  # before any batch, so unacked messages return ahead of all consumers
+                if node == rollback.ORIGIN and self.version < self._newest:
+                    self.propose_version(self._newest)  # an old one ignores it, and a founder has no peers
                 self.propose_gone(node, epoch)
         for node in membership.members(self.raft.configuration):
             output.expects.append((node, self.intake.expect_of(node)))

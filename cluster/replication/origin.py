@@ -53,6 +53,7 @@ UNKNOWN = (0, ENDED)
 """The epoch and the next seq of a node that never sent a batch."""
 RESTORED_EPOCH = 0
 """In a restored group, the epoch of the origins of the cluster that was backed up. Every real epoch is higher."""
+RESTORED_ROW = _ROW.pack(RESTORED_EPOCH, 1)
 
 
 @dataclass(slots=True)
@@ -273,4 +274,4 @@ class Origins:
 
 def restored_row(value: bytes) -> bytes | None:
     """What a row of `Origins` becomes in a restored group. None: its epoch has ended, and the row goes."""
-    return None if _ROW.unpack(value)[1] == ENDED else _ROW.pack(RESTORED_EPOCH, 1)
+    return None if _ROW.unpack(value)[1] == ENDED else RESTORED_ROW

@@ -84,6 +84,9 @@ class StateMachine(Protocol):
     def origin_gone(self, meta: Meta) -> list[Any]:
         """The process that was `meta.origin` has ended, with all its sessions."""
 
+    def rolled_back(self, now: int) -> None:
+        """The log has lost committed entries (rollback.py). `apply` or `origin_gone` follows, for the same entry."""
+
     def serves(self) -> bool:
         """Whether a session of this node has state here. Then this node needs to learn of commits at once."""
 

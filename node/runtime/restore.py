@@ -165,7 +165,7 @@ def _stage_first_rows(
     for gid in range(len(instant.groups)):
         prefixes = (b"",) if gid == METADATA_GROUP else NODE_ROWS
         old = [row for prefix in prefixes for row in copy.rows(gid, prefix)]
-        new: Iterable[tuple[bytes, bytes]] = first_rows(old)
+        new: Iterable[tuple[bytes, bytes]] = first_rows(old, is_rollback=pause_links)
         if gid == METADATA_GROUP:
             ancestors = (*instant.ancestors, (instant.lineage, instant.groups[gid].index))
             new = founding_rows(new, ancestors, founding=founding, pause_links=pause_links, change=change)

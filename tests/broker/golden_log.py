@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster.multiraft.host import Host, HostOptions
-from cluster.replication import version
+from cluster.replication import rollback, version
 from cluster.replication.origin import GONE, HEADER
 from cluster.replication.state_machine import Meta
 from cluster.types import (
@@ -46,6 +46,7 @@ ATTEMPTS = 50
 """So many logs are drawn to find one that has all."""
 UPGRADE_INDEX = 20
 """Index of the entry by which the group comes to the newest version."""
+ROLLBACK_INDEX = 100
 START_MS = 1_700_000_000_000
 NODES = (1, 2, 3)
 LOCAL_KINDS = {CommandKind.ANSWER, CommandKind.ANNOUNCE}
@@ -109,6 +110,8 @@ def _draw(group: GroupId, rng: random.Random) -> list[Entry]:
         epoch, seq = streams[node]
         if index == UPGRADE_INDEX:
             kind, data = EntryKind.VERSION, version.encode(NEWEST)
+        elif index == ROLLBACK_INDEX:
+            kind, data = EntryKind.BATCH, HEADER.pack(rollback.ORIGIN, rollback.HAS_LOST, 1)
         elif rng.random() < 0.02 and seq > 1:
             kind, data = EntryKind.ORIGIN_GONE, GONE.pack(node, epoch)
             streams[node] = [epoch + 1, 1]

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from cluster.backup.restore import RestoredGroup
+from cluster.backup.restore import RestoredGroup, first_rows
 from cluster.backup.stream import Position
 from cluster.interfaces import GroupWrite
 from cluster.types import Configuration, Entry, EntryKind, HardState, SnapshotMeta
@@ -52,7 +52,7 @@ def test_store_has_the_rows_and_entries_and_a_log_that_begins_after_them(tmp_pat
             91,
             90,
         )
-        assert list(store.rows(1)) == ROWS
+        assert list(store.rows(1)) == [*ROWS, *first_rows(())]
         assert [store.entry(1, index) for index in store.stored_below(1, 90)] == ENTRIES
 
 
@@ -67,7 +67,9 @@ def test_pages_of_rows_show_writes_that_are_not_flushed(tmp_path) -> None:
         while page := store.rows_after(1, key, 5_000):
             pages.append(page)
             key = page[-1][0]
-        assert [row for page in pages for row in page] == sorted([*added, *ROWS[:10], *ROWS[40:]])
+        assert [row for page in pages for row in page] == sorted(
+            [*added, *ROWS[:10], *ROWS[40:], *first_rows(())]
+        )
         assert len(pages) > 50
 
 
@@ -144,4 +146,4 @@ def test_founding_that_is_interrupted_after_the_identity_is_finished_at_the_next
     store = open_store(config, "store")
     with closing(store.environment):
         assert ClusterRecords(store.environment).bootstrap_record == ("new", (store.environment.uuid,))
-        assert list(store.rows(1)) == ROWS
+        assert list(store.rows(1)) == [*ROWS, *first_rows(())]

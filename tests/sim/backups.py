@@ -78,10 +78,13 @@ class Taken:
 
 
 class RestoredCluster(SimCluster):
-    """One node that was restored a minute after the backup. `change` edits the rows of its metadata."""
+    """One node that was restored at `now_ms`, or a minute after the backup. `change` edits its metadata's rows."""
 
-    def __init__(self, taken: Taken, change: Change = lambda _: None) -> None:
-        self._taken, self._change = taken, change
+    def __init__(
+        self, taken: Taken, change: Change = lambda _: None, *, is_rollback: bool = True, now_ms: int = 0
+    ) -> None:
+        self._taken, self._change, self.is_rollback = taken, change, is_rollback
+        self._begin_ms = now_ms or taken.header.time_ms + 60_000
         super().__init__(1, 1, len(taken.header.groups) - 1)
 
     def _form(self, sim: SimNode, *, recovering: bool) -> None:
@@ -89,11 +92,11 @@ class RestoredCluster(SimCluster):
             super()._form(sim, recovering=recovering)
             return
         taken = self._taken
-        self.world.now_ms = taken.header.time_ms + 60_000
+        self.world.now_ms = self._begin_ms
         for group, position in enumerate(taken.header.groups):
             index, term = position[:2]
             image = GroupImage(first_snapshot(position), HardState(term, 0, index), index, term, index)
-            rows = first_rows(taken.rows[group])
+            rows = first_rows(taken.rows[group], is_rollback=self.is_rollback)
             if group == METADATA_GROUP:
                 rows = founding_rows(rows, [(taken.header.lineage, index)], change=self._change)
             image.rows = dict(rows)

@@ -173,6 +173,9 @@ class MetadataMachine(MetadataParts):
         self.audit.record_loss(meta, self._take_row_changes(meta, 0, is_told=True, is_everywhere=True))
         return self._take_effects()
 
+    def rolled_back(self, now: int) -> None:
+        """Only shards act on its uids. A restore sets them back too, and a recovery skips uids (uid_gaps.py)."""
+
     def serves(self) -> bool:
         return self.is_needed
 

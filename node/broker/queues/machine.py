@@ -55,7 +55,7 @@ from node.broker.queues.streams.stream import Stream
 from node.broker.queues.streams.summary import AttachedReader, attached_readers
 from node.broker.queues.validation import are_valid
 from node.broker.queues.witness import Sightings
-from node.broker.version import NEWEST
+from node.broker.version import NEWEST, Behaviour
 
 UNSAVED_RUNS_MAX = 65_536
 """Runs that move without a command each keep their old blocks in memory until a checkpoint. So many make one due."""
@@ -160,6 +160,12 @@ class QueueMachine:
         for part in reversed(self._parts):
             part.origin_gone(meta.origin, meta.ts)
         return self._end()
+
+    def rolled_back(self, now: int) -> None:
+        """No timer has fired since the rollback, so not even a delayed message has got a number."""
+        if self.version >= Behaviour.RELEASE_1_1:
+            for part in self._parts:
+                part.rolled_back(now)
 
     def _end(self) -> list[QueueEffect]:
         engine = self._engine

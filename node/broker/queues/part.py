@@ -65,5 +65,8 @@ class ShardPart(Counted):
     def origin_gone(self, node: int, now: int) -> None:
         """End all that the clients of a node have here, because its process has ended."""
 
+    def rolled_back(self, now: int) -> None:
+        """The log has lost committed entries. Neither trust nor reuse a number that a client may have from them."""
+
     def drop_sources(self) -> None:
         """Forget which numbered messages have arrived: a recovery makes their sources use numbers again."""

@@ -8,6 +8,7 @@ from node.broker.queues import checksums
 from node.broker.queues.checkpoint import machine_rows
 from node.broker.queues.checkpoint.layout import OVERFLOW_KEY
 from node.broker.queues.commands import CommandKind
+from node.broker.queues.commands.special_ids import AUDIT_UIDS
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import acks, admin, consuming, gets, internal, link_consumers, publishing
 from node.broker.queues.kinds import kind_for
@@ -15,6 +16,7 @@ from node.broker.queues.part import Handler, ShardPart, StoredRows
 from node.broker.queues.replay import handlers as replay
 from node.broker.queues.sizes import count_queue
 from node.broker.queues.streams import handlers as streams
+from node.broker.queues.streams.kind import stream_of
 from node.broker.version import Behaviour
 from node.sizes import Holder, Sizes
 
@@ -112,6 +114,12 @@ class QueuePart(ShardPart):
         sessions = sorted(key for key in engine.consumers.by_session if key[0] == node)
         consuming.end_sessions(engine, sessions, now, failed=False)
         engine.effects.unreported_overflows.discard(node)
+
+    def rolled_back(self, now: int) -> None:
+        for uid, queue in self._engine.queues.items():
+            if uid not in AUDIT_UIDS and (stream := stream_of(queue)) is not None:
+                stream.skip_lost_offsets(now)
+                self._engine.dirty.touch(uid)
 
     def drop_sources(self) -> None:
         internal.drop_all_sources(self._engine)

@@ -1,6 +1,6 @@
 """How one connection of a link reads a stream: where it begins, the numbers of the messages, and its progress.
 
-In a stream that was replaced, restored or recovered, the same offsets name other messages. The link must not skip
+If a stream was replaced or its disks went back, the same offsets name other messages. The link must not skip
 them, and its destination must not drop them as duplicates. So a Warren tells in which incarnation it has stored each
 offset: that is part of the message's sequence, and must match the checkpointer. At any broker, the link also resumes
 one message early, and compares its checksum.
@@ -19,6 +19,7 @@ from typing import Final
 
 from cluster.replication.incarnations import Incarnation, incarnation_at
 from node.broker.queue_arguments import age_ms
+from node.broker.queues.streams import gaps
 from node.links.amqp.client import AmqpClient
 from node.links.amqp.stream_tail import OFFSET, OFFSET_MAX, ORIGINAL_OFFSET, TailSearch, offset_of
 from node.links.checkpointer import Checkpointer, Place
@@ -71,7 +72,7 @@ class StreamCursor:
             return None
         if tail.end is None:
             return 0 if tail.count == 0 else None
-        return min(max(tail.end - self._next, 0), tail.count or tail.end)
+        return min(self._count_up_to(tail.end), tail.count or tail.end)
 
     def is_ready(self) -> bool:
         """Nothing is read before the start is saved: `next` would mean a later place to the next owner."""
@@ -105,8 +106,8 @@ class StreamCursor:
         self._incarnations = None if self.awaits_upgrade else incarnations
         place = self._place
         found = self._incarnation_at(place.offset - 1)
-        # 0 is also what the stream has forgotten, so then the checksum decides.
-        if place.incarnation is not None and found not in (None, 0, place.incarnation):
+        # 0 is also what the stream has forgotten, so then the checksum decides. Behind a gap, all messages are new.
+        if place.incarnation is not None and found not in (None, 0, gaps.GAP, place.incarnation):
             raise StreamError(REPLACED)
         if place.incarnation is None and place.checksum is not None and found is not None:
             # The next messages may have been sent without their incarnation. Those of this one keep that name.
@@ -124,7 +125,7 @@ class StreamCursor:
             offset, message.fault = self._next, f"the message at offset {self._next} has no valid {OFFSET}"
         # RabbitMQ's offsets have gaps. There, only a missing repeat shows that retention was faster.
         is_gap_a_loss = self._client.is_numbered if resumed is None else expected is not None
-        missed = offset - self._next if is_gap_a_loss and not self._is_filtered else 0
+        missed = self._count_up_to(offset) if is_gap_a_loss and not self._is_filtered else 0
         self._held.append((offset, _checksum(message), missed))
         message.number = self._next = offset + 1
         message.sequence = self._place.sequence ^ incarnation_at(self._incarnations or (), offset)
@@ -148,6 +149,10 @@ class StreamCursor:
                 last[1],
                 incarnation=self._incarnation_at(last[0]),
             )
+
+    def _count_up_to(self, offset: int) -> int:
+        """The messages between the last delivery and an offset."""
+        return gaps.count_between(self._incarnations or (), self._next, offset)
 
     def _incarnation_at(self, offset: int) -> int | None:
         return None if self._incarnations is None else incarnation_at(self._incarnations, offset)

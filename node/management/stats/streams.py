@@ -76,7 +76,10 @@ def read_readers(machine: QueueMachine, uid: int, names: list[bytes] | None = No
     attached = Counter([each.name for each in machine.attached_readers(uid)])
     for name in list(stream.offsets) if names is None else names:
         if (stored := stream.offsets.get(name)) is not None:
-            text, missed = name.decode(errors="surrogateescape"), max(stream.history.start - stored.offset, 0)
+            text, missed = (
+                name.decode(errors="surrogateescape"),
+                stream.count_between(stored.offset, stream.history.start),
+            )
             yield ReaderStats(
                 text, stored.offset, _lag(stream, stored.offset), missed, attached[name], stored.ts
             )
@@ -94,7 +97,7 @@ def read_cursors(machine: QueueMachine, uid: int) -> Iterator[Cursor]:
     if (stream := machine.stream(uid)) is not None:
         for reader in machine.attached_readers(uid):
             offset = reader.offset
-            missed = max(stream.history.start - offset, 0)
+            missed = stream.count_between(offset, stream.history.start)
             yield Cursor(*reader.key, reader.is_standby, offset, _lag(stream, offset), missed)
 
 
@@ -108,4 +111,4 @@ def lag_max(stream: Stream) -> int:
 
 
 def _lag(stream: Stream, offset: int) -> int:
-    return min(max(stream.history.end - offset, 0), stream.history.count)
+    return min(stream.count_between(offset, stream.history.end), stream.history.count)

@@ -217,7 +217,7 @@ class Links(Part):
                 self._count(hop, count)
 
     def check_restore(self, cluster: SimCluster, client: SimClient, taken: Taken) -> None:
-        """A restored stream gives out offsets that the link has forwarded. The new messages arrive all the same."""
+        """A restored stream lacks messages that the link has forwarded. The new messages arrive all the same."""
         second = self._sites[1]
         for hop in [each for each in self._links if isinstance(each, StreamShovel)]:
             hop.site = Site("a", cluster, self._network, self._history, Counter())

@@ -135,4 +135,6 @@ def test_recovery_keeps_the_offsets_and_a_stream_whose_declaration_is_lost():
     publish(cluster, client, "known")
     client.amqp.consume(1, "known", "c", arguments=FIRST)
     step(cluster, client, 200)
-    assert [offset_of(each) for each in client.events if isinstance(each, Received)] == [0, 1, 2]
+    *kept, new = [offset_of(each) for each in client.events if isinstance(each, Received)]
+    assert kept == [0, 1]
+    assert new > 2

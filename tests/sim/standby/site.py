@@ -303,8 +303,13 @@ def taken_of(held: MemoryCopy) -> Taken:
     return taken
 
 
-def promoted(taken: Taken, retirement_id: int = 0) -> RestoredCluster:
+def promoted(taken: Taken, retirement_id: int = 0, now_ms: int = 0) -> RestoredCluster:
     """One node that was founded with a copy."""
     predecessor = Predecessor("c", taken.header.time_ms, taken.header.time_ms, retirement_id)
 
-    return RestoredCluster(taken, lambda rows: rows.update([predecessor_row(predecessor)]))
+    return RestoredCluster(
+        taken,
+        lambda rows: rows.update([predecessor_row(predecessor)]),
+        is_rollback=not retirement_id,
+        now_ms=now_ms,
+    )

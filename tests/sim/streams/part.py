@@ -242,7 +242,7 @@ class Streams(Part):
                     self._submit(self.run.cluster.cores[node], purge(0, self.stream.uid))
 
     def check_restore(self, cluster: SimCluster, client: SimClient, taken: Taken) -> None:
-        """It has the stream as of the cut, and gives the next offset to a new message."""
+        """It has the stream as of the cut, and gives a new message an offset that no other has had."""
         stream = self.stream
         stream.is_purged = False
         cut = taken.header.groups[stream.group].index
@@ -251,16 +251,20 @@ class Streams(Part):
         publish(cluster, client, STREAM)
         for _ in range(CATCH_UP_MS // 100):
             read = [(offset_of(each), each.body) for each in client.events if isinstance(each, Received)]
-            if read and read[-1][0] >= end:
+            if read and read[-1][1] == b"x":
                 break
             wait(cluster, 100)
-        require(read[-1:] == [(end, b"x")], "restore is not the cut", f"{read[-1:]} is last, not {end}")
+        require(bool(read) and read[-1][1] == b"x", "restore is not the cut", f"{read[-1:]} is last")
+        machine = QueueMachine(1)
+        checkpoint.restore(taken.rows[stream.group], cut, checkpoint.GroupState(machine))
+        kept_end, gap = machine.history(stream.uid).end, read[-1][0] - end
+        is_new = kept_end + gap >= len(stream.indexes) if cluster.is_rollback else not gap
+        require(is_new, "offset used again", f"the stream goes on at {kept_end + gap}")
+        read = [(offset - gap if offset >= kept_end else offset, body) for offset, body in read]
         start = read[0][0]
         is_whole = [offset for offset, _ in read] == list(range(start, end + 1))
         is_early = start > stream.start_max()
         require(is_whole and not is_early, "restore is not the cut", f"it has {len(read)} from {start}")
-        machine = QueueMachine(1)
-        checkpoint.restore(taken.rows[stream.group], cut, checkpoint.GroupState(machine))
         placed = len(read) - 1 - machine.waiting(stream.uid)[0]  # the delayed ones had no offsets yet
         for offset, body in read[:placed]:
             stream.check_message(offset, body)

@@ -42,6 +42,13 @@ def origin_gone(state: MqttState, node: int, now: int) -> bool:
     return True
 
 
+def rolled_back(state: MqttState) -> None:
+    """A client may have released any of its packet ids since, and given it to a new message."""
+    for session in state.sessions.by_uid.values():
+        session.received = None
+        state.sessions.touch(session)
+
+
 def _leave(state: MqttState, session: Session, now: int, first_unsent: int) -> Queue | None:
     queue = deliveries.detach(state.engine, session, first_unsent, now) if session.queue_uid else None
     state.sessions.disown(session)

@@ -54,6 +54,9 @@ class MqttPart(ShardPart):
         if lifecycle.origin_gone(self.state, node, now):
             self.fire_timers(now)
 
+    def rolled_back(self, _now: int) -> None:
+        lifecycle.rolled_back(self.state)
+
     def drop_sources(self) -> None:
         self.state.retained.sources.clear()
 

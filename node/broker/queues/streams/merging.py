@@ -32,6 +32,8 @@ def next_window(stream: Stream) -> tuple[list[Extent], int]:
     window: list[Extent] = []
     left = WINDOW_WEIGHT
     for extent in stream.history.extents(stream.merged_end):
+        if window and window[-1].end < extent.start:  # the offsets of a copy have no gap
+            return window, -1
         left -= weight(extent.run[COUNT], extent.size_bytes)
         if left < 0:
             return window or [extent], left

@@ -137,6 +137,8 @@ def assign(queue: Queue, stream: Stream, engine: Engine) -> None:
             reader.mark(reader.next_id, engine.now)
         turn_end = max(engine.slices_left - TURN_SLICES, 0)
         for extent in history.extents(reader.next_id - 1):
+            if reader.next_id <= extent.start:  # it is in a gap
+                reader.next_id = extent.start + 1
             run = last_part(extent.run, reader.next_id - 1 - extent.start)
             if run[COUNT] > credit:
                 run = first_part(run, credit)

@@ -6,10 +6,14 @@ from typing import NamedTuple
 from cluster.replication.incarnations import Incarnation
 from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.queues.state.history import History
+from node.broker.queues.streams import gaps
 from node.broker.queues.streams.names import NameTable
 
 INCARNATIONS_MAX = 64
 """A stream forgets older ones."""
+OFFSETS_PER_MS = 1_000
+"""After a rollback, offsets go on at the time in microseconds. No stream grows so fast for long, so they are new even
+if the same backup was restored before. They stay below 2 ** 53, which any reader of JSON keeps exact."""
 _AGE_BYTES = 104
 """An entry of `marks_by_age`."""
 
@@ -40,8 +44,8 @@ class Stream:
         unweighed: how much more the stream may take before it looks for something to merge; see `merging`.
         is_merge_due: the leader must merge the extents at `merged_end`.
         overtaken_end, overtaken_ts: at this time, readers lose the messages before this offset. 0: they have.
-        incarnations: those of its group in which it has taken messages, each with its first offset. After a restore or
-            a recovery an offset is given out again, but in another incarnation.
+        incarnations: those of its group in which it has taken messages, each with its first offset. If all disks go
+            back, an offset is given out again, but in another incarnation. They include the gaps; see `gaps`.
         incarnation: the id of the last one; 0: there is none.
         to_wake: the readers that have left the rotations since the stream last grew, by their keys. None: any may
             have. It is not saved, because to wake the others changes nothing.
@@ -73,12 +77,36 @@ class Stream:
         return self.marks.size_bytes + len(self.marks_by_age) * _AGE_BYTES
 
     def begin_incarnation(self, incarnation: int) -> None:
-        earlier = [each for each in self.incarnations if each[0] < self.history.end]
-        self.restore_incarnations((*earlier[1 - INCARNATIONS_MAX :], (self.history.end, incarnation)))
+        self.history.end = self.next_offset
+        self._add_incarnations((self.history.end, incarnation))
+
+    def skip_lost_offsets(self, now: int) -> None:
+        """The gap opens with the next message. So the newest message always has the offset before `history.end`."""
+        offset = max(now * OFFSETS_PER_MS, self.next_offset + 1)
+        self._add_incarnations((self.history.end, gaps.GAP), (offset, 0))
+
+    def _add_incarnations(self, *added: Incarnation) -> None:
+        earlier = [each for each in self.incarnations if each[0] < added[0][0]]
+        self.restore_incarnations(gaps.trimmed([*earlier, *added], INCARNATIONS_MAX))
+
+    @property
+    def next_offset(self) -> int:
+        """That of the next message."""
+        return max(self.history.end, self.incarnations[-1][0]) if self.incarnations else self.history.end
+
+    def count_between(self, start: int, stop: int) -> int:
+        """How many messages have had the offsets [start, stop), whether they are still here or not."""
+        return gaps.count_between(self.incarnations, start, stop)
+
+    def offset_after(self, count: int) -> int:
+        """That of the message behind the oldest `count` ones."""
+        return gaps.advance(self.incarnations, self.history.start, count)
 
     def own_incarnations(self, uid: int) -> list[Incarnation]:
         """With ids that no other stream has, not even one that takes its name in the same incarnation."""
-        return [(offset, incarnation ^ uid or 1) for offset, incarnation in self.incarnations]
+        return [
+            (offset, each if each in (0, gaps.GAP) else each ^ uid or 1) for offset, each in self.incarnations
+        ]
 
     def restore_incarnations(self, incarnations: tuple[Incarnation, ...]) -> None:
         self.incarnations, self.incarnation = incarnations, incarnations[-1][1] if incarnations else 0

@@ -63,7 +63,8 @@ class HistorySearch(Search):
         filters, since_ms = self.filters, self.filters.since_ms
         if filters.age_ms_max is not None:
             since_ms = max(since_ms, self._now_ms() - filters.age_ms_max)
-        resumed = self._offset or history.start + filters.position - 1
+        stream, skipped = self._core.queues[self._group].stream(self._uid), filters.position - 1
+        resumed = self._offset or (stream.offset_after(skipped) if stream else history.start + skipped)
         return max(resumed, filters.offset, history.position_at(since_ms))
 
     def _next_extent(self, history: History | None) -> Extent | None:

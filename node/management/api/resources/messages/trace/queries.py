@@ -139,10 +139,13 @@ async def _search_queue(
         if group not in core.queues:
             return found, False
         history = core.queues[group].history(uid) if state == MessageState.RETAINED else None
-        offset = 0
+        offset, stream = 0, core.queues[group].stream(uid)
         if history is not None and history.count > RETAINED_MAX:
-            offset, is_whole = history.end - RETAINED_MAX, False
-        if state == MessageState.HELD and core.queues[group].stream(uid) is not None:
+            offset = (
+                stream.offset_after(history.count - RETAINED_MAX) if stream else history.end - RETAINED_MAX
+            )
+            is_whole = False
+        if state == MessageState.HELD and stream is not None:
             continue  # what its readers hold is retained too
         search = local_search(core, group, uid, Filters((state,), offset=offset, known_as=wanted), None)
         search.left, search.left_bytes, search.ends_s = SEARCHED_MAX, SEARCHED_BYTES_MAX, ends_s
