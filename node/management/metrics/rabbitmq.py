@@ -17,6 +17,7 @@ from node.management.metrics.books import dead_lettered
 from node.management.metrics.queues import BYTES, DELIVERED, PUBLISHED, RABBITMQ
 from node.management.stats.message_stats import NONE, add
 from node.management.stats.totals import Totals, led_queues
+from node.protocols.stream.wire.codes import Code
 from node.session.clients.client import Row
 from node.session.monitoring.counters import Counted
 from node.system.cooperative import map_cooperatively
@@ -25,6 +26,7 @@ PREFIX: Final = "rabbitmq_"
 
 _UNLABELLED: Final = "amqp091"
 """The `protocol` of clients without a label of their own. Releases have counted MQTT here, too."""
+_STREAM: Final = "stream"
 _QUEUES: Final = {"queue_type": "rabbit_quorum_queue"}
 
 _GLOBAL: Final[tuple[tuple[str, str, dict[str, str], tuple[str, ...]], ...]] = (
@@ -58,6 +60,26 @@ _CHURN: Final = (
     ("channels_opened", "channel_created"), ("channels_closed", "channel_closed"),
     ("queues_declared", "queue_declared"), ("queues_created", "queue_created"), ("queues_deleted", "queue_deleted"),
 )  # fmt: skip
+
+_STREAM_ERRORS: Final = {
+    "access_refused": Code.ACCESS_REFUSED,
+    "authentication_failure": Code.AUTHENTICATION_FAILURE,
+    "frame_too_large": Code.FRAME_TOO_LARGE,
+    "internal_error": Code.INTERNAL_ERROR,
+    "precondition_failed": Code.PRECONDITION_FAILED,
+    "publisher_does_not_exist": Code.NO_PUBLISHER,
+    "sasl_authentication_failure_loopback": Code.SASL_LOOPBACK_ONLY,
+    "sasl_challenge": Code.SASL_CHALLENGE,
+    "sasl_error": Code.SASL_ERROR,
+    "sasl_mechanism_not_supported": Code.SASL_MECHANISM_NOT_SUPPORTED,
+    "stream_already_exists": Code.STREAM_EXISTS,
+    "stream_does_not_exist": Code.NO_STREAM,
+    "stream_not_available": Code.UNAVAILABLE,
+    "subscription_id_already_exists": Code.SUBSCRIPTION_EXISTS,
+    "subscription_id_does_not_exist": Code.NO_SUBSCRIPTION,
+    "unknown_frame": Code.UNKNOWN_FRAME,
+    "vhost_access_failure": Code.VHOST_ACCESS_FAILURE,
+}
 
 _RAFT: Final = (
     ("raft_log_commit_index", "Commit index."),
@@ -98,6 +120,7 @@ def of_node(core: NodeCore, process: Row) -> Iterator[Metric | HistogramMetric]:
     yield from dead_lettered(core.exit_counts)
     yield from _raft(core)
     yield from _clients(core)
+    yield from _stream_errors(core)
 
 
 def of_queues(totals: Totals, *, is_aggregated: bool) -> Iterator[Metric]:
@@ -169,12 +192,22 @@ def _clients(core: NodeCore) -> Iterator[Metric]:
     consumers = (
         frontend.consumers_by_label() if counters.protocols else Counter({"": frontend.consumer_count})
     )
+    publishers = Counter({**counters.publishers, _STREAM: counters.stream_publishers})
     for name, text, counts in (
         ("consumers", "Consumers connected to this node.", consumers),
-        ("publishers", "Open channels that have published.", counters.publishers),
+        ("publishers", "Open channels that have published, and declared stream publishers.", publishers),
     ):
         by_protocol = {label or _UNLABELLED: counts[label] for label in ("", *counters.protocols)}
         yield Metric.gauge(f"global_{name}", text, by_label("protocol", by_protocol))
+
+
+def _stream_errors(core: NodeCore) -> Iterator[Metric]:
+    """The dashboard adds them all up, and shows nothing if one is missing."""
+    for name, code in _STREAM_ERRORS.items():
+        count = by_label("protocol", {_STREAM: core.frontend.counters.stream_errors[code]})
+        yield Metric.counter(
+            f"global_stream_error_{name}", f"Errors of the stream protocol with code {code}.", count
+        )
 
 
 def _messages(core: NodeCore) -> Iterator[Metric | HistogramMetric]:

@@ -1,6 +1,7 @@
 """RabbitMQ's stream protocol on a node: its ports, and its options from the settings."""
 
 import sys
+from collections import Counter
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -15,9 +16,12 @@ if TYPE_CHECKING:
     from node.session.clients.client import SessionFactory
 
 
-def _sessions(config: Config, _core: "NodeCore", port: ClientPort) -> "SessionFactory":
+def _sessions(config: Config, core: "NodeCore", port: ClientPort) -> "SessionFactory":
     from node.protocols.stream.session.session import StreamSession  # noqa: PLC0415
 
+    core.frontend.counters.protocols.setdefault(
+        StreamSession.protocol_label, Counter()
+    )  # its series begin at 0
     options = StreamOptions(
         frame_max=config.message_size_bytes_max + STREAM_FRAME_BYTES_MAX,
         heartbeat_s=config.heartbeat_s,

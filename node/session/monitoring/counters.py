@@ -122,12 +122,14 @@ class NodeCounters:
         forced_closes: clients that the node has closed because of its own state, by cause.
         sizes: of the published messages, with their headers, in bytes. Those of a run count with their mean.
         publishers: open channels that have published something, by `protocol_label`.
+        stream_publishers, stream_errors: the declared publishers of the stream protocol, and its refusals by code.
         due_ms: when `sample` is. It is no timer, because an idle node need not wake up for it.
     """
 
     __slots__ = (
         "_collect_routes", "_drop_leftovers", "_labelled", "_now_ms", "churn", "due_ms", "exchanges",
-        "forced_closes", "protocols", "publishers", "queue_latencies", "queues", "sizes", "vhost_latencies", "vhosts",
+        "forced_closes", "protocols", "publishers", "queue_latencies", "queues", "sizes", "stream_errors",
+        "stream_publishers", "vhost_latencies", "vhosts",
     )  # fmt: skip
 
     def __init__(
@@ -143,6 +145,8 @@ class NodeCounters:
         self.sizes = Histogram(SIZES_BYTES)
         self.protocols: dict[str, Counter[str]] = {}
         self.publishers: Counter[str] = Counter()
+        self.stream_publishers = 0
+        self.stream_errors: Counter[int] = Counter()
         self._labelled: dict[tuple[str, str], Traffic] = {}  # by label and vhost, since the last `collect`
         self._collect_routes, self._drop_leftovers = collect, drop_leftovers
         self._now_ms, self.due_ms = now_ms, now_ms()

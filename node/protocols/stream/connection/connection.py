@@ -1,5 +1,6 @@
 """One connection of the stream protocol, from its first byte to its last frame."""
 
+from collections import Counter
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -95,6 +96,9 @@ class Connection(ProtocolConnection[Event]):
     def partial_bytes(self) -> int:
         return self._buffer.reserved_bytes + self._steps_bytes
 
+    def count_errors_in(self, errors: Counter[int]) -> None:
+        self._shared.errors = errors
+
     def take_events(self) -> Events:
         """Those that have come of an answer of the session; see `Handle.fail`."""
         events, self._shared.events = self._shared.events, []
@@ -152,7 +156,7 @@ class Connection(ProtocolConnection[Event]):
 
     def _answer_owed(self, code: Code, value: object = None) -> None:
         request, self._owed = self._owed, None
-        self._chunks.append(frames.response(request, code, value))
+        self._shared.send(code, frames.response(request, code, value))
 
     # Input
 
@@ -216,7 +220,8 @@ class Connection(ProtocolConnection[Event]):
         number = data[offset + HEAD.size]
         if (publisher := self.publishers.get(number)) is None:
             ids = b"".join([entry.packed_id for entry in read_entries(data[offset:end], version)])
-            self._chunks += frames.publish_outcomes(number, ids, Code.NO_PUBLISHER, self.frame_max)
+            refusals = frames.publish_outcomes(number, ids, Code.NO_PUBLISHER, self.frame_max)
+            self._shared.send(Code.NO_PUBLISHER, *refusals)
             return end
         runs, ids, packed_end = pack_frames(data, offset, STREAM_FRAME_BYTES_MAX, publisher.target)
         if runs:
@@ -293,7 +298,7 @@ class Connection(ProtocolConnection[Event]):
         subscription = self.subscriptions.get(request.subscription_id)
         if isinstance(request, requests.Credit):
             if subscription is None:
-                self._chunks.append(frames.credit_refusal(request.subscription_id))
+                self._shared.send(Code.NO_SUBSCRIPTION, frames.credit_refusal(request.subscription_id))
             else:
                 subscription.add_credit(request.credit)
         elif isinstance(request, requests.Unsubscribe):
@@ -322,9 +327,10 @@ class Connection(ProtocolConnection[Event]):
         """`value` is a number, a list or a map, as the response has it. It may be left out with an error."""
         frame = frames.response(request, code, value)
         if len(frame) > self.frame_max:
-            frame = frames.response(request, Code.FRAME_TOO_LARGE)
+            code = Code.FRAME_TOO_LARGE
+            frame = frames.response(request, code)
         if self.state not in ENDED:
-            self._chunks.append(frame)
+            self._shared.send(code, frame)
 
     def answer_metadata(
         self, request: requests.Metadata, host: str, port: int, streams: Mapping[str, Code]
@@ -354,8 +360,10 @@ class Connection(ProtocolConnection[Event]):
         if self._owed is not None:
             self._answer_owed(Code.OK if self.client_closes_first else _refusal_of(self._owed, error))
         elif error is not None and not isinstance(error, _RECOVERABLE):
-            self._chunks.append(frames.close(code_of(error), error.reply_text))
+            self._shared.send(code_of(error), frames.close(code_of(error), error.reply_text))
             return SILENT_CLOSE_MS if self._step is Step.DONE else 0
+        elif isinstance(error, InternalError):
+            self._shared.errors[Code.INTERNAL_ERROR] += 1
         return 0
 
     def close_later(self, error: AmqpError, deadline_ms: int) -> None:

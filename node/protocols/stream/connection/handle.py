@@ -1,5 +1,6 @@
 """What publishers and subscriptions share: an id that the client has chosen, and the answers that open and end them."""
 
+from collections import Counter
 from typing import Any, Generic, TypeVar
 
 from node.connection.lifecycle import EventsOf
@@ -16,6 +17,7 @@ class Shared(Generic[Own]):
 
     Attributes:
         chunks: the output of the connection.
+        errors: how many frames were sent with each code but OK. The session puts the node's counter here.
         events: for the session, in order.
         gathered: the handles whose `write_gathered` has work.
         handles: all that have not ended.
@@ -26,6 +28,7 @@ class Shared(Generic[Own]):
     __slots__ = (
         "chunks",
         "deliver_version",
+        "errors",
         "events",
         "frame_max",
         "gathered",
@@ -42,6 +45,13 @@ class Shared(Generic[Own]):
         self.gathered: dict[Handle, None] = {}
         self.deliver_version = 1
         self.held_bytes = self.updates = 0
+        self.errors: Counter[int] = Counter()
+
+    def send(self, code: Code, *coded: bytes) -> None:
+        """Write frames that have this code."""
+        self.chunks += coded
+        if code is not Code.OK:
+            self.errors[code] += len(coded)
 
 
 class Handle:
@@ -96,7 +106,7 @@ class Handle:
                 other.write_gathered()
                 other.release()
                 self._shared.events.append(ChannelClosed(other))
-        self._shared.chunks.append(frames.metadata_update(self.stream))
+        self._shared.send(Code.UNAVAILABLE, frames.metadata_update(self.stream))
 
     def confirm(self, ranges: list[tuple[int, int]], *, ok: bool = True) -> None:
         """Only a publisher has messages."""
@@ -128,5 +138,5 @@ class Handle:
 
     def _answer_opening(self, code: Code) -> None:
         if self._opening is not None and not self.is_ended:
-            self._shared.chunks.append(frames.response(self._opening, code))
+            self._shared.send(code, frames.response(self._opening, code))
             self._opening = None

@@ -99,7 +99,9 @@ class Publisher(Handle):
     def turn_away(self, ids: bytes) -> None:
         """Answer the entries of a frame that were not unpacked yet when it ended."""
         shared = self._shared
-        shared.chunks += frames.publish_outcomes(self.number, ids, Code.NO_PUBLISHER, shared.frame_max)
+        shared.send(
+            Code.NO_PUBLISHER, *frames.publish_outcomes(self.number, ids, Code.NO_PUBLISHER, shared.frame_max)
+        )
 
     def confirm(
         self, ranges: list[tuple[int, int]], *, ok: bool = True, code: Code = Code.INTERNAL_ERROR
@@ -145,7 +147,7 @@ class Publisher(Handle):
     def write_gathered(self) -> None:
         shared = self._shared
         for code, ids in self._outcomes:
-            shared.chunks += frames.publish_outcomes(self.number, b"".join(ids), code, shared.frame_max)
+            shared.send(code, *frames.publish_outcomes(self.number, b"".join(ids), code, shared.frame_max))
         self._outcomes.clear()
 
     def _refuse_unanswered(self, code: Code) -> None:

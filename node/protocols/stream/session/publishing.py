@@ -19,7 +19,7 @@ from node.session.publishing.named import NamedPublisher
 
 
 class PublisherChannel(StreamChannel):
-    """It is its own `Outcomes`. `uid` is that of its stream; 0: it is not declared yet."""
+    """It is its own `Outcomes`. `uid` is that of its stream; 0: it is not declared, or has ended."""
 
     __slots__ = ("_is_refused", "is_charged", "uid")
 
@@ -48,6 +48,7 @@ class PublisherChannel(StreamChannel):
         if self.session.node.metadata.topology.queue_by_uid(record.uid) is None:
             raise self._gone()
         self.uid = record.uid
+        self.session.context.counters.stream_publishers += 1
         self.session.context.queue_watchers.add(record.uid, self._on_deleted)
 
     def _gone(self) -> NotFound:
@@ -99,6 +100,8 @@ class PublisherChannel(StreamChannel):
 
     def end(self) -> None:
         self.session.context.queue_watchers.remove(self.uid, self._on_deleted)
+        self.session.context.counters.stream_publishers -= self.uid > 0
+        self.uid = 0
         super().end()
 
     def row(self) -> Row:

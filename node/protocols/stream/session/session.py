@@ -46,6 +46,7 @@ class StreamSession(SessionWithChannels[StreamChannel, OwnEvent]):
         super().__init__(context, conn, core=Connection(options, context.node.now_ms()), **client)
         self.core.certified_user = self.certified_user
         self.core.may_expand = self.may_expand
+        self.core.count_errors_in(context.counters.stream_errors)
         self._options = options
         self._requests: RequestChannel | None = None
 
