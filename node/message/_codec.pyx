@@ -4,7 +4,7 @@
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from cpython.unicode cimport PyUnicode_DecodeUTF8
 from libc.stdint cimport int16_t, int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
-from libc.string cimport memcpy
+from libc.string cimport memchr, memcpy
 
 from node.message import field_types
 from node.message.content_header import ORIGINAL, ORIGINAL_PRIORITY, header_fault
@@ -146,9 +146,12 @@ cdef enum:
 
 
 cdef inline int tracing_of(const uint8_t* header, int64_t sampled_below) noexcept nogil:
-    """What the headers of a valid content header ask for."""
+    """What the headers of a valid content header ask for; see trace_context.py."""
     cdef int64_t pos = HEADER_BYTES_MIN, end
-    cdef int tracing = UNTRACED
+    cdef const uint8_t* plain = NULL
+    cdef const uint8_t* prefixed = NULL
+    cdef const uint8_t* original = NULL
+    cdef const uint8_t* text
     if not header[12] & 0x20:
         return UNTRACED
     if header[12] & 0x80:
@@ -160,19 +163,53 @@ cdef inline int tracing_of(const uint8_t* header, int64_t sampled_below) noexcep
     while pos < end:
         if header[pos] == 7 and memcmp(header + pos + 1, b"x-trace", 7) == 0:
             return ASKED
-        if sampled_below and header[pos] == 11 and memcmp(header + pos + 1, b"traceparent", 11) == 0:
-            tracing = SAMPLED if is_sampled(header + pos + 12, sampled_below) else UNTRACED
+        if sampled_below:
+            if header[pos] == 11 and memcmp(header + pos + 1, b"traceparent", 11) == 0:
+                plain = header + pos + 12
+            elif header[pos] == 17 and memcmp(header + pos + 1, b"x-opt-traceparent", 17) == 0:
+                prefixed = header + pos + 18
+            elif header[pos] == 8 and memcmp(header + pos + 1, b"x-amqp10", 8) == 0:
+                original = header + pos + 9
         pos = skip_value(header, pos + 1 + header[pos], end, 1)
-    return tracing
+    if plain != NULL or prefixed != NULL:
+        text = traceparent_in_header(plain if plain != NULL else prefixed)
+    elif original != NULL:
+        text = traceparent_in_original(original)
+    else:
+        return UNTRACED
+    return SAMPLED if text != NULL and is_sampled(text, sampled_below) else UNTRACED
 
 
-cdef bint is_sampled(const uint8_t* value, int64_t below) noexcept nogil:
-    """Whether a valid tagged value is a traceparent with the flag "sampled", whose trace id ends in a lower number."""
-    cdef const uint8_t* text = value + 5
+cdef inline const uint8_t* traceparent_in_header(const uint8_t* tagged) noexcept nogil:
+    """The text of a valid tagged value, if it has the right length."""
+    if tagged[0] in b"Sx" and get32(tagged + 1) == TRACEPARENT_BYTES:
+        return tagged + 5
+    return NULL
+
+
+cdef const uint8_t* traceparent_in_original(const uint8_t* tagged) noexcept nogil:
+    """The first text of the right length that follows the key, in a valid tagged value with sections of AMQP 1.0."""
+    if tagged[0] not in b"Sx":
+        return NULL
+    cdef const uint8_t* at = tagged + 5
+    cdef const uint8_t* end = at + get32(tagged + 1)
+    while True:
+        at = <const uint8_t*> memchr(at, 11, end - at)
+        if at == NULL or end - at < 14 + TRACEPARENT_BYTES:
+            return NULL
+        if memcmp(at + 1, b"traceparent", 11) == 0:
+            if at[12] in (0xA0, 0xA1, 0xA3) and at[13] == TRACEPARENT_BYTES:
+                return at + 14
+            if at[12] in (0xB0, 0xB1, 0xB3) and get32(at + 13) == TRACEPARENT_BYTES:
+                if end - at >= 17 + TRACEPARENT_BYTES:
+                    return at + 17
+        at += 1
+
+
+cdef bint is_sampled(const uint8_t* text, int64_t below) noexcept nogil:
+    """Whether a traceparent has the flag "sampled", and a trace id that ends in a lower number."""
     cdef int64_t number = 0
     cdef int at
-    if not (value[0] == c"S" or value[0] == c"x") or get32(value + 1) != TRACEPARENT_BYTES:
-        return False
     for at in range(27, 35):
         if hex_digit(text[at]) < 0:
             return False

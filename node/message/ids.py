@@ -6,6 +6,7 @@ from typing import Final, NamedTuple
 from node.limits import NAME_BYTES_MAX
 from node.message.field_types import FieldValue
 from node.message.records import Record, read_truncated
+from node.message.trace_context import find_traceparent
 
 _TRACEPARENT: Final = re.compile(r"00-(?!0{32})[0-9a-f]{32}-(?!0{16})[0-9a-f]{16}-[0-9a-f]{2}")
 
@@ -49,7 +50,7 @@ def read_ids(data: bytes, offset: int) -> tuple[MessageIds, int]:
 def ids_of(record: Record) -> MessageIds:
     properties = record.properties
     headers = properties.headers or {}
-    traceparent = _text(headers.get("traceparent"))
+    traceparent = _text(find_traceparent(record.header))
     return MessageIds(
         record.exchange,
         record.routing_key,

@@ -23,6 +23,7 @@ from node.message.content_header import (
 )
 from node.message.field_types import FieldValue, Reader, Table, encode_table
 from node.message.published_run import PublishedRun
+from node.message.trace_context import find_traceparent
 
 __all__ = [
     "are_records",
@@ -41,7 +42,7 @@ __all__ = [
 ]
 
 RECORD_HEAD: Final = struct.Struct(">II")
-_SAMPLED: Final = re.compile(rb"[Sx].{31}([0-9a-f]{8}).{19}[13579bdf]", re.DOTALL)
+_SAMPLED: Final = re.compile(rb".{27}([0-9a-f]{8}).{19}[13579bdf]", re.DOTALL)
 
 
 def skip(data: bytes, offset: int, count: int) -> int:
@@ -112,7 +113,7 @@ def option_columns(
         ttls_ms.append(ttl_ms)
         if find_header(header, b"x-trace"):
             traced[number] = False
-        elif sampled_below and (sampled := _SAMPLED.fullmatch(find_header(header, b"traceparent"))):
+        elif sampled_below and (sampled := _SAMPLED.fullmatch(find_traceparent(header))):
             traced |= {number: True} if int(sampled[1], 16) < sampled_below else {}
     columns = priorities if any(priorities) else [], ttls_ms if max(ttls_ms, default=-1) >= 0 else [], traced
     return columns if any(columns) else None

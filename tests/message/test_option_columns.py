@@ -59,6 +59,19 @@ def test_missing_priority_is_the_default_or_that_of_an_original(default: int, ex
         ({"traceparent": PARENT.replace("7fffffff", "7ffffffz")}, None),
         ({"traceparent": PARENT[1:]}, None),
         ({"traceparent": 1}, None),
+        ({"x-opt-traceparent": PARENT}, {1: True}),
+        ({"traceparent": PARENT[:-1] + "0", "x-opt-traceparent": PARENT}, None),
+        ({"x-amqp10": b"\xa3\x0btraceparent\xa1\x37" + PARENT.encode()}, {1: True}),
+        (
+            {"x-amqp10": b"\x0btraceparent\xb3\0\0\0\x0btraceparent\xb1\0\0\0\x37" + PARENT.encode()},
+            {1: True},
+        ),
+        ({"x-amqp10": b"\xa3\x0btraceparent\xa1\x37" + PARENT.encode(), "traceparent": ""}, None),
+        ({"x-amqp10": b"\xa3\x0dmytraceparent\xa1\x37" + PARENT.encode()}, None),
+        # The byte after these cut values is the length of the next name, and reads as the digit 1.
+        ({"x-amqp10": b"\xa3\x0btraceparent\xa1\x37" + PARENT.encode()[:-1], "a" * 0x31: 1}, None),
+        ({"x-amqp10": b"\xa3\x0btraceparent\xb1\0\0\0\x37" + PARENT.encode()[:-1], "a" * 0x31: 1}, None),
+        ({"x-amqp10": 1}, None),
     ],
 )
 def test_records_to_trace_are_found(headers: Table, expected: dict[int, bool] | None) -> None:

@@ -45,6 +45,16 @@ def test_each_subscription_has_a_wait_and_a_delivery(start, nodes: int) -> None:
     assert not broker.cores[node].frontend.context.consumers.notes.by_holder
 
 
+@pytest.mark.parametrize("key", ["traceparent", "x-opt-traceparent"])
+def test_an_annotation_gives_spans_too(peer: Peer, key: str) -> None:
+    """RabbitMQ's Java clients put the trace context there."""
+    notes, annotations = exported(peer.broker), {key: f"00-{7:032x}-{16 * 'b'}-01"}
+    peer.fill()
+    peer.send(f.publish(0, [(1, encode_message(Message(annotations=annotations, body=data_body(b"x"))))]))
+    assert len(peer.stored()) == 1
+    assert spans(notes) == [(7, "publish", "confirmed"), (7, "wait", "delivered"), (7, "delivery", "acked")]
+
+
 def test_newest_messages_are_followed_through_a_merge(peer: Peer, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(merging, "WINDOW_WEIGHT", 4_000)
     monkeypatch.setattr(merging, "COMMANDS_MIN", 2)
