@@ -16,8 +16,9 @@ from cluster.backoff import Backoff
 from node import __version__
 from node.management.metrics.core import SpanCounts
 from node.runtime.discovery import pause
+from node.runtime.otlp.answers import rejected_count
 from node.runtime.otlp.settings import OtlpSettings, UnusableSettings, read_settings
-from node.runtime.otlp.spans import encode_request, is_sampled, rejected_count
+from node.runtime.otlp.spans import encode_request, is_sampled
 from node.runtime.otlp.transports import ExportFailed, GrpcTransport, HttpTransport
 from node.session.tracing.notes import Note
 from node.session.tracing.tracer import Tracer
@@ -30,7 +31,10 @@ BATCH_MAX: Final = 128
 """A request is encoded within one turn."""
 DELAY_S = 1.0
 """So long a batch may fill."""
-ATTEMPTS_MAX: Final = 6
+RETRY_MS_MAX = 600_000
+"""A batch is dropped if it still fails after delays of this sum. Jitter takes up to half of it away."""
+THROTTLE_MS_MAX: Final = 3_600_000
+"""The longest delay that a collector can ask for."""
 BACKOFF_MS_MIN = 1_000
 BACKOFF_MS_MAX: Final = 30_000
 CLOSE_S = 0.5
@@ -66,7 +70,7 @@ class Exporter:
         self._waiting: deque[Note] = deque()  # a span stays here until its request has ended
         self._has_work, self._closing = asyncio.Event(), asyncio.Event()
         self._backoff = Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
-        self._report_s = 0.0
+        self._throttled_until_s = self._report_s = 0.0
         self._has_warned = False
         self._task = asyncio.create_task(self._run())
         tracer.subscribe(self._add, settings.share)
@@ -120,10 +124,11 @@ class Exporter:
 
     async def _export(self, batch: list[Note]) -> int:
         """Returns how many spans the collector has taken. A repeated request has the same ids."""
-        request, after_ms = encode_request(self._resource, batch), 0
-        for _ in range(ATTEMPTS_MAX):
-            delay_ms = self._backoff.delay_ms * random.uniform(0.5, 1)  # noqa: S311 - jitter
-            await asyncio.sleep(max(delay_ms, min(after_ms, BACKOFF_MS_MAX)) / 1000)
+        request, loop, waited_ms = encode_request(self._resource, batch), self._task.get_loop(), 0.0
+        while waited_ms < RETRY_MS_MAX:
+            throttle_ms, backoff_ms = 1000 * (self._throttled_until_s - loop.time()), self._backoff.delay_ms
+            waited_ms += max(throttle_ms, backoff_ms)
+            await asyncio.sleep(max(throttle_ms, backoff_ms * random.uniform(0.5, 1)) / 1000)  # noqa: S311 - jitter
             try:
                 rejected = min(rejected_count(await self._send(request)), len(batch))
             except ExportFailed as failure:
@@ -131,7 +136,7 @@ class Exporter:
                 self._backoff.grow()
                 if not failure.is_transient:
                     break
-                after_ms = failure.after_ms
+                self._throttled_until_s = loop.time() + min(failure.after_ms, THROTTLE_MS_MAX) / 1000
                 continue
             self._backoff.reset()
             if rejected:

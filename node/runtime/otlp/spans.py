@@ -1,4 +1,4 @@
-"""Encodes notes as a request of OTLP's trace service, and reads the answer.
+"""Encodes notes as a request of OTLP's trace service.
 
 The few fields are written by hand, so no SDK is needed. opentelemetry-proto has their numbers, which are stable.
 """
@@ -6,10 +6,6 @@ The few fields are written by hand, so no SDK is needed. opentelemetry-proto has
 import struct
 from collections.abc import Iterable, Mapping
 from typing import Final
-
-from google.protobuf.empty_pb2 import Empty
-from google.protobuf.message import DecodeError
-from google.protobuf.unknown_fields import UnknownFieldSet
 
 from node import __version__
 from node.message.field_types import shown_text
@@ -43,21 +39,6 @@ def encode_request(resource: Attributes, notes: Iterable[Note]) -> bytes:
     scope = _field(1, _field(1, "warren") + _field(2, __version__))
     spans = b"".join([_field(2, _span(note)) for note in notes])
     return _field(1, _field(1, _attributes(1, resource)) + _field(2, scope + spans))
-
-
-def rejected_count(answer: bytes) -> int:
-    """How many spans a partial success names as rejected. 0 for anything else: some backends answer with text."""
-    try:
-        partial = _first_field(answer)
-        count = _first_field(partial) if isinstance(partial, bytes) else 0
-    except DecodeError:
-        return 0
-    return count if isinstance(count, int) else 0
-
-
-def _first_field(message: bytes) -> object:
-    fields = UnknownFieldSet(Empty.FromString(message))
-    return next((fields[at].data for at in range(len(fields)) if fields[at].field_number == 1), None)
 
 
 def _span(note: Note) -> bytes:

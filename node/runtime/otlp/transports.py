@@ -11,6 +11,7 @@ from node import __version__
 from node.auth.remote.backend import client_context
 from node.config.pem import read_pem
 from node.config.settings import ConfigError
+from node.runtime.otlp.answers import retry_after_ms, retry_info_ms
 from node.runtime.otlp.settings import OtlpSettings, UnusableSettings
 
 ANSWER_BYTES_MAX: Final = 64 << 10
@@ -64,11 +65,11 @@ class HttpTransport:
                 self._settings.url, data=body, headers=self._headers, allow_redirects=False
             ) as response:
                 if not 200 <= response.status < 300:
-                    after = response.headers.get("Retry-After", "")[:9]
+                    after, date = (response.headers.get(name, "").strip() for name in ("Retry-After", "Date"))
                     raise ExportFailed(
                         f"it answers with status {response.status}",
                         is_transient=response.status in _TRANSIENT_STATUSES,
-                        after_ms=int(after) * 1000 if after.isdecimal() else 0,
+                        after_ms=retry_after_ms(after, date=date),
                     )
                 answer = b""
                 while part := await response.content.read(ANSWER_BYTES_MAX - len(answer)):
@@ -118,8 +119,12 @@ class GrpcTransport:
         try:
             return await self._export(request, metadata=self._metadata)
         except grpc.aio.AioRpcError as error:
-            code = error.code().name
-            raise ExportFailed(f"gRPC says {code}", is_transient=code in _TRANSIENT_CODES) from None
+            code, trailers = error.code().name, error.trailing_metadata()
+        status = trailers.get("grpc-status-details-bin") if trailers else None
+        after_ms = retry_info_ms(status) if isinstance(status, bytes) else None
+        # Without a RetryInfo, this code may mean that the request is too large.
+        is_transient = code in _TRANSIENT_CODES or (code == "RESOURCE_EXHAUSTED" and after_ms is not None)
+        raise ExportFailed(f"gRPC says {code}", is_transient=is_transient, after_ms=after_ms or 0)
 
     async def close(self) -> None:
         await self._channel.close(None)

@@ -60,10 +60,14 @@ def attributes_of(message: Any) -> dict[str, object]:
 
 
 class Receiver:
-    """Attributes: answers: for the next requests over HTTP, in place of taking their spans."""
+    """Attributes:
+    answers: for the next requests over HTTP, in place of taking their spans.
+    statuses: the same over gRPC, each a code and an encoded `google.rpc.Status`.
+    """
 
     def __init__(self, *answers: Answer) -> None:
         self.answers = list(answers)
+        self.statuses: list[tuple[str, bytes]] = []
         self.spans: list[Any] = []
         self.resource: dict[str, object] = {}
         self.requests: list[tuple[str, dict[str, Any]]] = []  # the path and the headers of each
@@ -109,6 +113,10 @@ class Receiver:
     async def grpc(self, credentials: grpc.ServerCredentials | None = None) -> AsyncIterator[int]:
         async def export(body: bytes, context: Any) -> bytes:
             self.requests.append(("", dict(context.invocation_metadata())))
+            if self.statuses:
+                code, status = self.statuses.pop(0)
+                trailers = (("grpc-status-details-bin", status),) if status else ()
+                await context.abort(grpc.StatusCode[code], "", trailers)
             self._take(body)
             return b""
 

@@ -39,6 +39,7 @@ SECRET = "hush"
 def _short_delays(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
     monkeypatch.setattr(exporter, "DELAY_S", 0)
     monkeypatch.setattr(exporter, "BACKOFF_MS_MIN", 1)
+    monkeypatch.setattr(exporter, "RETRY_MS_MAX", 1 + 2 + 4 + 8 + 16)
     caplog.set_level(logging.DEBUG, "node")
 
 
@@ -160,7 +161,7 @@ def test_sampled_notes_become_spans_under_the_producers(
     ("answers", "requests", "counts"),
     [
         ([answer(503), answer(429, **{"Retry-After": "never"}), talk_nonsense], 4, (2, 0)),
-        ([answer(503)] * exporter.ATTEMPTS_MAX, exporter.ATTEMPTS_MAX, (0, 2)),
+        ([answer(503)] * 6, 6, (0, 2)),
         ([answer(401)], 1, (0, 2)),
         ([answer(307, Location="/elsewhere")], 1, (0, 2)),
         ([answer(body=b"\x0a\x02\x08\x01")], 1, (1, 1)),
