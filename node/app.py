@@ -40,15 +40,13 @@ from node.management.stats.process import ProcessStats
 from node.management.stats.recorder import record
 from node.management.status import CoreStatus
 from node.net.listener import Listener
-from node.protocols.amqp091.wire import codec
-from node.protocols.amqp10.wire import codec as amqp10_codec
-from node.protocols.stream.wire import codec as stream_codec
 from node.runtime.bootstrap import Bootstrap
 from node.runtime.bootstrap_status import BootstrapStatus
 from node.runtime.client_ports import ClientPorts
 from node.runtime.core_factory import make_core
 from node.runtime.default_user import DefaultUser
 from node.runtime.discovery import no_seeds_alarm, pause, stale_store_error
+from node.runtime.fallbacks import fallback_warnings
 from node.runtime.guest_warning import GuestWarning
 from node.runtime.housekeeping import Housekeeping
 from node.runtime.links import LINK_TICKS, LinkRunner
@@ -71,7 +69,6 @@ from node.runtime.standby.primary_client import PrimaryClient
 from node.runtime.startup import Resources, claim_resources
 from node.session.access.token_scopes import Identity
 from node.session.interfaces import CheckLogin
-from node.session.publishing import sorter
 from node.storage.data_directory import StartupError
 from node.storage.errors import DamagedStore, StoreError
 from node.storage.writer import Writer
@@ -168,8 +165,8 @@ class Node:
             self._out_of_memory.close()
 
     async def _run(self) -> None:
-        if not (codec.COMPILED and amqp10_codec.COMPILED and stream_codec.COMPILED and sorter.COMPILED):
-            logger.warning("the compiled codec is missing: the slower reference codec is used")
+        for warning in fallback_warnings():
+            logger.warning("%s", warning.text)
         for number in (signal.SIGTERM, signal.SIGINT):
             asyncio.get_running_loop().add_signal_handler(number, self._on_signal, number)
         self._siblings.start()
@@ -351,7 +348,11 @@ class Node:
             cluster_id=self._resources.directory.identity.cluster_id,
             flushes_ms=self._writer.flushes_ms,
             holders=self._holders,
-            warnings=lambda: self._guest.active() + (self._other_site.warnings() if self._other_site else []),
+            warnings=lambda: [
+                *self._guest.active(),
+                *(self._other_site.warnings() if self._other_site else ()),
+                *fallback_warnings(),
+            ],
         )
         self._administration = Administration(core, self._driver.wake, self._queries)
         managed = ManagedNode(

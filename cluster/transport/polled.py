@@ -8,8 +8,8 @@ This is an optimisation, and the only module that uses the private API of grpcio
 It reads no socket: the poller thread of `grpc.aio` does that for the whole process, so a channel or server of
 `grpc.aio` must be open, too.
 
-To lock a newer grpcio, add it to `TESTED_RELEASES` and run tests/cluster/transport/, which tests both ways to write. If
-that fails, delete this module with its uses.
+To support a newer grpcio, add it to `TESTED_RELEASES` and run tests/cluster/transport/, which tests both ways to write.
+To lock it, also change `TUNED_RELEASE` in fallback.py and the extra `dev` in pyproject.toml, and compare the wake-ups.
 """
 
 import asyncio
@@ -21,7 +21,7 @@ from typing import Any, Generic, TypeVar
 import grpc
 from google.protobuf.message import DecodeError
 
-TESTED_RELEASES = ("1.85.5",)
+TESTED_RELEASES = ("1.85.5", "1.86.1")
 """Of grpcio: those with which tests/cluster/transport/ has passed through this module. Any other uses `grpc.aio`."""
 IS_USED = grpc.__version__ in TESTED_RELEASES
 

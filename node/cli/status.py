@@ -63,7 +63,13 @@ def render(status: Json) -> str:
     here = f"cluster {status['cluster']}, seen by {status['node']} ({state})"
     if (site := _site(status)) and site["role"] == "standby":  # it has no members, shards or queues
         return "\n".join(
-            [f"{here}, version {status['version']}", *_role(status), "", *_alarms({**status, "members": []})]
+            [
+                f"{here}, version {status['version']}",
+                *_role(status),
+                "",
+                *_warnings(status),
+                *_alarms({**status, "members": []}),
+            ]
         )
     clients = f"{status['connections']} connections, {status['channels']} channels, up {status['uptime_s']} s"
     queues = _list(status, "queues")

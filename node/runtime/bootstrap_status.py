@@ -6,6 +6,7 @@ import time
 import node
 from node.config.settings import Config
 from node.management.interfaces import AlarmStatus, MemberStatus, Metric, NodeStatus, QueueStatus
+from node.runtime.fallbacks import fallback_warnings
 from node.runtime.processes.channel import Report
 from node.runtime.processes.siblings import Siblings
 
@@ -47,6 +48,7 @@ class BootstrapStatus:
             connections=0,
             channels=0,
             uptime_s=int(time.monotonic() - self._started_s),
+            warnings=list(fallback_warnings()),
         )
 
     async def update_copied(self) -> None:

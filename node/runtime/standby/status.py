@@ -47,14 +47,12 @@ class StandbyStatus(BootstrapStatus):
     def status(self) -> NodeStatus:
         if self.holder is None:
             return super().status()
-        site = self.site(self.holder)
-        warnings = [
+        status, site = super().status(), self.site(self.holder)
+        warnings = status.warnings + [
             WarningStatus("retired_data", f"{path} has the data of a retired cluster: {WHEN_TO_DELETE}")
             for path in retired_directories(self._config.data)
         ]
-        return replace(
-            super().status(), alarms=self._alarms(site["following"]), warnings=warnings, standby=site
-        )
+        return replace(status, alarms=self._alarms(site["following"]), warnings=warnings, standby=site)
 
     def _alarms(self, following: Json) -> list[AlarmStatus]:
         alarms, error = [], following["error"]

@@ -7,8 +7,8 @@ from contextlib import asynccontextmanager
 import grpc
 import pytest
 
-from cluster.transport.polled import IS_USED, TESTED_RELEASES, PolledCall, PolledChannel
-from tests.cluster.transport.test_network import ROOT, until
+from cluster.transport.polled import IS_USED, PolledCall, PolledChannel
+from tests.cluster.transport.test_network import until
 
 if_used = pytest.mark.skipif(not IS_USED, reason="this grpcio is used through its public API alone")
 
@@ -124,9 +124,3 @@ def test_a_write_is_collected_after_the_turn_by_one_poll(monkeypatch: pytest.Mon
             assert len(polls) == 1
 
     asyncio.run(run())
-
-
-def test_the_locked_grpcio_is_a_tested_one() -> None:
-    """Otherwise `make lock` would make every link dearer unnoticed. polled.py says what to do."""
-    lock = (ROOT / "requirements.lock").read_text()
-    assert any(f"\ngrpcio=={release} " in lock for release in TESTED_RELEASES)
