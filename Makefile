@@ -164,10 +164,10 @@ site: install ## build the manual as a site with search, in build/site/html; a b
 release: install ## build wheels, source package, images, chart, site, bills of materials and checksums in dist/
 	$(BIN)/python deploy/release.py $(ARGS)
 
-wheel: install ## build dist/warren_broker-*.whl, which pip installs on a server
+wheel: install ## build dist/warren_broker-*.whl and its constraints, which pip installs on a server
 	@rm -rf build/lib* build/bdist* # a wheel would take over files that are gone
 	$(PIP) wheel --quiet --no-deps --no-build-isolation --wheel-dir dist .
-	@ls dist/*.whl
+	@$(BIN)/python deploy/release.py constraints
 
 image: $(PAGE_STAMP) ## build the image warren:dev, and warren:dev-root as a base for Dockerfiles
 	docker build -f deploy/docker/Dockerfile -t warren:dev $(BUILD_ARGS) .

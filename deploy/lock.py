@@ -1,4 +1,4 @@
-"""Renew requirements.lock and say what changed: `make lock`.
+"""Renew requirements.lock and deploy/constraints.txt, and say what changed: `make lock`.
 
 uv finds the newest versions that fit pyproject.toml and each other, for every Python and platform at once.
 """
@@ -20,6 +20,10 @@ HEAD = """\
 TOOLS = """
 # Developers' tools:
 """
+CONSTRAINTS = Path("deploy/constraints.txt")
+CONSTRAINTS_HEAD = """\
+# For `pip install -c`: the dependencies with which this version of Warren is tested. `make lock` renews this file.
+"""
 
 
 def main() -> None:
@@ -34,6 +38,9 @@ def main() -> None:
     tools = [entry for entry in entries(everything) if entry.split("==")[0] not in names]
     before = versions(LOCK.read_text()) if LOCK.exists() else {}
     LOCK.write_text(HEAD + needed + TOOLS + "".join(tools))
+    # With the hashes, pip would demand one for Warren's wheel too.
+    pins = [entry.partition(" \\\n")[0] + "\n" for entry in entries(needed)]
+    CONSTRAINTS.write_text(CONSTRAINTS_HEAD + "".join(pins))
     after = versions(LOCK.read_text())
     for name in sorted(before | after):
         if before.get(name) != after.get(name):

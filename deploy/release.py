@@ -17,7 +17,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from lock import environment
+from lock import CONSTRAINTS, environment
 
 from node import __version__
 
@@ -59,6 +59,7 @@ class Release:
         """A manylinux wheel for each Python, from the source package. uv finds or downloads the interpreters."""
         project = tomllib.loads((ROOT / "pyproject.toml").read_text())
         compiled = [each["name"] for each in project["tool"]["setuptools"]["ext-modules"]]
+        self.constraints()
         for python in self.pythons:
             print(f"   Python {python}", flush=True)
             with tempfile.TemporaryDirectory() as scratch:
@@ -66,7 +67,7 @@ class Release:
                 run(*UV, "build", "--wheel", "--python", python, *locked, "-o", scratch, self.source_file)
                 repair = sys.executable, "-m", "auditwheel", "repair", "--strip", "--wheel-dir", self.to
                 run(*repair, *Path(scratch).glob("*.whl"))
-                (wheel,) = self.to.glob(f"*-cp{python.replace('.', '')}-*.whl")
+                (wheel,) = self.to.glob(f"*-cp{python.replace('.', '')}-*_{os.uname().machine}.whl")
                 installed = (
                     "run",
                     "--isolated",
@@ -74,10 +75,16 @@ class Release:
                     "--no-build",
                     "--python",
                     python,
+                    "--with-requirements",
+                    CONSTRAINTS,
                     "--with",
                     wheel,
                 )
                 run(*UV, *installed, "python", "-P", "-c", CHECK, *compiled)
+
+    def constraints(self) -> None:
+        """The versions of the dependencies, which the manual gives to pip with the wheel."""
+        shutil.copyfile(ROOT / CONSTRAINTS, self.to / f"{NAME}-constraints.txt")
 
     def images(self) -> None:
         """Both images in one archive for `docker load`."""
@@ -121,6 +128,7 @@ class Release:
 PARTS: dict[str, tuple[Callable[[Release], None], tuple[str, ...]]] = {
     "source": (Release.source, ("npm",)),
     "wheels": (Release.wheels, ("cc",)),
+    "constraints": (Release.constraints, ()),
     "images": (Release.images, ("docker",)),
     "chart": (Release.chart, ("helm",)),
     "site": (Release.site, ()),

@@ -143,7 +143,7 @@ jobs:
           merge-multiple: true
           path: dist
       - uses: anchore/sbom-action/download-syft@v0
-      - run: make release ARGS="images sbom checksums"
+      - run: make release ARGS="constraints images sbom checksums"
       - env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}

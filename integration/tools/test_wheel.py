@@ -173,8 +173,11 @@ def test_fresh_environment_has_cluster_page_and_fixture(tmp_path: Path, release:
     subprocess.run([sys.executable, "-m", "venv", venv.parent], check=True)
     (package,) = [f"git+{ROOT.as_uri()}"] if source == "git" else release.glob(f"*.{source}")
     tools = {} if source == "git" else {"PATH": str(venv)}
+    (constraints,) = release.glob("*-constraints.txt")
     subprocess.run(
-        [venv / "pip", "install", "--quiet", package, "pytest"], env=os.environ | tools, check=True
+        [venv / "pip", "install", "--quiet", "-c", constraints, package, "pytest"],
+        env=os.environ | tools,
+        check=True,
     )
     with dev([str(venv / "warren")], tmp_path, 3) as welcome:
         with urllib.request.urlopen(re.findall(r"(?m)^page +(http\S+)", welcome)[0] + "/main.js") as page:
@@ -182,6 +185,10 @@ def test_fresh_environment_has_cluster_page_and_fixture(tmp_path: Path, release:
         lines = re.findall(r"(?m)^  (.* --url .*)", welcome)
         outputs = [subprocess.check_output(shlex.split(line), text=True) for line in lines]
         assert outputs[2].split()[-1] == "hi"
+        status = subprocess.check_output(
+            [venv / "warren", "status", *re.findall(r"(--url) (\S+)", lines[0])[0]], text=True
+        )
+        assert "slow_transport" not in status
     (tmp_path / "test_it.py").write_text("def test_it(warren): assert warren.port")
     subprocess.run([venv / "pytest", "--quiet", "test_it.py"], cwd=tmp_path, check=True)
 
