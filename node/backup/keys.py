@@ -8,33 +8,58 @@ import io
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
+from typing import Any, NamedTuple
 
 import pyrage
 
+from node.backup import ssh_keys
 from node.backup.errors import Damaged
 from node.config.settings import ConfigError
 
 _PUBLIC = "age1"
+_SSH = "ssh-"
 _PRIVATE = "AGE-SECRET-KEY-"
 _OTHER_IDENTITIES = ("AGE-PLUGIN-", "AGE-SECRET-KEY-PQ-")
 _ZERO = _PUBLIC + "q" * 52
 """How the key of zero bytes begins, a common placeholder. The library accepts it, and then panics."""
 _WORD = re.compile(r"""[^\s,"']+""")
-_ONLY_X25519 = "SSH, plugin and post-quantum keys are not supported"
+_KEY_IN_COMMENT = re.compile(rf"(?i:{_PUBLIC}\w{{20,}}|{_PRIVATE}\S+)|AAAA\S{{40,}}")
+_PUTTY_PUBLIC, _PUTTY_PRIVATE = "BEGIN SSH2 PUBLIC KEY", "PuTTY-User-Key-File"
+_SSH_PRIVATE = "PRIVATE KEY-----"
+_OTHER_KINDS = "SSH keys work too, but plugin and post-quantum keys are not supported"
 
 
 def encrypt(data: bytes, recipients: Sequence[str]) -> bytes:
     """An age file that the private key of any one of the recipients opens."""
     encrypted = io.BytesIO()  # the library's function for bytes would hold the result twice
-    pyrage.encrypt_io(io.BytesIO(data), encrypted, list(map(pyrage.x25519.Recipient.from_str, recipients)))
+    pyrage.encrypt_io(io.BytesIO(data), encrypted, list(map(_recipient, recipients)))
     return encrypted.getvalue()
+
+
+def _recipient(public: str) -> Any:
+    return (pyrage.ssh if public.startswith(_SSH) else pyrage.x25519).Recipient.from_str(public)
+
+
+def name_of(recipient: str) -> str:
+    """What a person knows a public key by: that of age by itself, and that of SSH by its fingerprint."""
+    try:
+        return ssh_keys.fingerprint(recipient) if recipient.startswith(_SSH) else recipient
+    except ValueError:  # a manifest may have any text
+        return recipient
+
+
+class Identity(NamedTuple):
+    """A public key, and the library's object for its private key."""
+
+    recipient: str
+    key: object
 
 
 class Identities:
     """Private keys, as `parse_identities` gives them. There may be none."""
 
-    def __init__(self, keys: Iterable[str] = ()) -> None:
-        self._keys = {str(key.to_public()): key for key in map(pyrage.x25519.Identity.from_str, keys)}
+    def __init__(self, keys: Iterable[Identity] = ()) -> None:
+        self._keys = dict(keys)
 
     @property
     def recipients(self) -> list[str]:
@@ -62,58 +87,105 @@ def generate() -> tuple[str, str]:
 
 
 def has_private_key(text: str) -> bool:
-    return _PRIVATE in text.upper()
+    return _PRIVATE in text.upper() or _SSH_PRIVATE in text or _PUTTY_PRIVATE in text
 
 
 def parse_recipients(text: str, source: str) -> list[str]:
     """The public keys in a text, at least one. `source` names the text in a ConfigError."""
-    recipients = []
-    for place, word in _words(text, source):
-        if has_private_key(word):
-            raise ConfigError(
-                f"{place} has a private key: give its public key, which begins with {_PUBLIC}, "
-                "and keep the private one away from where backups are taken"
-            )
-        if word.lower().startswith(_ZERO):
-            raise ConfigError(f"{place} has a placeholder, not a key: make one with warren keygen")
-        try:
-            recipients.append(str(pyrage.x25519.Recipient.from_str(word.lower())))
-        except pyrage.RecipientError:
-            raise ConfigError(
-                f"{place} is not a public key of age, or is mistyped: such a key begins with {_PUBLIC} and has "
-                f"62 characters ({_ONLY_X25519})"
-            ) from None
+    if _SSH_PRIVATE in text or _PUTTY_PRIVATE in text:
+        raise ConfigError(f"{source} has a private key: give its public key, which `ssh-keygen -y` prints")
+    if _PUTTY_PUBLIC in text:
+        raise ConfigError(f"{source} is not in OpenSSH's format: convert it with `ssh-keygen -i -f FILE`")
+    recipients = [
+        (_parse_ssh_recipient if ssh_keys.PUBLIC.match(word) else _parse_age_recipient)(word, place=place)
+        for place, word in _words(text, source)
+    ]
     if not recipients:
         raise ConfigError(f"{source} has no public key")
     return recipients
 
 
-def parse_identities(text: str, source: str) -> list[str]:
+def _parse_age_recipient(word: str, *, place: str) -> str:
+    if has_private_key(word):
+        raise ConfigError(
+            f"{place} has a private key: give its public key, which begins with {_PUBLIC}, "
+            "and keep the private one away from where backups are taken"
+        )
+    if word.lower().startswith(_ZERO):
+        raise ConfigError(f"{place} has a placeholder, not a key: make one with warren keygen")
+    try:
+        return str(pyrage.x25519.Recipient.from_str(word.lower()))
+    except pyrage.RecipientError:
+        raise ConfigError(
+            f"{place} is not a public key of age, or is mistyped: such a key begins with {_PUBLIC} and has "
+            f"62 characters ({_OTHER_KINDS})"
+        ) from None
+
+
+def _parse_ssh_recipient(word: str, *, place: str) -> str:
+    """In the one spelling that its private key gives too."""
+    try:
+        public = ssh_keys.checked_public(word)
+        _recipient(public)
+    except (ValueError, pyrage.RecipientError):
+        raise ConfigError(f"{place} has an SSH key that is mistyped, or is not {ssh_keys.KINDS}") from None
+    return public
+
+
+def _refuse_passphrase(source: str) -> bytes:
+    raise ConfigError(
+        f"the SSH key in {source} has a passphrase: run this in a terminal, or give a copy from which "
+        "`ssh-keygen -p -N '' -f COPY` has removed it"
+    )
+
+
+def parse_identities(text: str, source: str, ask: ssh_keys.AskPassphrase | None = None) -> list[Identity]:
     """The private keys in a text, at least one. `source` names the text in a ConfigError.
 
-    Keys of other kinds are passed over, since the file may serve other programs too, and they open no backup.
+    Keys of age's other kinds are passed over, since the file may serve other programs too, and they open no backup.
     """
+    text = re.sub(r"#.*", "", text)
+    if _PUTTY_PRIVATE in text:
+        raise ConfigError(f"{source} is in PuTTY's format: export it as an OpenSSH key with PuTTYgen")
     keys = []
+    for block in ssh_keys.PRIVATE.finditer(text):
+        public, private = ssh_keys.read_private(block, source, ask or _refuse_passphrase)
+        keys.append(
+            Identity(_parse_ssh_recipient(public, place=source), pyrage.ssh.Identity.from_buffer(private))
+        )
+    text = ssh_keys.PRIVATE.sub(lambda block: "\n" * block[0].count("\n"), text)
+    if _SSH_PRIVATE in text:
+        raise ConfigError(f"the SSH key in {source} lacks its first or its last line")
     for place, word in _words(text, source):
-        if word.lower().startswith(_PUBLIC):
-            raise ConfigError(f"{place} has a public key: give the private key, which begins with {_PRIVATE}")
-        if word.upper().startswith(_OTHER_IDENTITIES):
-            continue
-        try:
-            keys.append(str(pyrage.x25519.Identity.from_str(word.upper())))
-        except pyrage.IdentityError:
-            raise ConfigError(
-                f"{place} is not a private key of age, or is mistyped: such a key begins with {_PRIVATE} and has "
-                f"74 characters ({_ONLY_X25519})"
-            ) from None
+        if not word.upper().startswith(_OTHER_IDENTITIES) and " ".join(word.split()) not in dict(keys):
+            keys.append(_parse_age_identity(word, place=place))
     if not keys:
-        raise ConfigError(f"{source} has no private key that begins with {_PRIVATE}1 ({_ONLY_X25519})")
+        raise ConfigError(f"{source} has no private key that begins with {_PRIVATE}1 ({_OTHER_KINDS})")
     return keys
 
 
+def _parse_age_identity(word: str, *, place: str) -> Identity:
+    if word.lower().startswith(_PUBLIC):
+        raise ConfigError(f"{place} has a public key: give the private key, which begins with {_PRIVATE}")
+    if ssh_keys.PUBLIC.match(word):
+        raise ConfigError(f"{place} has a public key: give the private key, which is the file without .pub")
+    try:
+        key = pyrage.x25519.Identity.from_str(word.upper())
+    except pyrage.IdentityError:
+        raise ConfigError(
+            f"{place} is not a private key of age, or is mistyped: such a key begins with {_PRIVATE} and has "
+            f"74 characters ({_OTHER_KINDS})"
+        ) from None
+    return Identity(str(key.to_public()), key)
+
+
 def _words(text: str, source: str) -> Iterator[tuple[str, str]]:
-    """What stands outside the comments, each word after its place. Commas and quotes come with variables."""
+    """What stands outside the comments, each word after its place. Commas and quotes come with variables.
+
+    A public key of SSH is one word with its type. Its comment follows, but a variable may have further keys there.
+    """
     lines = text.rstrip().split("\n")
     for number, line in enumerate(lines, 1):
-        for word in _WORD.findall(line.partition("#")[0]):
+        front, *rest = ssh_keys.PUBLIC.split(line.partition("#")[0])
+        for word in (*_WORD.findall(front), *rest[::2], *_KEY_IN_COMMENT.findall(" ".join(rest[1::2]))):
             yield (f"line {number} of {source}" if len(lines) > 1 else source), word

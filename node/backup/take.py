@@ -14,6 +14,7 @@ from cluster.backup.stream import Entries, Header, Live, Lost, Record, Rows
 from node.backup.catalog import Catalog, delete_old, delete_unfinished, delete_unused_parts
 from node.backup.errors import BackupError, Damaged, Dropped
 from node.backup.group_writer import Base, GroupWriter, count_worth_keeping
+from node.backup.keys import name_of
 from node.backup.manifest import Group, Manifest, encode, make_id, manifest_name, part_folder
 from node.backup.parts import PartReader
 from node.backup.progress import Progress
@@ -106,7 +107,8 @@ def _previous(catalog: Catalog, recipients: tuple[str, ...], progress: Progress)
             continue
         if previous.recipients == recipients:
             return previous
-        was = f"encrypted to {', '.join(previous.recipients)}" if previous.recipients else "not encrypted"
+        names = ", ".join(map(name_of, previous.recipients))
+        was = f"encrypted to {names}" if names else "not encrypted"
         progress.note(f"the keys have changed, so this backup is a full one; backup {backup_id} is {was}")
         break
     return None

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from cluster.replication.checkpoint import GroupState, restore
 from cluster.types import METADATA_GROUP
 from node.backup.errors import BackupError, Damaged
-from node.backup.keys import Identities
+from node.backup.keys import Identities, name_of
 from node.backup.manifest import Group, Manifest
 from node.backup.parts import PartReader, live_entries
 from node.backup.progress import Progress
@@ -44,11 +44,12 @@ def verify(target: Target, manifest: Manifest, progress: Progress, identities: I
 def _require_key(manifest: Manifest, identities: Identities) -> None:
     if not manifest.recipients or identities.matching(manifest.recipients):
         return
-    needed = (
-        f"backup {manifest.id} is encrypted, and needs the private key of {' or '.join(manifest.recipients)}"
-    )
+    names = " or ".join(map(name_of, manifest.recipients))
+    needed = f"backup {manifest.id} is encrypted, and needs the private key of {names}"
     if identities.recipients:
-        raise BackupError(f"{needed}, but was given that of {' and '.join(identities.recipients)}")
+        raise BackupError(
+            f"{needed}, but was given that of {' and '.join(map(name_of, identities.recipients))}"
+        )
     raise BackupError(f"{needed}: give its file with --identity (in the chart: restore.identitySecret)")
 
 

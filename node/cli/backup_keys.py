@@ -3,6 +3,7 @@
 import os
 import sys
 from collections.abc import Sequence
+from getpass import getpass
 from pathlib import Path
 
 from node.backup import keys
@@ -42,7 +43,15 @@ def read_identities(files: Sequence[str]) -> keys.Identities:
         if os.path.isfile(text):
             raise ConfigError(f"{IDENTITY_VARIABLE} takes a key: for a file, use {IDENTITY_FILE_VARIABLE}")
         texts.append((_decode(os.fsencode(text), IDENTITY_VARIABLE), IDENTITY_VARIABLE))
-    return keys.Identities(key for text, source in texts for key in keys.parse_identities(text, source))
+    ask = _ask_passphrase if os.isatty(0) else None
+    return keys.Identities(key for text, source in texts for key in keys.parse_identities(text, source, ask))
+
+
+def _ask_passphrase(source: str) -> bytes:
+    try:
+        return os.fsencode(getpass(f"passphrase for {source}: "))
+    except EOFError:
+        return b""
 
 
 def _read(file: str, option: str) -> str:

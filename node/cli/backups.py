@@ -12,7 +12,7 @@ from typing import Any
 from cluster.backup.stream import BackupFailed, Header, Position, Record, read_records
 from node.backup.catalog import LATEST, Catalog, delete_backup
 from node.backup.errors import BackupError, Damaged, Dropped
-from node.backup.keys import Identities
+from node.backup.keys import Identities, name_of
 from node.backup.manifest import Group, Manifest, NewerFormat
 from node.backup.progress import Progress
 from node.backup.take import take_backup
@@ -53,7 +53,7 @@ def _create(options: argparse.Namespace) -> None:
             source, target, progress, is_full=options.full, keep=options.keep, recipients=recipients
         )
     warn_of_lost(manifest)
-    encryption = f"; encrypted to {', '.join(recipients)}" if recipients else ""
+    encryption = f"; encrypted to {', '.join(map(name_of, recipients))}" if recipients else ""
     print_line(
         f"backup {manifest.id}: {_kind(manifest)}, {counted(manifest.messages, 'message')}; "
         f"wrote {_size(manifest.added_bytes)} of "
@@ -80,7 +80,7 @@ def _list(options: argparse.Namespace) -> None:
         show_json(items)
         return
     for item in items:
-        item["keys"] = ",".join(key[:KEY_CHARACTERS] for key in item.get("recipients", ()))
+        item["keys"] = ",".join(name_of(key)[:KEY_CHARACTERS] for key in item.get("recipients", ()))
         if item["error"] is None:
             item |= {"size": _size(item["size_bytes"]), "added": _size(item["added_bytes"])}
     show_list(items, COLUMNS, of=f"backups in {catalog.target}")
@@ -144,8 +144,8 @@ def _verify(options: argparse.Namespace) -> None:
 
 def describe_decryption(manifest: Manifest, identities: Identities) -> str:
     """The end of the line about a backup that was read. Who gives a key expects that the backup needs it."""
-    if manifest.recipients:
-        return f"; decrypted with the private key of {identities.matching(manifest.recipients)}"
+    if recipient := identities.matching(manifest.recipients):
+        return f"; decrypted with the private key of {name_of(recipient)}"
     return "; it is not encrypted" if identities.recipients else ""
 
 
@@ -155,9 +155,8 @@ def _describe_unopened(manifest: Manifest, identities: Identities) -> str:
         return describe_decryption(manifest, identities)
     if identities.matching(manifest.recipients):
         return "; not decrypted, which --backup would do"
-    return (
-        f"; not decrypted, which needs --identity with the private key of {' or '.join(manifest.recipients)}"
-    )
+    names = " or ".join(map(name_of, manifest.recipients))
+    return f"; not decrypted, which needs --identity with the private key of {names}"
 
 
 def _delete(options: argparse.Namespace) -> None:

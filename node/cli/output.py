@@ -104,6 +104,7 @@ def printable(text: str) -> str:
 def without_passwords(text: str) -> str:
     """For an echo of what the user has typed, which may have URIs, also malformed ones, or a private key."""
     text = re.sub(r"(?i)(AGE-SECRET-KEY-)[\w-]+", r"\1***", text)
+    text = re.sub(r"(?s)(PRIVATE KEY-----).+", r"\1***", text)
     text = re.sub(r'(://[^:"\s]*:)(?:[^"\\]|\\.)*@', r"\1***@", text.replace("\\/", "/"))
     return re.sub(r'([?&]password=)[^&"]*', r"\1***", text)
 

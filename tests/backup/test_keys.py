@@ -189,7 +189,7 @@ def test_a_key_and_its_file_in_each_others_place(
         (("--recipient", PUBLIC, "--recipient", PUBLIC[:-1]), "--recipient number 2 is not a public key"),
         (("--recipient", PUBLIC, PRIVATE), "unrecognized arguments"),
         (("--recipient", PRIVATE[15:]), "is not a public key"),
-        (("--recipient", "ssh-ed25519 AAAA"), "SSH, plugin and post-quantum keys are not supported"),
+        (("--recipient", "ssh-ed25519 AAAA"), "has an SSH key that is mistyped"),
         (("--recipient", IDENTITY), "for a file, use --recipients-file"),
         (("--recipient", f"age1{'q' * 52}5cu47z"), "has a placeholder, not a key"),
         (("--recipient", ""), "--recipient has no public key"),
@@ -213,7 +213,7 @@ CHANGES: dict[str, Change] = {
     "flipped": lambda data, _: data[:-20] + bytes([data[-20] ^ 1]) + data[-19:],
     "swapped": lambda _, other: other,
     "to another key": lambda *_: keys.encrypt(b"rows", [OTHER_PUBLIC]),
-    "plain": lambda data, _: keys.Identities([PRIVATE]).decrypt(data, ""),
+    "plain": lambda data, _: read_identities([str(IDENTITY)]).decrypt(data, ""),
 }
 
 

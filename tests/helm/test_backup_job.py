@@ -47,7 +47,7 @@ def test_account_of_the_job(values: str, account: str, accounts: Json) -> None:
 
 
 def test_job_gets_the_public_keys_and_only_the_restore_gets_the_private_one() -> None:
-    first, second = (keys.generate()[1] for _ in range(2))
+    first, second = keys.generate()[1], f"ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAI{43 * 'B'} ops@example.com"
     restore = "restore.backup=latest,restore.url=s3://mq/shop,restore.identitySecret=key"
     installed = install("--set", f"{TO_S3},backup.recipients={{{first},{second}}},{restore}")
     job, pod = pod_of(installed.objects["CronJob/shop-warren-backup"]), installed.pod

@@ -142,7 +142,7 @@ backup:
   # needed. Its keys are also files in /s3: for a private CA, add ca.crt, and AWS_CA_BUNDLE with the value /s3/ca.crt.
   # Empty: the credentials of the service account below, as EKS injects them.
   existingSecret: ""
-  # Public keys (age1...) to which backups are encrypted; `warren keygen` makes a pair. Empty: no encryption.
+  # Public keys (of age or SSH) to which backups are encrypted; `warren keygen` makes a pair. Empty: no encryption.
   recipients: []
   # true: go on without `recipients`, although the place has encrypted backups.
   noEncryption: false

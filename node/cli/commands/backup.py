@@ -49,7 +49,7 @@ def add_keygen(commands: Commands) -> None:
 def _add_recipients(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--recipient", action="append", default=[], metavar="KEY",
-        help="encrypt to this public key of age; may be repeated (default: the keys in WARREN_BACKUP_RECIPIENTS)",
+        help="encrypt to this age or SSH public key; may be repeated (default: the keys in WARREN_BACKUP_RECIPIENTS)",
     )  # fmt: skip
     parser.add_argument(
         "--recipients-file", action="append", default=[], metavar="FILE",

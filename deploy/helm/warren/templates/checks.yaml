@@ -45,8 +45,8 @@
 
 {{- /* Not in the schema, whose errors repeat the value: it may be a private key. */}}
 {{- range (.Values.backup).recipients }}
-{{- if not (regexMatch "^age1[a-z0-9]{58}$" (trim .)) }}
-{{- fail "backup.recipients takes only public keys, which begin with age1 and have 62 characters. Keep the private key out of the values." }}
+{{- if not (and (regexMatch "^(age1[a-z0-9]{58}|ssh-(ed25519|rsa) AAAA.+)$" (trim .)) (not (regexMatch "(?i)AGE-SECRET-KEY-|PRIVATE KEY-----" .))) }}
+{{- fail "backup.recipients takes only public keys, which begin with age1 and have 62 characters, or with ssh-ed25519 or ssh-rsa. Keep the private key out of the values." }}
 {{- else if $.Values.backup.noEncryption }}
 {{- fail "backup.noEncryption cannot be combined with backup.recipients: set only one." }}
 {{- end }}
