@@ -211,6 +211,8 @@ class LinkManager:
             if desired.record is None or desired.record.is_paused or not self._owns(desired):
                 continue
             reason = desired.error or rights.refusal(metadata, desired.record)
+            if not reason and desired.spec is not None:
+                reason = rights.authors_refusal(metadata, desired.spec.authors)
             if not reason and link not in self._instances:
                 if len(self._instances) + len(self._waiting) < LINKS_MAX:
                     self._waiting[link] = desired

@@ -8,7 +8,7 @@ from collections.abc import Hashable, Iterable, Sequence
 from typing import Final
 
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.records import LinkCreator, LinkRecord, LinkRights, UserRecord
+from node.broker.metadata.records import AuthorRecord, LinkCreator, LinkRecord, LinkRights, UserRecord
 from node.limits import NEVER_MS
 from node.links.uri import Uri
 from node.session.access.token_scopes import Identity, read_scopes
@@ -50,6 +50,21 @@ def refusal(metadata: MetadataMachine, record: LinkRecord) -> str:
         return f"its creator {record.creator!r} is deleted: {_TAKE_OVER}"
     if "administrator" not in user.tags and metadata.accounts.permission(user.name, record.vhost) is None:
         return f"its creator {user.name!r} has no access to vhost {record.vhost!r}: grant it, or {_TAKE_OVER}"
+    return ""
+
+
+def authors_refusal(metadata: MetadataMachine, authors: Iterable[tuple[AuthorRecord, str]]) -> str:
+    """Why a link may not run for its `LinkSpec.authors`; "" if it may."""
+    for author, vhost in authors:
+        user = metadata.accounts.user(author.user)
+        if user is None or user.uid != author.user_uid:
+            advice = "set it again as another user"
+        elif "administrator" not in user.tags and metadata.accounts.permission(user.name, vhost) is None:
+            advice = "grant it, or set that again as another user"
+        else:
+            continue
+        subject = f"{author.component or 'policy'} {author.name!r}"
+        return f"{subject} is by user {author.user!r}, who has no access to vhost {vhost!r}: {advice}"
     return ""
 
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any, Generic, Protocol, TypeVar
 
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.records import LinkProgress
+from node.broker.metadata.records import AuthorRecord, LinkProgress
 from node.core import NodeCore
 from node.links.interfaces import LinkContext, RunningLink
 from node.links.uri import Uri
@@ -68,6 +68,7 @@ class LinkSpec:
         source: for operators, like `destination`. Without passwords, like `details`.
         details: JSON values, which the kind's own routes find in its row.
         shard: whose leader owns it; 0: the key decides.
+        authors: who else has chosen what it reads, each with a vhost to which it needs access for that.
     """
 
     type: str
@@ -81,6 +82,7 @@ class LinkSpec:
     build: Callable[[LinkStart], RunningLink] = field(compare=False, repr=False)
     details: Mapping[str, Any] = field(default_factory=dict, compare=False)
     shard: int = 0
+    authors: tuple[tuple[AuthorRecord, str], ...] = ()
 
 
 @dataclass(slots=True, frozen=True)

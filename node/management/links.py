@@ -107,10 +107,19 @@ class LinkChanges:
 
     def set(self, names: Names, value: Any, *, is_paused: bool = False) -> Command:
         """For any parameter that was checked. During an upgrade, one of links is only stored, as by the old release."""
+        if names[1] == UPSTREAM_SET:
+            return self.with_author(names, self.store(names, value))
         if names[1] not in KINDS or not self._core.has_version(METADATA_GROUP, Behaviour.RELEASE_0_5):
             return self.store(names, value)
         command = partial(changes.set_link, key=self._new_key(), creator=self._creator, is_paused=is_paused)
         return lambda request_id: command(request_id, *names, value)
+
+    def with_author(self, names: Names, command: Command) -> Command:
+        """For the command that sets a policy or a set. It then selects only what the caller may read, also later."""
+        if not self._core.has_version(METADATA_GROUP, Behaviour.RELEASE_1_1):
+            return command
+        author = self._creator._replace(rights=LinkRights.ALL) if self._is_administrator else self._creator
+        return lambda request_id: command(request_id) + changes.set_author(*names, author)
 
     def store(self, names: Names, value: Any) -> Command:
         """Set a parameter that starts nothing. If it `has_links`, they would be deleted."""

@@ -379,7 +379,9 @@ def _set_policy(rng: random.Random) -> Parts:
         "priority": rng.choice((-1, 0, 1)),
         "is_operator": operator,
     }
-    return changes.set_policy(1, "/", _name(rng), definition=definition, **values)
+    name = _name(rng)
+    author = changes.set_author("/", "", name, LinkCreator("guest", LinkRights(values["priority"] + 1)))
+    return changes.set_policy(1, "/", name, definition=definition, **values) + author
 
 
 def _audit_stream(rng: random.Random) -> int:

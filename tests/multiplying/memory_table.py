@@ -7,7 +7,7 @@ from typing import Any
 from cluster.replication.envelope import Health
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata import changes
-from node.broker.metadata.records import Scope, VhostMetadata
+from node.broker.metadata.records import LinkCreator, Scope, VhostMetadata
 from node.broker.metadata.rows import RowKind
 from node.broker.queues.replay.commands import Period, start_replay
 from node.management.links import LinkChanges
@@ -583,6 +583,10 @@ SETTINGS: dict[RowKind, Callable[[int, str], Any]] = {
     ),
     RowKind.PARAMETER: lambda request_id, name: changes.set_parameter(
         request_id, "/", "federation-upstream-set", name, [{"upstream": "a"}]
+    ),
+    RowKind.AUTHOR: lambda request_id, name: (
+        SETTINGS[RowKind.PARAMETER](request_id, name)
+        + changes.set_author("/", "federation-upstream-set", name, LinkCreator("guest"))
     ),
 }
 

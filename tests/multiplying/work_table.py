@@ -358,6 +358,7 @@ METADATA_ROWS = (
     Row(C.CLEAR_POLICY, lambda _: changes.clear_policy(1, "v", "p"), {"policies": SCAN}),
     Row(C.SET_PARAMETER, lambda _: changes.set_parameter(1, "v", "shovel", "s", [2])),
     Row(C.CLEAR_PARAMETER, lambda _: changes.clear_parameter(1, "v", "shovel", "s")),
+    Row(C.SET_AUTHOR, lambda _: changes.set_author("v", "shovel", "s", CREATOR["creator"])),
     Row(C.JOIN_SUBSCRIBERS, lambda _: mqtt_changes.join_mqtt(1, 1)),
     Row(C.SUBSCRIBE, lambda _: scenes.subscribe("device", "new")),
     Row(C.DECLARE_SHARE, lambda _: mqtt_changes.declare_share(1, "v", "$share/g/t", group=1, arguments={})),

@@ -71,6 +71,7 @@ class ChangeKind(IntEnum):
     CLEAR_POLICY = 33
     SET_PARAMETER = 34
     CLEAR_PARAMETER = 35
+    SET_AUTHOR = 36
     JOIN_SUBSCRIBERS = 40
     SUBSCRIBE = 41
     DECLARE_SHARE = 42
@@ -125,6 +126,7 @@ FIELDS: dict[int, str] = {
     ChangeKind.CLEAR_POLICY: "QBss",
     ChangeKind.SET_PARAMETER: "Qssss",
     ChangeKind.CLEAR_PARAMETER: "Qsss",
+    ChangeKind.SET_AUTHOR: "QssssQ",
     ChangeKind.JOIN_SUBSCRIBERS: "QQ",
     ChangeKind.SUBSCRIBE: "QssQQQxsxs",
     ChangeKind.DECLARE_SHARE: "QssQx",
@@ -407,6 +409,11 @@ def set_parameter(request_id: int, vhost: str, component: str, name: str, value:
 def clear_parameter(request_id: int, vhost: str, component: str, name: str) -> Parts:
     """Reply: None, or 404."""
     return command(ChangeKind.CLEAR_PARAMETER, request_id, vhost, component, name)
+
+
+def set_author(vhost: str, component: str, name: str, author: LinkCreator) -> Parts:
+    """Follows `set_policy` or `set_parameter` in the same entry (`Behaviour.RELEASE_1_1`). It has no reply."""
+    return command(ChangeKind.SET_AUTHOR, 0, vhost, component, name, *author)
 
 
 def set_link(

@@ -4,6 +4,7 @@ from node.broker.metadata.audit.trail import AuditTrail
 from node.broker.metadata.mqtt.handlers import MqttCommands
 from node.broker.metadata.mqtt.state import Subscribers
 from node.broker.metadata.state.accounts import Accounts
+from node.broker.metadata.state.authors import Authors
 from node.broker.metadata.state.context import MetadataContext, MetadataPart
 from node.broker.metadata.state.limits import ResourceLimits
 from node.broker.metadata.state.links import Links
@@ -33,6 +34,7 @@ class MetadataParts:
         self.limits = ResourceLimits(context, self.accounts)
         self.policies = Policies(context)
         self.parameters = Parameters(context)
+        self.authors = Authors(context, self.policies, self.parameters, self.accounts)
         self.links = Links(context, self.parameters, self.accounts)
         self.uid_gaps = UidGaps(context, self.vhosts, self.topology, self.accounts)
         self.subscribers = Subscribers(context, self.topology)
@@ -47,6 +49,7 @@ class MetadataParts:
             self.limits,
             self.policies,
             self.parameters,
+            self.authors,
             self.links,
             self.uid_gaps,
             self.moves,

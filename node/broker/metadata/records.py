@@ -266,6 +266,20 @@ class LinkCreator(NamedTuple):
     rights: LinkRights = LinkRights.OF_USER
 
 
+POLICY_COMPONENT = ""
+"""In place of a parameter's component, in the names of a policy."""
+
+
+class AuthorRecord(NamedTuple):
+    """Who has set a policy or a parameter. `user_uid` tells it from a later user of that name; 0: it is not stored."""
+
+    vhost: str
+    component: str
+    name: str
+    user: str
+    user_uid: int
+
+
 class LinkAction(IntEnum):
     """The numbers are stored."""
 

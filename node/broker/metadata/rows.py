@@ -56,6 +56,7 @@ class RowKind(IntEnum):
     TRACING = 16
     POLICY = 32
     PARAMETER = 33
+    AUTHOR = 34
     HOME_SHARDS = 40
     SUBSCRIBER_NODE = 41
     SUBSCRIBER_QUEUE = 42
@@ -173,6 +174,7 @@ FIELDS: dict[int, str] = {
     RowKind.TRACING: "s",
     RowKind.POLICY: "BsssxsQx",
     RowKind.PARAMETER: "ssss",
+    RowKind.AUTHOR: "ssssQ",
     RowKind.HOME_SHARDS: "Q",
     RowKind.SUBSCRIBER_NODE: "Q",
     RowKind.SUBSCRIBER_QUEUE: "QsQQ",

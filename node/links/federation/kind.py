@@ -12,6 +12,7 @@ from node.limits import NAME_BYTES_MAX
 from node.links.federation.exchange import ExchangeLink
 from node.links.federation.federated import PURPOSE, Federated
 from node.links.federation.queue import QueueLink
+from node.links.federation.rights import authors_of
 from node.links.federation.upstreams import (
     UPSTREAM,
     UPSTREAM_SET,
@@ -80,6 +81,7 @@ def _spec(
         source=f"{noun} {upstream_name} at {upstream.sources[0]}",
         destination=f"{noun} {name} at {upstream.destination}",
         build=partial(QueueLink, federated) if is_queue else partial(ExchangeLink, federated),
+        authors=authors_of(metadata, record.policy, upstream) if record.policy is not None else (),
         details={
             "id": f"{key:016x}",
             "type": noun,

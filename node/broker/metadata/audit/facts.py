@@ -23,6 +23,7 @@ SINGLE_MAX: Final = 20
 NAMES_MAX: Final = 200
 """Names in a record for many things."""
 SILENT: Final = BOOKKEEPING | {
+    RowKind.AUTHOR,
     RowKind.HOME_SHARDS,
     RowKind.SUBSCRIBER_NODE,
     RowKind.SUBSCRIBER_QUEUE,

@@ -7,12 +7,15 @@ failing that from the reconciler of their leader.
 
 # ruff: noqa: PLR0917, ARG002 - every handler takes `meta` and the fields of its command, in order
 
+from collections.abc import Callable
 from typing import Any
 
 from cluster.replication.state_machine import Meta
 from node.broker.metadata.changes import PRIORITY_BIAS, ChangeKind
 from node.broker.metadata.effects import PolicyChanged
+from node.broker.metadata.policies.parameter import Names
 from node.broker.metadata.policies.policy import Policy
+from node.broker.metadata.records import POLICY_COMPONENT
 from node.broker.metadata.rows import RowKind
 from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart, check_name_size
 from node.broker.regex.automaton import decode_automaton
@@ -28,6 +31,7 @@ class Policies(MetadataPart):
     def __init__(self, context: MetadataContext) -> None:
         self._context = context
         self._policies: dict[str, dict[tuple[bool, str], Policy]] = {}  # by vhost, (is_operator, name)
+        self.on_replaced: list[Callable[[Names], None]] = []  # told when a policy is set or deleted
 
     def in_vhost(self, vhost: str, *, is_operator: bool) -> list[Policy]:
         """The policies, or the operator policies, of a vhost in order of creation."""
@@ -81,6 +85,7 @@ class Policies(MetadataPart):
         if policies := self._policies.get(vhost):
             for policy in policies.values():
                 self._context.rows.drop(RowKind.POLICY, policy.uid)
+                self._report_replaced(policy)
             policies.clear()
             self._update_vhost(vhost)
             del self._policies[vhost]
@@ -100,6 +105,7 @@ class Policies(MetadataPart):
         self._policies.setdefault(policy.vhost, {})[policy.is_operator, policy.name] = policy
         self._update_vhost(policy.vhost)
         self._context.rows.put(RowKind.POLICY, policy.uid, policy)
+        self._report_replaced(policy)
 
     def _drop(self, policy: Policy) -> None:
         policies = self._policies[policy.vhost]
@@ -108,6 +114,11 @@ class Policies(MetadataPart):
         if not policies:
             del self._policies[policy.vhost]
         self._context.rows.drop(RowKind.POLICY, policy.uid)
+        self._report_replaced(policy)
+
+    def _report_replaced(self, policy: Policy) -> None:
+        for on_replaced in () if policy.is_operator else self.on_replaced:
+            on_replaced((policy.vhost, POLICY_COMPONENT, policy.name))
 
     def _update_vhost(self, vhost: str) -> None:
         host = self._context.vhosts[vhost]

@@ -24,7 +24,7 @@ from node.broker.metadata.policies.definition import (
     version_of_definition,
 )
 from node.broker.metadata.policies.policy import Policy
-from node.broker.metadata.records import ExchangeRecord, QueueRecord
+from node.broker.metadata.records import POLICY_COMPONENT, ExchangeRecord, QueueRecord
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 from node.links.federation.upstreams import policy_errors
@@ -35,6 +35,7 @@ from node.management.api.resource import Created, Resource
 from node.management.api.responses.pagination import Listing
 from node.management.api.warnings import preview, warning_of
 from node.management.consequences import Proposal
+from node.management.interfaces import Command
 from node.management.links import LinkChanges
 from node.session.access.access_control import Writer
 from node.session.access.forwarding import forwarding_error, targets_of_policy
@@ -94,13 +95,14 @@ class OnePolicy(
         await request.require(Behaviour.RELEASE_0_3)
         vhost, name = request.vhost, request["policy"]
         body, proposal = await _propose(request, is_operator=self.is_operator)
+        command: Command = partial(
+            changes.set_policy, vhost=vhost, name=name, **dict(body), is_operator=self.is_operator
+        )
+        if not body.definition.keys().isdisjoint(FEDERATION_KEYS):
+            links = LinkChanges(request.node.core, request.caller)
+            command = links.with_author((vhost, POLICY_COMPONENT, name), command)
         async with warning_of(request, proposal):
-            reply = await request.change(
-                f"{self._title} {name!r} in vhost {vhost!r}: {dict(body)}",
-                lambda request_id: changes.set_policy(
-                    request_id, vhost, name, **dict(body), is_operator=self.is_operator
-                ),
-            )
+            reply = await request.change(f"{self._title} {name!r} in vhost {vhost!r}: {dict(body)}", command)
         return Created() if reply.created else None
 
     async def delete(self, request: ApiRequest) -> None:

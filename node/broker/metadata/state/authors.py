@@ -1,0 +1,69 @@
+"""`metadata.authors`: who has set a policy or an upstream set that selects upstreams (node/links/federation/rights.py).
+
+Invariant: an author has set the present value. Administrators, and releases before 1.1, leave no record.
+"""
+
+from typing import Any
+
+from cluster.replication.state_machine import Meta
+from node.broker.metadata.changes import ChangeKind
+from node.broker.metadata.policies.parameter import Names
+from node.broker.metadata.records import POLICY_COMPONENT, AuthorRecord, LinkRights
+from node.broker.metadata.rows import RowKind
+from node.broker.metadata.state.accounts import Accounts
+from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart
+from node.broker.metadata.state.parameters import Parameters
+from node.broker.metadata.state.policies import Policies
+
+
+class Authors(MetadataPart):
+    ROW_KINDS = (RowKind.AUTHOR,)
+
+    def __init__(
+        self, context: MetadataContext, policies: Policies, parameters: Parameters, accounts: Accounts
+    ) -> None:
+        self._context = context
+        self._policies = policies
+        self._parameters = parameters
+        self._accounts = accounts
+        self._rows: dict[Names, tuple[int, AuthorRecord]] = {}  # each with its uid
+        policies.on_replaced.append(self._drop)
+        parameters.on_replaced.append(self._drop)
+
+    def get(self, vhost: str, component: str, name: str) -> AuthorRecord | None:
+        row = self._rows.get((vhost, component, name))
+        return None if row is None else row[1]
+
+    # -- for the machine
+
+    def handlers(self) -> Handlers:
+        return {ChangeKind.SET_AUTHOR: self._set}
+
+    def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:  # noqa: ARG002 - it has one kind
+        self._put(uid, AuthorRecord(*fields))
+
+    def clear(self) -> None:
+        self._rows.clear()
+
+    def _set(self, meta: Meta, vhost: str, component: str, name: str, *fields: Any) -> None:
+        author, rights = fields
+        names = (vhost, component, name)
+        self._drop(names)
+        if rights != LinkRights.ALL and self._exists(*names):
+            user = self._accounts.user(author) if rights == LinkRights.OF_USER else None
+            self._put(
+                self._context.new_uid(meta), AuthorRecord(*names, author, 0 if user is None else user.uid)
+            )
+
+    def _exists(self, vhost: str, component: str, name: str) -> bool:
+        if component == POLICY_COMPONENT:
+            return self._policies.get(vhost, name, is_operator=False) is not None
+        return self._parameters.get(vhost, component, name) is not None
+
+    def _put(self, uid: int, record: AuthorRecord) -> None:
+        self._rows[record[:3]] = (uid, record)
+        self._context.rows.put(RowKind.AUTHOR, uid, record)
+
+    def _drop(self, names: Names) -> None:
+        if (row := self._rows.pop(names, None)) is not None:
+            self._context.rows.drop(RowKind.AUTHOR, row[0])
