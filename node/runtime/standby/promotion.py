@@ -9,10 +9,11 @@ may be older than a confirm.
 """
 
 import asyncio
+import contextlib
 import logging
 import time
 import uuid
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from dataclasses import replace
 from functools import partial
 
@@ -38,6 +39,8 @@ RESUME_S = 2.0
 CATCH_UP_ROUNDS_MAX = 3
 SHORT_ROUND_S = 1.0
 """After a round as short as this, the last one will be short too. Clients wait during that one."""
+FORCED_WAIT_S_MAX = 15.0
+"""From a command with force on, the primary has so long to hand over. A failing region is often slow, and not dead."""
 WHAT_NEXT = (
     "Nobody may be serving now: repeat the command; or promote the copy as it is, with --force; "
     "or let the primary serve again, with `warren standby unretire` there"
@@ -74,6 +77,8 @@ class Promotion:
         self._lock = asyncio.Lock()
         self._claim = record.claim or str(uuid.uuid4())  # the primary grants a retirement to one claim only
         self._answer: Json | None = None
+        self._deadlines: list[float] = []  # of the commands with force, oldest first
+        self._timeout: asyncio.Timeout | None = None  # of the command that waits for the primary
         self.record = record
         self.is_done = asyncio.Event()
 
@@ -98,7 +103,7 @@ class Promotion:
 
     async def promote(self, who: str, *, may_force: bool) -> Json:
         """The answer of the HTTP API. A command waits for an earlier one. Raises PromotionRefused."""
-        async with self._lock:
+        async with self._deadline() if may_force else contextlib.nullcontext(), self._lock:
             if self._answer is None:
                 logger.warning("%s promotes this standby", who)
                 try:
@@ -109,6 +114,33 @@ class Promotion:
                     raise
                 self.is_done.set()
             return self._answer
+
+    @contextlib.asynccontextmanager
+    async def _deadline(self) -> AsyncIterator[None]:
+        """It binds the earlier commands too, because this one waits for them."""
+        deadline = asyncio.get_running_loop().time() + FORCED_WAIT_S_MAX
+        self._deadlines.append(deadline)
+        if self._timeout is not None and self._timeout.when() is None:
+            self._timeout.reschedule(deadline)
+        try:
+            yield
+        finally:
+            self._deadlines.remove(deadline)
+
+    @contextlib.asynccontextmanager
+    async def _until_forced(self, error: str) -> AsyncIterator[None]:
+        """Around each wait for the primary, but around no write of the record: its thread cannot be cancelled."""
+        try:
+            async with asyncio.timeout_at(min(self._deadlines, default=None)) as self._timeout:
+                yield
+        except TimeoutError:
+            raise PromotionRefused(
+                error,
+                f"the primary has not handed over within {FORCED_WAIT_S_MAX:.0f} s of a command with --force, "
+                "which promotes the copy as it is: see `warren standby status`",
+            ) from None
+        finally:
+            self._timeout = None
 
     async def _is_retired_for_this(self) -> bool:
         while self.record.claim:
@@ -152,22 +184,19 @@ class Promotion:
 
     async def _retire_primary(self, *, may_force: bool) -> int:
         """Returns the id of the retirement, once the copy has all that the primary has ever confirmed."""
-        cluster_id = await self._check_primary(may_force=may_force)
-        await self._following.stop(is_abrupt=False)
-        for _ in range(CATCH_UP_ROUNDS_MAX):
-            began_s = time.monotonic()
-            if failure := await self._take_round():
-                raise PromotionRefused("primary_unreachable", f"the standby cannot catch up: {failure}")
-            if time.monotonic() - began_s < SHORT_ROUND_S:
-                break
+        async with self._until_forced("primary_unreachable"):
+            cluster_id = await self._check_primary(may_force=may_force)
+            await self._catch_up()
         try:
             await self._write(replace(self.record, claim=self._claim))
         except OSError as error:
             raise PromotionRefused(
                 "failed", f"node {self._config.name}: {error}; nothing was changed"
             ) from error
-        retirement_id = await self._request_retirement(cluster_id)
-        if failure := await self._take_round():
+        async with self._until_forced("retired_not_promoted"):
+            retirement_id = await self._request_retirement(cluster_id)
+            failure = await self._take_round()
+        if failure:
             reason = f"the primary is retired, but the last round has failed: {failure}. {WHAT_NEXT}"
             raise PromotionRefused("retired_not_promoted", reason)
         metadata = await self._following.metadata()
@@ -208,6 +237,15 @@ class Promotion:
             )
         self._claim = retirement["claim"]
         return cluster_id
+
+    async def _catch_up(self) -> None:
+        await self._following.stop(is_abrupt=False)
+        for _ in range(CATCH_UP_ROUNDS_MAX):
+            began_s = time.monotonic()
+            if failure := await self._take_round():
+                raise PromotionRefused("primary_unreachable", f"the standby cannot catch up: {failure}")
+            if time.monotonic() - began_s < SHORT_ROUND_S:
+                break
 
     async def _request_retirement(self, cluster_id: str) -> int:
         request = {"successor": self._primary.name, "cluster_id": cluster_id, "claim": self._claim}

@@ -61,6 +61,36 @@ async def test_lost_primary_needs_force_and_the_answer_has_the_ends_of_streams(t
         assert (predecessor.is_planned, predecessor.is_retired) == (False, False)
 
 
+@pytest.mark.parametrize("slow", ["running round", "retirement", "last round"])
+@pytest.mark.parametrize("follows_planned", [False, True])
+@in_loop
+async def test_force_does_not_wait_for_a_primary_that_is_slow_but_alive(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, slow: str, *, follows_planned: bool
+) -> None:
+    monkeypatch.setattr(promotion, "FORCED_WAIT_S_MAX", 0.2)
+    async with two_sites(tmp_path) as (primary, standby):
+        is_stuck = asyncio.Event()
+
+        async def hang() -> None:
+            if primary.retirement or slow != "last round":
+                is_stuck.set()
+                await asyncio.Future()
+
+        primary.faults["retirement" if slow == "retirement" else "rounds"] = hang
+        if slow == "running round":
+            await is_stuck.wait()
+        if follows_planned:
+            planned = asyncio.create_task(standby.promote())
+            await until(lambda: is_stuck.is_set() and standby.following["state"] == "promoting")
+        assert (await standby.ask("GET", "/api/standby"))[0] == 200
+        code, answer = await standby.promote(force=True)
+        assert (code, answer["predecessor"]["is_planned"]) == (200, False)
+        if follows_planned:
+            code, refusal = await planned
+            assert (code, "a command with --force" in refusal["reason"]) == (409, True)
+        await standby.founded()
+
+
 @pytest.mark.parametrize("is_planned", [True, False])
 @in_loop
 async def test_links_are_paused_after_a_forced_switch_only(tmp_path: Path, *, is_planned: bool) -> None:
