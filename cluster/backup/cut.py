@@ -54,7 +54,7 @@ class Round:
         self._before = before
         for pin_set in pin_sets:
             if request is not None:
-                pin_set.ask(step, [number for gid in pin_set.gids for number in request.since(gid)])
+                pin_set.ask(step, request.numbers(pin_set.gids))
             else:
                 pin_set.ask(step, [before[gid].index for gid in pin_set.gids] if before else ())
 

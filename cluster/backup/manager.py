@@ -140,7 +140,9 @@ class BackupManager:
         roster = self._roster()
         backup = Backup(cluster_id, cluster_name, None, roster.generation, self._clock.now_ms, on_progress)
         fits = request.lineage == backup.lineage and len(request.groups) <= len(roster.placements)
-        backup.request, backup.slot = request if fits else RoundRequest(), min(slots)
+        if request.partial is not None and request.partial.lineage != backup.lineage:
+            request = request._replace(partial=None)
+        backup.request, backup.slot = request if fits else RoundRequest(partial=request.partial), min(slots)
         return self._start(backup)
 
     def _start(self, backup: Backup) -> Backup:
@@ -233,12 +235,13 @@ class BackupManager:
             yield Pause.WAIT
         if len(self._roster().placements) != len(header.groups):
             raise BackupFailed("shards were added during the round: try again")
-        if (positions := (yield from merge.count(backup.pin_sets))) is not None:
-            yield header._replace(groups=positions)
+        if (counted := (yield from merge.count(backup.pin_sets, header))) is not None:
+            yield counted
             yield from merge.body(backup.pin_sets)
         else:  # the logs have gone back, and the pin sets have only what a standby with that past would need
             backup.release()
-            backup.request = RoundRequest()
+            assert backup.request is not None
+            backup.request = RoundRequest(partial=backup.request.partial)
             self._search(backup)
             yield Pause.WAIT
 

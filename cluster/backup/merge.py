@@ -33,12 +33,12 @@ def records(pin_sets: list[AnyPinSet], header: Header, base: Base | None) -> Ite
     """
     counted = None
     if base is not None and _may_extend(base, header):
-        counted = yield from count(pin_sets, base)
+        counted = yield from count(pin_sets, header, base)
     is_incremental = counted is not None
     if counted is None:
-        counted = yield from count(pin_sets)
+        counted = yield from count(pin_sets, header)
     assert counted is not None
-    yield header._replace(is_incremental=is_incremental, groups=counted)
+    yield counted._replace(is_incremental=is_incremental)
     yield from body(pin_sets)
 
 
@@ -61,19 +61,25 @@ def _may_extend(base: Base, header: Header) -> bool:
 
 
 def count(
-    pin_sets: list[AnyPinSet], base: Base = _NO_BASE
-) -> Generator[Pause, None, tuple[Position, ...] | None]:
-    """None: the logs do not have the entries of the base. The pin sets of a round know theirs already."""
+    pin_sets: list[AnyPinSet], header: Header, base: Base = _NO_BASE
+) -> Generator[Pause, None, Header | None]:
+    """The header with its counts. None: the logs lack the entries of the base, which a round's pin sets know."""
     for pin_set in pin_sets:
         pin_set.ask(Step.COUNT, [base.indexes.get(gid, 0) for gid in pin_set.gids], base.time_ms)
     positions: dict[int, Position] = {}
+    kept: dict[int, int] = {}
     fits = True
     for pin_set in pin_sets:
         answer = yield from _answer(pin_set)
         positions |= positions_in(pin_set, answer)
-        fits = fits and isinstance(answer, Header) and answer.is_incremental
+        assert isinstance(answer, Header)
+        kept.update(zip(pin_set.gids, answer.kept, strict=False))
+        fits = fits and answer.is_incremental
     fits = fits and all(_has_passed(positions.get(gid), *cut) for gid, cut in base.cuts.items())
-    return tuple([positions[gid] for gid in range(len(positions))]) if fits else None
+    gids = range(len(positions))
+    if kept:
+        header = header._replace(kept=tuple([kept.get(gid, 0) for gid in gids]))
+    return header._replace(groups=tuple([positions[gid] for gid in gids])) if fits else None
 
 
 def _has_passed(position: Position | None, index: int, incarnation: int) -> bool:

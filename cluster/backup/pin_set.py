@@ -11,7 +11,7 @@ from itertools import islice
 from typing import Protocol
 
 from cluster.backup.export import Export, Pause, Reader, position_of
-from cluster.backup.rounds import RoundExport, Since
+from cluster.backup.rounds import Received, RoundExport, Since
 from cluster.backup.stream import AnyRecord, BackupFailed, End, Header, Position
 from cluster.cluster_time import Clock
 from cluster.interfaces import LogStore
@@ -34,9 +34,7 @@ class Step(IntEnum):
     READ = 4  # the next record. An `End` follows the state of all groups, and another one their entries.
     KEEP = 5  # between nodes: the backup goes on
     RELEASE = 6  # between nodes: it needs the pin set no more
-    FOLLOW = (
-        7  # in the place of SAVE, for a standby's round: the indexes are the numbers of each group's `Since`
-    )
+    FOLLOW = 7  # in the place of SAVE, for a standby's round: the indexes are `RoundRequest.numbers`
 
 
 class AnyPinSet(Protocol):
@@ -81,6 +79,7 @@ class PinSet:
         self._barriers: dict[Group, Barrier] = {}
         self._export: Export | RoundExport | None = None
         self._since: dict[int, Since] | None = None  # None: it is for a backup
+        self._received: dict[int, Received] = {}
         self._work: Iterator[Answer | Pause] = iter(())
 
     def ask(self, step: Step, indexes: Sequence[int] = (), time_ms: int = 0) -> None:
@@ -90,6 +89,7 @@ class PinSet:
         elif step is Step.FOLLOW:
             numbers = iter(indexes)
             self._since = {gid: Since(*islice(numbers, len(Since._fields))) for gid in self.gids}
+            self._received = {gid: Received(*islice(numbers, len(Received._fields))) for gid in self.gids}
             self._work = self._save()
         elif step is Step.PROBE:
             self._barriers = {group: group.read_index() for group in self._groups}
@@ -175,7 +175,8 @@ class PinSet:
         if self._since is None:
             return Export(self._groups, replicas.store, reader)
         replicas.round_count += 1
-        return RoundExport(self._groups, replicas.store, reader, self._since, replicas.round_count)
+        held = {gid: (since, self._received[gid]) for gid, since in self._since.items()}
+        return RoundExport(self._groups, replicas.store, reader, held, replicas.round_count)
 
     def _positions(self) -> Header:
         return Header.of([position_of(group) for group in self._groups])

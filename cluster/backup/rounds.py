@@ -3,11 +3,14 @@
 If the replica still knows the standby's mark (cluster/replication/marks.py), the work and the bytes follow the changes,
 and no checkpoint is written or pinned. Otherwise all its rows are sent, as for a backup. In both cases the entries are
 those that are live at the new cut and above the old one.
+
+A committed entry never gains a message. So the entries that a broken round has brought serve every later cut of the
+same log, and any replica can leave them out.
 """
 
 from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
-from itertools import takewhile
-from typing import NamedTuple
+from itertools import pairwise, takewhile
+from typing import NamedTuple, Self
 
 import xxhash
 
@@ -46,17 +49,57 @@ class Since(NamedTuple):
         return self.mark & (1 << _NODE_BITS) - 1
 
 
+class Received(NamedTuple):
+    """Up to `index`, a standby has all entries of a group that are live at the cut with this index and incarnation."""
+
+    index: int = 0  # type: ignore[assignment]  # the word of the log; tuple.index is not used
+    cut: int = 0
+    incarnation: int = 0
+
+
+class PartialCopy(NamedTuple):
+    """What a standby has of an unfinished round, by group. `entries` and `size_bytes` only show progress."""
+
+    lineage: str
+    is_full: bool
+    groups: tuple[Received, ...]
+    entries: int = 0
+    size_bytes: int = 0
+
+    def with_entries(self, gid: int, entries: Sequence[Entry]) -> Self:
+        received = self.groups[gid]._replace(index=entries[-1].index)
+        return self._replace(
+            groups=(*self.groups[:gid], received, *self.groups[gid + 1 :]),
+            entries=self.entries + len(entries),
+            size_bytes=self.size_bytes + sum([len(entry.data) for entry in entries]),
+        )
+
+    def as_json(self) -> dict[str, object]:
+        return self._asdict() | {"groups": [list(received) for received in self.groups]}
+
+
 class RoundRequest(NamedTuple):
-    """What a standby holds: the lineage of its copy, and the cut by group."""
+    """What a standby holds: the lineage of its copy, the cut by group, and what broken rounds have brought."""
 
     lineage: str = ""
     groups: Sequence[Since] = ()
+    partial: PartialCopy | None = None
 
     def as_json(self) -> dict[str, object]:
-        return {"lineage": self.lineage, "groups": [list(since) for since in self.groups]}
+        return {
+            "lineage": self.lineage,
+            "groups": [list(since) for since in self.groups],
+            "partial": self.partial and self.partial.as_json(),
+        }
 
-    def since(self, gid: int) -> Since:
-        return self.groups[gid] if gid < len(self.groups) else Since()
+    def numbers(self, gids: Sequence[int]) -> list[int]:
+        """Each group's `Since`, and then each group's `Received`. A holder of release 1.0 ignores the latter."""
+        parts: list[Since | Received] = [
+            self.groups[gid] if gid < len(self.groups) else Since() for gid in gids
+        ]
+        if (partial := self.partial) is not None and partial.is_full == (not self.groups):
+            parts += [partial.groups[gid] if gid < len(partial.groups) else Received() for gid in gids]
+        return [number for part in parts for number in part]
 
 
 class ChangedCut(Cut):
@@ -76,16 +119,16 @@ class RoundExport:
         groups: Sequence[Group],
         store: LogStore,
         reader: Reader,
-        since: Mapping[int, Since],
+        held: Mapping[int, tuple[Since, Received]],
         serial: int,
     ) -> None:
         self._store = store
         self._reader = reader
-        self._since = since
+        self._since = {gid: since for gid, (since, _) in held.items()}
         self.cuts: list[Cut] = []
         self._unsent: dict[int, int] = {}  # by group, the mark that the standby has not got yet
         for group in groups:
-            base, marks = since[group.id], group.compactor.marks
+            base, marks = self._since[group.id], group.compactor.marks
             group.compactor.gather_for_marks()
             changes = marks.get(base.mark)
             if changes is not None and changes.index == base.index:
@@ -94,6 +137,7 @@ class RoundExport:
                 self.cuts.append(GroupCut(group, store))
             mark = self._unsent[group.id] = _new_mark(group, serial)
             marks.add(mark, index=group.applied, parent=base.mark)
+        self._kept = {cut.group.id: _kept(cut.position, *held[cut.group.id]) for cut in self.cuts}
 
     def release(self, cut: Cut) -> None:
         cut.group.compactor.marks.pop(self._unsent.pop(cut.group.id, 0), None)
@@ -104,7 +148,7 @@ class RoundExport:
         positions: list[Position] = []
         for cut in self.cuts:
             yield from (Pause.YIELD for _ in cut.live.prepare())
-            since, count = self._since[cut.group.id].index, 0
+            since, count = self._newest_held(cut), 0
             for indexes in chunks(cut.live.indexes()):
                 count += sum([index > since for index in indexes])
                 yield Pause.YIELD
@@ -112,14 +156,17 @@ class RoundExport:
                 cut.position._replace(entries=count, incarnations=cut.position.incarnations[-1:])
             )
         fits = all(_has_passed(cut.position, self._since[cut.group.id]) for cut in self.cuts)
-        yield Header.of(positions)._replace(is_incremental=fits)
+        yield Header.of(positions)._replace(is_incremental=fits, kept=tuple(self._kept.values()))
         for cut in self.cuts:
             yield from self._state(cut)
         yield End()
         for cut in self.cuts:
-            yield from self._reader.entries(cut, self._since[cut.group.id].index)
+            yield from self._reader.entries(cut, self._newest_held(cut))
             cut.release()
         yield End()
+
+    def _newest_held(self, cut: Cut) -> int:
+        return self._kept[cut.group.id] or self._since[cut.group.id].index
 
     def _state(self, cut: Cut) -> Iterator[AnyRecord | Pause]:
         gid = cut.group.id
@@ -131,8 +178,8 @@ class RoundExport:
             yield from self._hollowed(cut)
         elif isinstance(cut, GroupCut):
             yield from (ChangedRows(gid, rows) for rows in self._reader.rows(cut))
-            for gaps in _gaps(cut.live.indexes(), self._since[gid].index):
-                yield Dead(gid, gaps) if gaps else Pause.YIELD
+            yield from _dead(cut, after=0, last=self._since[gid].index)
+        yield from _dead(cut, after=self._since[gid].index, last=self._kept[gid])
 
     def _hollowed(self, cut: ChangedCut) -> Iterator[Hollowed | Pause]:
         """They only save the standby's space, so one that cannot be read is left out."""
@@ -164,6 +211,12 @@ def _new_mark(group: Group, serial: int) -> int:
     )
 
 
+def _kept(position: Position, since: Since, received: Received) -> int:
+    """See `Header.kept`."""
+    is_in_past = received.incarnation and _has_passed(position, Since(received.cut, received.incarnation))
+    return received.index if is_in_past and since.index < received.index <= received.cut else 0
+
+
 def _has_passed(position: Position, since: Since) -> bool:
     is_same = incarnation_at(position.incarnations, since.index) == since.incarnation
     return since.index <= position.index and is_same
@@ -177,12 +230,13 @@ def _spans(ascending: Iterable[int]) -> list[Span]:
     return spans
 
 
-def _gaps(live: Iterator[int], last: int) -> Iterator[list[Span]]:
-    """The spans of all indexes up to `last` that are not live, in portions that may be empty."""
-    previous = 0
-    for indexes in chunks(takewhile(last.__ge__, live)):
-        pairs = zip([previous, *indexes], indexes, strict=False)
-        yield [(before + 1, index - 1) for before, index in pairs if index > before + 1]
-        previous = indexes[-1]
+def _dead(cut: Cut, *, after: int, last: int) -> Iterator[Dead | Pause]:
+    """The spans of all indexes in this range that are not live."""
+    previous = after
+    for indexes in chunks(takewhile(last.__ge__, cut.live.indexes())):
+        bounds = [previous, *[index for index in indexes if index > after]]
+        gaps = [(before + 1, index - 1) for before, index in pairwise(bounds) if index > before + 1]
+        yield Dead(cut.group.id, gaps) if gaps else Pause.YIELD
+        previous = bounds[-1]
     if previous < last:
-        yield [(previous + 1, last)]
+        yield Dead(cut.group.id, [(previous + 1, last)])

@@ -71,6 +71,8 @@ class Header(NamedTuple):
         pause_ms: how long the leaders were asked to defer commands for this cut.
         groups: by group id.
         ancestors: the lineage and the metadata's index of each backup from which the cluster descends by restores.
+        kept: by group, the index up to which a round leaves out the entries, because the standby has them from a
+            broken one; 0: it leaves out none. Empty in a backup, and from release 1.0.
     """
 
     lineage: str
@@ -80,6 +82,7 @@ class Header(NamedTuple):
     is_incremental: bool
     groups: tuple[Position, ...]
     ancestors: Sequence[tuple[str, int]] = ()
+    kept: Sequence[int] = ()
 
     @classmethod
     def of(cls, positions: Iterable[Position]) -> "Header":
@@ -343,6 +346,7 @@ def _decode_header(body: bytes) -> Header:
     if fields["format"] != FORMAT:
         raise _newer_node()
     fields["groups"] = tuple([Position(*each[: len(Position._fields)]) for each in fields["groups"]])
+    fields["kept"] = tuple(fields.get("kept", ()))
     return Header(**{name: fields[name] for name in Header._fields if name in fields})
 
 

@@ -4,6 +4,7 @@ import json
 from collections.abc import Collection, Iterable, Sequence
 from typing import Any, NamedTuple, Protocol, Self
 
+from cluster.backup.rounds import PartialCopy
 from cluster.backup.stream import Header, Position, Span
 from cluster.replication.state_machine import Row
 from cluster.types import Entry
@@ -60,14 +61,27 @@ class Copy(Protocol):
     def instant(self) -> Instant | None:
         """None until the first commit."""
 
+    @property
+    def partial(self) -> PartialCopy | None:
+        """What is durable of an unfinished round, also one of an earlier process."""
+
     def discard(self) -> None:
         """Delete all that an unfinished round has left, also one of an earlier process."""
 
-    def begin(self, *, is_full: bool) -> None:
-        """Begin a round. A full one fills an empty copy, which takes the place of the old one at its commit."""
+    def begin(self, partial: PartialCopy) -> None:
+        """Begin a round, and keep of an unfinished one only the entries that `partial` names.
+
+        A full round fills a second copy, which takes the place of the old one at its commit.
+        """
 
     def put_entries(self, group: int, entries: Sequence[Entry]) -> None:
         """Add entries above the instant, ascending. They are durable with the commit, or earlier."""
+
+    def save_entries(self) -> None:
+        """Make the entries of this round durable now."""
+
+    def drop_entries(self, group: int, spans: Sequence[Span]) -> None:
+        """Delete kept entries that have died. No row refers to them, so they need not wait for the commit."""
 
     def stage_rows(self, group: int, rows: Sequence[Row]) -> None:
         """Keep the next rows of a group for the commit. They come in key order."""

@@ -2,13 +2,15 @@
 
 New entries go first: they lie above the instant, where no row refers to them. One commit then switches the rows and
 positions of all groups. Only then do the dead entries go, and the dead messages of hollowed ones.
+
+The entries of a broken round stay, and the next round leaves them out.
 """
 
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from cluster.backoff import Backoff
-from cluster.backup.rounds import RoundRequest, Since
+from cluster.backup.rounds import PartialCopy, Received, RoundRequest, Since
 from cluster.backup.stream import (
     AnyRecord,
     BackupFailed,
@@ -43,7 +45,7 @@ class Refused(BackupFailed):
 
 
 class Progress(NamedTuple):
-    """Of a round whose header has come."""
+    """Of a round whose header has come, with what it keeps of broken ones."""
 
     is_full: bool
     entries: int
@@ -63,9 +65,10 @@ class Outcome(NamedTuple):
 
 @dataclass(slots=True)
 class _Round:
-    """`base`: by group, the index up to which the copy has the entries. `newest`: that of the last one received."""
+    """`base`: by group, the index of the copy's instant. `newest`: that of the last entry received."""
 
     header: Header
+    kept: PartialCopy
     base: list[int]
     newest: list[int]
     marks: dict[int, int] = field(default_factory=dict)
@@ -88,6 +91,7 @@ class Follower:
 
     Attributes:
         pause_ms: how long to wait before the next round.
+        has_advanced: the last answer has added to what a broken one had brought. So more attempts will end the round.
     """
 
     def __init__(self, copy: Copy, newest: int, interval_ms: int = INTERVAL_MS) -> None:
@@ -99,23 +103,29 @@ class Follower:
         self._round: _Round | None = None
         self._unread = bytearray()
         self._size_bytes = self._idle_rounds = self.pause_ms = 0
+        self.has_advanced = False
         self._retry = Backoff(RETRY_MS, PAUSE_MS_MAX)
 
     @property
     def progress(self) -> Progress | None:
         if (running := self._round) is None:
             return None
-        is_full = not running.header.is_incremental
-        return Progress(is_full, running.entries, running.entries_total, self._size_bytes)
+        kept = running.kept
+        return Progress(
+            kept.is_full,
+            kept.entries + running.entries,
+            kept.entries + running.entries_total,
+            kept.size_bytes + self._size_bytes,
+        )
 
     def begin(self) -> RoundRequest:
         self._round, self._unread, self._size_bytes, self.pause_ms = None, bytearray(), 0, 0
+        self.has_advanced = False
         if (instant := self._copy.instant) is None:
-            return RoundRequest()
+            return RoundRequest(partial=self._copy.partial)
         cuts = enumerate(instant.groups)
-        return RoundRequest(
-            instant.lineage, [Since(cut.index, cut.incarnation, self._marks.get(gid, 0)) for gid, cut in cuts]
-        )
+        since = [Since(cut.index, cut.incarnation, self._marks.get(gid, 0)) for gid, cut in cuts]
+        return RoundRequest(instant.lineage, since, self._copy.partial)
 
     def feed(self, data: bytes) -> Outcome | None:
         """Take the next bytes of the answer. Raises BackupFailed, Refused, and what the copy raises."""
@@ -130,12 +140,17 @@ class Follower:
                 self._take(self._round, record)
         return None
 
-    def fail(self) -> None:
-        """The round has ended without an outcome. Raises what the copy raises."""
+    def fail(self) -> list[tuple[int, int]]:
+        """The round has ended without an outcome. Returns its `Outcome.lost`. Raises what the copy raises."""
         self.pause_ms = max(self.pause_ms, self._retry.grow())
         running, self._round, self._unread = self._round, None, bytearray()
-        if running is not None:
-            self._copy.discard()
+        if running is None:
+            return []
+        self._copy.save_entries()
+        if (saved := self._copy.partial) is not None and 0 < running.kept.entries < saved.entries:
+            self._retry.reset()
+            self.has_advanced, self.pause_ms = True, RETRY_MS
+        return running.lost
 
     def _open(self, header: AnyRecord | End) -> _Round:
         if not isinstance(header, Header) or not header.groups:
@@ -149,9 +164,9 @@ class Follower:
             if instant is None or instant.lineage != header.lineage or len(instant.groups) > len(base):
                 raise _malformed("it builds on another copy")
             base[: len(instant.groups)] = [cut.index for cut in instant.groups]
-        self._copy.discard()
-        self._copy.begin(is_full=not header.is_incremental)
-        return _Round(header, base, base[:])
+        kept = _kept(header, base, self._copy.partial)
+        self._copy.begin(kept)
+        return _Round(header, kept, base, [received.index for received in kept.groups])
 
     def _take(self, running: _Round, record: AnyRecord) -> None:
         match record:
@@ -168,9 +183,14 @@ class Follower:
                 last <= running.base[group] for _, last in spans
             ):
                 self._copy.stage_dead(group, spans)
+            case Dead(group, spans) if group in running.marks and all(
+                running.base[group] < first <= last <= running.kept.groups[group].index
+                for first, last in spans
+            ):
+                self._copy.drop_entries(group, spans)
             case Hollowed(group, entries) if group in running.marks:
                 self._copy.stage_hollow(group, entries)
-            case Entries(group, entries) if group in running.marks:
+            case Entries(group, entries) if group in running.marks and entries:
                 _count(running, group, [entry.index for entry in entries])
                 self._copy.put_entries(group, entries)
             case Lost(group, index) if group in running.marks:
@@ -190,7 +210,8 @@ class Follower:
         self._marks, self._round = running.marks, None
         self._plan_pause(running)
         has_changed = is_full or running.base[METADATA_GROUP] != header.groups[METADATA_GROUP].index
-        return Outcome(instant, is_full, has_changed, self._size_bytes, tuple(running.lost))
+        size_bytes = running.kept.size_bytes + self._size_bytes
+        return Outcome(instant, is_full, has_changed, size_bytes, tuple(running.lost))
 
     def _plan_pause(self, running: _Round) -> None:
         """The work for a full copy says nothing about that for the next round."""
@@ -220,6 +241,19 @@ def _refusal(header: Header, instant: Instant | None, newest: int) -> str:
             "or empty the standby's data directory to follow the other cluster"
         )
     return ""
+
+
+def _kept(header: Header, base: list[int], held: PartialCopy | None) -> PartialCopy:
+    """What the round of this header builds on."""
+    kept = PartialCopy(header.lineage, not header.is_incremental, ())
+    indexes = {gid: index for gid, index in enumerate(header.kept) if index}
+    if indexes and held is not None and (held.lineage, held.is_full) == (kept.lineage, kept.is_full):
+        kept = held
+    if not indexes.items() <= {(gid, received.index) for gid, received in enumerate(kept.groups)}:
+        raise _malformed("it builds on entries that the standby lacks")
+    cuts = enumerate(header.groups)
+    groups = [Received(max(base[gid], indexes.get(gid, 0)), cut.index, cut.incarnation) for gid, cut in cuts]
+    return kept._replace(groups=tuple(groups))
 
 
 def _count(running: _Round, group: int, indexes: list[int]) -> None:

@@ -67,9 +67,24 @@ def write_rows(
             delete_row(txn, store.tables, group, key)
 
 
+def delete_rows(store: Environment) -> None:
+    with store.lmdb.begin(write=True) as txn:
+        for table in (b"rows", b"row_pieces"):
+            txn.drop(store.tables[table], delete=False)
+
+
+def last_index(store: Environment, group: int) -> int:
+    """0: the group has no entry."""
+    if not store.has_log(group):
+        return 0
+    with store.reading() as txn, txn.cursor(store.log(group)) as cursor:
+        return schema.split_log_key(cursor.key())[0] if cursor.last() else 0
+
+
 def delete_above(store: Environment, indexes: Sequence[int]) -> None:
     """Delete the entries above each group's index, and the groups that have none. Those have no rows."""
-    delete_entries(store, [(group, (index + 1, _INDEX_MAX)) for group, index in enumerate(indexes)])
+    spans = [(group, (index + 1, _INDEX_MAX)) for group, index in enumerate(indexes) if store.has_log(group)]
+    delete_entries(store, spans)
     for group in reversed(store.groups()[len(indexes) :]):
         store.drop(group)
 

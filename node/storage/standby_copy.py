@@ -1,9 +1,13 @@
 """A standby's copy on disk: a store like a restored one (bulk_load.py), so that a rename makes it a node's.
 
 The folder has the copy under a number. A full round fills `INCOMING`, which gets the next number when it is whole. So
-the highest number is the copy, and all else in the folder is left over.
+the highest number is the copy, and the lower ones are left over.
+
+The store that a round fills has a row that says how far its entries are durable. The row is written after the entries
+that it gains, and before those that it loses are deleted.
 """
 
+import json
 import marshal
 import shutil
 import threading
@@ -16,6 +20,7 @@ from typing import Any
 import lmdb
 
 from cluster.backup.restore import first_snapshot
+from cluster.backup.rounds import PartialCopy, Received
 from cluster.backup.stream import Position, Span
 from cluster.replication.state_machine import Row
 from cluster.standby.copy import Instant
@@ -23,7 +28,7 @@ from cluster.types import Entry
 from node.storage import bulk_load, copy_tables, restored_store
 from node.storage.data_directory import STANDBY_COPY
 from node.storage.environment import MAP_BYTES, Environment
-from node.storage.errors import DiskFull, described
+from node.storage.errors import DiskFull, StoreError, described
 from node.storage.fsync import sync_directory
 
 FOLDER = STANDBY_COPY
@@ -32,6 +37,7 @@ STAGED_BYTES_MAX = 4 << 20
 """Beyond this, the staged rows, spans or hollow entries wait in a file."""
 
 _INSTANT = b"instant"
+_PARTIAL = b"partial"
 _SEALED = b"sealed"
 
 
@@ -53,16 +59,22 @@ class DiskCopy:
         self._entry_bytes = 0
         self._rows, self._dead, self._hollow = (_Stage(self._folder) for _ in range(3))
         self.instant: Instant | None = None
+        self.partial: PartialCopy | None = None
+        self._received: PartialCopy | None = (
+            None  # with `_entries`; None unless a round runs and has lost none
+        )
         self.is_sealed = False
         with self._described():
             self._folder.mkdir(exist_ok=True)
             sync_directory(data)
             if numbers := [int(path.name) for path in self._folder.iterdir() if path.name.isdecimal()]:
                 self._switch_to(self._folder / str(max(numbers)))
+            self._find_partial()
             self._delete_other_stores()
 
     def close(self) -> None:
         self._end_round()
+        self._close_incoming()
         with self._lock:
             if self._store is not None:
                 self._store.close()
@@ -78,21 +90,48 @@ class DiskCopy:
     def discard(self) -> None:
         with self._described():
             self._end_round()
+            self._close_incoming()
+            self.partial = None
             self._delete_other_stores()
             if self._store is not None and self.instant is not None:
+                if self._store.meta.get(_PARTIAL):
+                    self._store.meta.put({_PARTIAL: ""})
                 copy_tables.delete_above(self._store, [cut.index for cut in self.instant.groups])
 
-    def begin(self, *, is_full: bool) -> None:
-        if is_full:
-            with self._described():
-                self._incoming = self._open(self._folder / INCOMING)
+    def begin(self, partial: PartialCopy) -> None:
+        with self._described():
+            if partial.entries:
+                self._end_round()
+                self._save(partial)
+                if self._incoming is not None:
+                    copy_tables.delete_rows(self._incoming)
+                copy_tables.delete_above(self._target, [received.index for received in partial.groups])
+            else:
+                self.discard()
+                if partial.is_full:
+                    self._incoming = self._open(self._folder / INCOMING)
+        self._received = partial
 
     def put_entries(self, group: int, entries: Sequence[Entry]) -> None:
+        assert self._received is not None
+        self._received = self._received.with_entries(group, entries)
         self._entries.append((group, entries))
         self._entry_bytes += sum([len(entry.data) + copy_tables.ENTRY_COST_BYTES for entry in entries])
         if self._entry_bytes >= bulk_load.TRANSACTION_BYTES_MAX:
+            self.save_entries()
+
+    def save_entries(self) -> None:
+        if self._entries:
+            received, self._received = self._received, None
+            assert received is not None
             with self._described():
                 self._write_entries()
+                self._save(received)
+            self._received = received
+
+    def drop_entries(self, group: int, spans: Sequence[Span]) -> None:
+        with self._described():
+            copy_tables.delete_entries(self._target, [(group, span) for span in spans])
 
     def stage_rows(self, group: int, rows: Sequence[Row]) -> None:
         with self._described():
@@ -150,6 +189,20 @@ class DiskCopy:
         assert target is not None, "the first round is a full one"
         return target
 
+    def _find_partial(self) -> None:
+        """One that cannot be read is fetched again. It must not cost the whole copy beside it."""
+        with suppress(StoreError):
+            if (self._folder / INCOMING).exists():
+                self._incoming = self._open(self._folder / INCOMING)
+            if (store := self._incoming or self._store) is not None:
+                self.partial = _read_partial(store)
+        if self.partial is None:
+            self._close_incoming()
+
+    def _save(self, partial: PartialCopy) -> None:
+        self._target.meta.put({_PARTIAL: json.dumps(partial)})
+        self.partial = partial
+
     def _write_entries(self) -> None:
         """They must not take the reserve: to delete them again, or to found a cluster, needs some space."""
         store, entries, size_bytes = self._target, self._entries, self._entry_bytes
@@ -177,12 +230,14 @@ class DiskCopy:
             for group, cut in enumerate(instant.groups):
                 for table, key, value in bulk_load.position_puts(store, group, first_snapshot(cut)):
                     txn.put(key, value, db=table)
-            store.meta.put({_INSTANT: instant.text, _SEALED: "yes" * is_sealed}, txn)
+            store.meta.put({_INSTANT: instant.text, _SEALED: "yes" * is_sealed, _PARTIAL: ""}, txn)
+        self.partial = self._received = None
         if store is self._store:
             self.instant, self.is_sealed = instant, is_sealed
 
     def _adopt(self, incoming: Environment) -> None:
         self._end_round()
+        self._close_incoming()
         path = self._folder / str(1 if self._store is None else int(self._store.path.name) + 1)
         sync_directory(incoming.path)
         incoming.path.rename(path)
@@ -205,19 +260,23 @@ class DiskCopy:
         return Environment(path, cluster=self._names[0], node=self._names[1], map_bytes=self._map_bytes)
 
     def _end_round(self) -> None:
-        self._entries, self._entry_bytes = [], 0
+        self._entries, self._entry_bytes, self._received = [], 0, None
         for stage in (self._rows, self._dead, self._hollow):
             stage.clear()
+
+    def _close_incoming(self) -> None:
         if self._incoming is not None:
             self._incoming.close()
         self._incoming = None
 
     def _delete_other_stores(self) -> None:
         for path in sorted(self._folder.iterdir(), reverse=True):  # the trash of `discard` comes first
-            if not path.name.isdecimal():
-                shutil.rmtree(path)
-            elif self._store is None or path != self._store.path:
+            if any(store is not None and store.path == path for store in (self._store, self._incoming)):
+                continue
+            if path.name.isdecimal():
                 restored_store.discard(path)
+            else:
+                shutil.rmtree(path)
 
     @contextmanager
     def _described(self) -> Iterator[None]:
@@ -225,6 +284,18 @@ class DiskCopy:
             yield
         except (lmdb.Error, OSError) as error:
             raise described(error, self._folder) from error
+
+
+def _read_partial(store: Environment) -> PartialCopy | None:
+    """Release 1.0 deletes the entries and leaves the row. So the row counts only as far as the entries reach."""
+    if not (text := store.meta.get(_PARTIAL)):
+        return None
+    partial = PartialCopy(*json.loads(text))
+    groups = [
+        Received(min(index, copy_tables.last_index(store, group)), cut, incarnation)
+        for group, (index, cut, incarnation) in enumerate(partial.groups)
+    ]
+    return partial._replace(groups=tuple(groups))
 
 
 def delete(data: Path) -> None:

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from cluster.backup.restore import first_rows
+from cluster.backup.rounds import PartialCopy, Received
 from cluster.backup.stream import Position
 from cluster.replication.checkpoint import MACHINE_ROWS
 from cluster.standby.copy import Instant
@@ -61,8 +62,12 @@ def entries(*indexes: int) -> list[Entry]:
     return [Entry(index, 1, EntryKind.BATCH, 0, LARGE) for index in indexes]
 
 
+def begin(copy: DiskCopy, *, is_full: bool, groups: int = 3) -> None:
+    copy.begin(PartialCopy("c/0", is_full, (Received(0 if is_full else 10, 20, 1),) * groups))
+
+
 def first_round(copy: DiskCopy) -> None:
-    copy.begin(is_full=True)
+    begin(copy, is_full=True)
     for group, rows in OLD.items():
         copy.stage_rows(group, rows)
     copy.put_entries(1, entries(2, 4, 6))
@@ -71,8 +76,7 @@ def first_round(copy: DiskCopy) -> None:
 
 
 def second_round(copy: DiskCopy, *, is_full: bool) -> None:
-    copy.discard()
-    copy.begin(is_full=is_full)
+    begin(copy, is_full=is_full)
     copy.stage_rows(0, NEW[0] if is_full else [(b"b", None), (b"c", LARGE)])
     for group, rows in ((1, NEW[1][:1]), (1, NEW[1][1:]), (2, NEW[2])):
         copy.stage_rows(group, rows)
@@ -124,6 +128,57 @@ def test_round_changes_rows_adds_a_group_and_deletes_the_dead(tmp_path: Path, is
         assert stored(copy) == (NEW, {0: [], 1: [4, 12], 2: [3]})
         assert kind_of(copy, HOLLOW.index) == (EntryKind.BATCH if is_full else EntryKind.HOLLOW)
         assert copy.rows(1, b"a") == NEW[1][:1]
+
+
+@pytest.mark.parametrize("is_full", [False, True])
+def test_next_process_keeps_the_whole_entries_of_a_round_and_none_of_its_rows(
+    tmp_path: Path, is_full: bool
+) -> None:
+    with closing(open_copy(tmp_path)) as copy:
+        first_round(copy)
+        begin(copy, is_full=is_full)
+        copy.stage_rows(1, [(b"stale", LARGE)])
+        copy.put_entries(1, entries(4, 11, 12) if is_full else entries(11, 12))
+        with pytest.MonkeyPatch.context() as patch:
+            fail_at(patch, 3, _no_space)  # before the last piece
+            with pytest.raises(DiskFull):
+                copy.put_entries(1, entries(13))
+        copy.save_entries()
+    with closing(open_copy(tmp_path)) as copy:
+        assert (copy.instant, copy.partial.groups[1].index) == (instant_at(10, 2), 12)
+        copy.begin(copy.partial)
+        copy.drop_entries(1, [(11, 11)])
+        copy.stage_rows(1, NEW[1])
+        copy.put_entries(1, entries(13))
+        copy.commit(instant_at(20, 2), [1])
+    with closing(open_copy(tmp_path)) as copy:
+        rows, indexes = stored(copy)
+        assert (rows[1], indexes[1], copy.partial) == (
+            NEW[1],
+            [4, 12, 13] if is_full else [2, 4, 6, 12, 13],
+            None,
+        )
+
+
+def test_entries_that_an_older_release_has_deleted_are_not_claimed(tmp_path: Path) -> None:
+    with closing(open_copy(tmp_path)) as copy:
+        first_round(copy)
+        begin(copy, is_full=False)
+        copy.put_entries(1, entries(12))
+        copy_tables.delete_above(copy._store, [10, 10])
+    with closing(open_copy(tmp_path)) as copy:
+        assert copy.partial.groups[1].index == 6
+
+
+def test_damage_in_an_unfinished_copy_spares_the_whole_one(tmp_path: Path) -> None:
+    with closing(open_copy(tmp_path)) as copy:
+        first_round(copy)
+        begin(copy, is_full=True)
+        copy.put_entries(1, entries(12))
+    (copy._folder / standby_copy.INCOMING / "data.mdb").write_bytes(LARGE)
+    with closing(open_copy(tmp_path)) as copy:
+        assert copy.partial is None
+        check_whole(copy)
 
 
 def fail_at(patch: pytest.MonkeyPatch, number: int, fault: Any) -> Iterator[int]:
@@ -200,7 +255,7 @@ def test_full_store_keeps_the_last_instant_and_takes_a_round_that_fits(tmp_path:
 
     with closing(open_copy(tmp_path, map_bytes=8 << 20)) as copy:
         first_round(copy)
-        copy.begin(is_full=False)
+        begin(copy, is_full=False)
         with pytest.raises(DiskFull, match="has no room"):
             fill(copy)
         check_whole(copy)
@@ -221,6 +276,7 @@ def test_copy_becomes_the_restored_store_without_leftovers(
         follow(cluster, follower)
         instant = follow(cluster, twin).instant
     shard = metadata_of(copy).topology.queue("/", "q").group
+    begin(copy, is_full=False, groups=len(instant.groups) + 1)
     for group in (shard, len(instant.groups)):
         copy.put_entries(group, entries(instant.groups[shard].index + 1))
     inode = (copy._store.path / "data.mdb").stat().st_ino

@@ -8,7 +8,7 @@ import asyncio
 import contextlib
 import logging
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from typing import TypeVar
@@ -107,6 +107,11 @@ class Following:
             entries=progress.entries_total if progress else 0,
         )
 
+    @property
+    def has_advanced(self) -> bool:
+        """See `Follower`."""
+        return self._follower is not None and self._follower.has_advanced
+
     async def open(self) -> None:
         """Raises StoreError."""
         await self.with_copy(lambda _: None)
@@ -127,6 +132,8 @@ class Following:
 
     async def close(self) -> None:
         await self.stop(is_abrupt=True)
+        with contextlib.suppress(StoreError, OSError):  # the next process fetches those entries again
+            await self._in_thread(self._end)
         await self.close_copy()
         self._thread.shutdown(wait=False)
 
@@ -187,8 +194,7 @@ class Following:
             logger.info("node %s holds a whole copy: %d bytes", self._config.name, outcome.size_bytes)
         elif counts.error:
             logger.info("the standby follows again")
-        for group, index in outcome.lost:
-            logger.warning("the copy lacks entry %d of group %d: no node of the primary has it", index, group)
+        _log_lost(outcome.lost)
         counts.rounds, counts.round_bytes = counts.rounds + 1, outcome.size_bytes
         counts.error, counts.error_since_ms, self._is_stopped = "", 0, False
 
@@ -251,7 +257,7 @@ class Following:
     def _end(self) -> None:
         if self._is_in_round and self._follower is not None:
             self._is_in_round, self._metadata = False, None
-            self._follower.fail()
+            _log_lost(self._follower.fail())
 
     def _load_metadata(self) -> MetadataMachine | None:
         if self._metadata is None and self._copy is not None:
@@ -267,3 +273,8 @@ class Following:
         if self._copy is not None:
             self._copy.close()
         self._copy, self._follower, self._is_in_round = None, None, False
+
+
+def _log_lost(lost: Iterable[tuple[int, int]]) -> None:
+    for group, index in lost:
+        logger.warning("the copy lacks entry %d of group %d: no node of the primary has it", index, group)

@@ -33,7 +33,7 @@ from node.storage.standby_copy import DiskCopy
 logger = logging.getLogger(__name__)
 
 ATTEMPTS_MAX = 4
-"""Of each step at the primary."""
+"""Of each step at the primary. An attempt that brings a round closer to its end does not count."""
 RETRY_S = 0.3
 RESUME_S = 2.0
 CATCH_UP_ROUNDS_MAX = 3
@@ -263,11 +263,13 @@ class Promotion:
         raise PromotionRefused("retired_not_promoted", f"the primary may be retired: {failure}. {WHAT_NEXT}")
 
     async def _take_round(self) -> str:
-        for _ in range(ATTEMPTS_MAX - 1):
-            if not await self._following.take_round():
-                return ""
+        attempts = 0
+        while failure := await self._following.take_round():
+            attempts = 0 if self._following.has_advanced else attempts + 1
+            if attempts == ATTEMPTS_MAX:
+                break
             await asyncio.sleep(RETRY_S)
-        return await self._following.take_round()
+        return failure
 
     async def _found(self, retirement_id: int) -> Json:
         following = self._following

@@ -3,6 +3,7 @@
 from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
 
+from cluster.backup.rounds import PartialCopy
 from cluster.backup.stream import Span
 from cluster.replication.state_machine import Row
 from cluster.standby.copy import Instant
@@ -17,30 +18,53 @@ class MemoryCopy:
         self.rows: dict[int, dict[bytes, bytes]] = defaultdict(dict)
         self.entries: dict[int, dict[int, Entry]] = defaultdict(dict)
         self.on_step: Callable[[str], None] = lambda _: None
+        self.partial: PartialCopy | None = None
+        self._target = self.entries
         self.crash()
 
     def crash(self) -> None:
-        """Lose what is staged, and a full copy that is not committed."""
-        self._target = self.entries
+        """Lose what is staged."""
         self._rows: list[tuple[int, Row]] = []
         self._dead: list[tuple[int, Span]] = []
         self._hollow: list[tuple[int, Entry]] = []
 
     def discard(self) -> None:
         self.on_step("discard")
+        self._discard()
+
+    def _discard(self) -> None:
+        self._target, self.partial = self.entries, None
+        self._keep([cut.index for cut in self.instant.groups] if self.instant else [])
+
+    def _keep(self, indexes: list[int]) -> None:
         self.crash()
-        cuts = dict(enumerate(self.instant.groups if self.instant else ()))
-        for group, entries in self.entries.items():
-            for index in [index for index in entries if group not in cuts or index > cuts[group].index]:
+        for group, entries in self._target.items():
+            for index in [index for index in entries if group >= len(indexes) or index > indexes[group]]:
                 del entries[index]
 
-    def begin(self, *, is_full: bool) -> None:
+    def begin(self, partial: PartialCopy) -> None:
         self.on_step("begin")
-        self._target = defaultdict(dict) if is_full else self.entries
+        if partial.entries:
+            self._keep([received.index for received in partial.groups])
+        else:
+            self._discard()
+            self._target = defaultdict(dict) if partial.is_full else self.entries
+        self.partial = partial
 
     def put_entries(self, group: int, entries: Sequence[Entry]) -> None:
         self.on_step("put_entries")
+        assert self.partial is not None
         self._target[group].update({entry.index: entry for entry in entries})
+        self.partial = self.partial.with_entries(group, entries)
+
+    def save_entries(self) -> None:
+        self.on_step("save_entries")
+
+    def drop_entries(self, group: int, spans: Sequence[Span]) -> None:
+        self.on_step("drop_entries")
+        for first, last in spans:
+            for index in range(first, last + 1):
+                self._target[group].pop(index, None)
 
     def stage_rows(self, group: int, rows: Sequence[Row]) -> None:
         self.on_step("stage_rows")
@@ -65,7 +89,7 @@ class MemoryCopy:
                 self.rows[group].pop(key, None)
             else:
                 self.rows[group][key] = value
-        self.instant, self._rows = instant, []
+        self.instant, self.partial, self._rows = instant, None, []
 
     def delete_dead(self) -> None:
         self.on_step("delete_dead")

@@ -28,9 +28,10 @@ def replace_messages(cluster: SimCluster) -> None:
 
 
 def content(copy: MemoryCopy) -> object:
-    return copying.deepcopy(
-        [copy.instant, *[{k: v for k, v in each.items() if v} for each in (copy.rows, copy.entries)]]
-    )
+    """What a promotion would find."""
+    copy = copying.deepcopy(copy)
+    copy.discard()
+    return [copy.instant, *[{k: v for k, v in each.items() if v} for each in (copy.rows, copy.entries)]]
 
 
 def test_stream_that_breaks_at_any_byte_leaves_the_last_instant() -> None:

@@ -1,9 +1,11 @@
 """`/api/standby/rounds`: what has changed since the instant that a standby holds."""
 
+from typing import TypeVar
+
 from pydantic import Field
 
 from cluster.backup.manager import ROUND_STALLED_MS_MAX
-from cluster.backup.rounds import RoundRequest, Since
+from cluster.backup.rounds import PartialCopy, Received, RoundRequest, Since
 from node.broker.metadata.ancestors import ancestors_of
 from node.broker.version import Behaviour
 from node.management.api import errors
@@ -12,12 +14,21 @@ from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.responses.byte_stream import ByteStream
 
+T = TypeVar("T", Since, Received)
+
+
+class PartialBody(Model):
+    lineage: str
+    is_full: bool
+    groups: list[list[Count]]
+
 
 class RoundBody(Model):
     lineage: str = Field("", description="From the header of the last round.")
     groups: list[list[Count]] = Field(
         default_factory=list, description="By group, the index, the incarnation and the mark of that round."
     )
+    partial: PartialBody | None = Field(None, description="The entries that broken rounds have brought.")
 
 
 class StandbyRounds(Resource, path="standby/rounds", write_tag=Tag.STANDBY, serves_retired=True):
@@ -27,9 +38,16 @@ class StandbyRounds(Resource, path="standby/rounds", write_tag=Tag.STANDBY, serv
     async def post(self, request: ApiRequest) -> ByteStream:
         """Take a consistent cut over all groups, and stream what the standby lacks of it. The format is internal."""
         body = request.body(RoundBody)
-        if any(len(numbers) != len(Since._fields) or max(numbers) >> 64 for numbers in body.groups):
-            raise errors.bad_request("each of groups must be an index, an incarnation and a mark")
+        held = RoundRequest(body.lineage, _parse(Since, body.groups, "an index, an incarnation and a mark"))
+        if (partial := body.partial) is not None:
+            received = _parse(Received, partial.groups, "two indexes and an incarnation")
+            held = held._replace(partial=PartialCopy(partial.lineage, partial.is_full, received))
         await request.require(Behaviour.RELEASE_1_0)
-        held = RoundRequest(body.lineage, [Since(*numbers) for numbers in body.groups])
         frames = request.node.backups.round(request.caller.name, held, ancestors_of(request.metadata))
         return ByteStream(await anext(frames), frames, ROUND_STALLED_MS_MAX / 1000)
+
+
+def _parse(kind: type[T], groups: list[list[int]], what: str) -> tuple[T, ...]:
+    if any(len(numbers) != len(kind._fields) or max(numbers) >> 64 for numbers in groups):
+        raise errors.bad_request(f"each of groups must be {what}")
+    return tuple([kind(*numbers) for numbers in groups])
