@@ -169,8 +169,12 @@ class BackupManager:
         self._check(backup)
         if backup.failure:
             raise BackupFailed(backup.failure)
-        backup.read_ms = self._clock.now_ms
+        self.note_read(backup)
         return Pause.WAIT if backup.records is None else next(backup.records, None)
+
+    def note_read(self, backup: Backup) -> None:
+        """The client has not stalled."""
+        backup.read_ms = self._clock.now_ms
 
     def end(self, backup: Backup, failure: str = "the backup has ended") -> None:
         """Release all that a backup pins. Nothing happens if it has ended already."""

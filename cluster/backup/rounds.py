@@ -79,15 +79,22 @@ class PartialCopy(NamedTuple):
 
 
 class RoundRequest(NamedTuple):
-    """What a standby holds: the lineage of its copy, the cut by group, and what broken rounds have brought."""
+    """What a standby holds: the lineage of its copy, the cut by group, and what broken rounds have brought.
+
+    Args:
+        attempt: counts the requests of a standby's process. 0: it continues no answer, as in release 1.0.
+        broken_attempt, offset: the answer that it can continue, and how many bytes it has of that.
+    """
 
     lineage: str = ""
     groups: Sequence[Since] = ()
     partial: PartialCopy | None = None
+    attempt: int = 0
+    broken_attempt: int = 0
+    offset: int = 0
 
     def as_json(self) -> dict[str, object]:
-        return {
-            "lineage": self.lineage,
+        return self._asdict() | {
             "groups": [list(since) for since in self.groups],
             "partial": self.partial and self.partial.as_json(),
         }

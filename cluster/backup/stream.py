@@ -4,7 +4,7 @@
 record is one frame: its kind, the size and the CRC-32 of its body, and the body. A stream without `End` is incomplete.
 
 A standby's round has `Marked`, `ChangedRows`, `Dead` and `Hollowed` in the place of `Rows` and `Live`, and `Cost`
-before its end.
+before its end. An answer that begins with `Continued` has the remaining bytes of a broken one.
 """
 
 import json
@@ -161,6 +161,10 @@ class Cost(NamedTuple):
     work_ms: int
 
 
+class Continued(NamedTuple):
+    """In the place of the header: the answer that the standby has named goes on, perhaps in the middle of a frame."""
+
+
 class End(NamedTuple):
     """The backup is complete."""
 
@@ -170,7 +174,7 @@ class Aborted(NamedTuple):
 
 
 Record = Header | Rows | Live | Entries | Lost
-AnyRecord = Record | Marked | ChangedRows | Dead | Hollowed | Cost
+AnyRecord = Record | Marked | ChangedRows | Dead | Hollowed | Cost | Continued
 
 
 class _Kind(IntEnum):
@@ -186,6 +190,7 @@ class _Kind(IntEnum):
     DEAD = 10
     HOLLOWED = 11
     COST = 12
+    CONTINUED = 13
 
 
 def encode(record: AnyRecord | End | Aborted) -> bytes:
@@ -217,7 +222,7 @@ def _encode_body(record: AnyRecord | End | Aborted) -> tuple[_Kind, list[bytes]]
             return _encode_round_body(record)
 
 
-def _encode_round_body(record: Marked | ChangedRows | Dead | Cost) -> tuple[_Kind, list[bytes]]:
+def _encode_round_body(record: Marked | ChangedRows | Dead | Cost | Continued) -> tuple[_Kind, list[bytes]]:
     """Entries are not compressed: that would take the primary longer than all the rest of a round."""
     match record:
         case Marked():
@@ -229,6 +234,8 @@ def _encode_round_body(record: Marked | ChangedRows | Dead | Cost) -> tuple[_Kin
             return _Kind.DEAD, [zlib.compress(struct.pack(f">I{len(steps)}Q", group, *steps), 1)]
         case Cost(work_ms):
             return _Kind.COST, [_INDEX.pack(work_ms)]
+        case Continued():
+            return _Kind.CONTINUED, []
 
 
 def _encode_rows(group: int, rows: Sequence[Row]) -> list[bytes]:
@@ -330,6 +337,8 @@ def _decode_round_body(kind: int, body: bytes) -> AnyRecord:
             return Hollowed(_GROUP.unpack_from(body)[0], list(_decode_entries(body)))
         case _Kind.COST:
             return Cost(*_INDEX.unpack(body))
+        case _Kind.CONTINUED:
+            return Continued()
     raise _newer_node()
 
 

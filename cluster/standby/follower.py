@@ -3,7 +3,8 @@
 New entries go first: they lie above the instant, where no row refers to them. One commit then switches the rows and
 positions of all groups. Only then do the dead entries go, and the dead messages of hollowed ones.
 
-The entries of a broken round stay, and the next round leaves them out.
+After a break, the node continues its answer if it still has it. Otherwise a new round leaves out the entries that have
+arrived.
 """
 
 from dataclasses import dataclass, field
@@ -15,6 +16,7 @@ from cluster.backup.stream import (
     AnyRecord,
     BackupFailed,
     ChangedRows,
+    Continued,
     Cost,
     Dead,
     End,
@@ -67,6 +69,7 @@ class Outcome(NamedTuple):
 class _Round:
     """`base`: by group, the index of the copy's instant. `newest`: that of the last entry received."""
 
+    attempt: int
     header: Header
     kept: PartialCopy
     base: list[int]
@@ -80,6 +83,14 @@ class _Round:
     @property
     def entries_total(self) -> int:
         return sum(position.entries for position in self.header.groups)
+
+
+class _Broken(NamedTuple):
+    """A round whose connection has ended after `offset` bytes. The last of them are the `unread` start of a frame."""
+
+    round: _Round
+    offset: int
+    unread: bytearray
 
 
 class Follower:
@@ -101,6 +112,9 @@ class Follower:
         # Not stored, and known only after the deletions: a round without marks names all dead entries again.
         self._marks: dict[int, int] = {}
         self._round: _Round | None = None
+        self._broken: _Broken | None = None
+        self._is_intact = True  # nothing has failed but perhaps the connection
+        self._attempts = 0
         self._unread = bytearray()
         self._size_bytes = self._idle_rounds = self.pause_ms = 0
         self.has_advanced = False
@@ -108,51 +122,79 @@ class Follower:
 
     @property
     def progress(self) -> Progress | None:
-        if (running := self._round) is None:
+        if self._round is not None:
+            running, size_bytes = self._round, self._size_bytes
+        elif self._broken is not None:
+            running, size_bytes, _ = self._broken
+        else:
             return None
         kept = running.kept
         return Progress(
             kept.is_full,
             kept.entries + running.entries,
             kept.entries + running.entries_total,
-            kept.size_bytes + self._size_bytes,
+            kept.size_bytes + size_bytes,
         )
 
     def begin(self) -> RoundRequest:
+        if self._round is not None:  # it may have gone on since its last break
+            self._broken = None
         self._round, self._unread, self._size_bytes, self.pause_ms = None, bytearray(), 0, 0
-        self.has_advanced = False
+        self.has_advanced, self._attempts = False, self._attempts + 1
+        request = RoundRequest(partial=self._copy.partial, attempt=self._attempts)
+        if (broken := self._broken) is not None:
+            request = request._replace(broken_attempt=broken.round.attempt, offset=broken.offset)
         if (instant := self._copy.instant) is None:
-            return RoundRequest(partial=self._copy.partial)
+            return request
         cuts = enumerate(instant.groups)
         since = [Since(cut.index, cut.incarnation, self._marks.get(gid, 0)) for gid, cut in cuts]
-        return RoundRequest(instant.lineage, since, self._copy.partial)
+        return request._replace(lineage=instant.lineage, groups=since)
 
     def feed(self, data: bytes) -> Outcome | None:
         """Take the next bytes of the answer. Raises BackupFailed, Refused, and what the copy raises."""
         self._size_bytes += len(data)
         self._unread += data
+        self._is_intact = False
         for record in take_records(self._unread):
             if self._round is None:
-                self._round = self._open(record)
+                self._round = self._continue() if isinstance(record, Continued) else self._open(record)
             elif isinstance(record, End):
                 return self._finish(self._round)
             else:
                 self._take(self._round, record)
+        self._is_intact = True
         return None
 
     def fail(self) -> list[tuple[int, int]]:
-        """The round has ended without an outcome. Returns its `Outcome.lost`. Raises what the copy raises."""
+        """The answer has ended without an outcome. Returns its `Outcome.lost`. Raises what the copy raises."""
         self.pause_ms = max(self.pause_ms, self._retry.grow())
-        running, self._round, self._unread = self._round, None, bytearray()
+        running, unread, self._round, self._unread = self._round, self._unread, None, bytearray()
         if running is None:
             return []
+        continued, self._broken = self._broken, None
         self._copy.save_entries()
-        if (saved := self._copy.partial) is not None and 0 < running.kept.entries < saved.entries:
+        if self._is_intact:
+            self._broken = _Broken(running, self._size_bytes, unread)
+        if continued is not None:
+            self.has_advanced = self._is_intact and self._size_bytes > continued.offset
+        elif (saved := self._copy.partial) is not None:
+            self.has_advanced = 0 < running.kept.entries < saved.entries
+        if self.has_advanced:
             self._retry.reset()
-            self.has_advanced, self.pause_ms = True, RETRY_MS
-        return running.lost
+            self.pause_ms = RETRY_MS
+        lost, running.lost = running.lost, []
+        return lost
+
+    def _continue(self) -> _Round:
+        if (broken := self._broken) is None:
+            raise _malformed("it continues no other")
+        self._size_bytes = broken.offset + len(self._unread)
+        self._unread[:0] = broken.unread
+        broken.unread.clear()
+        return broken.round
 
     def _open(self, header: AnyRecord | End) -> _Round:
+        self._broken = None
         if not isinstance(header, Header) or not header.groups:
             raise _malformed("it has no header")
         instant = self._copy.instant
@@ -166,7 +208,7 @@ class Follower:
             base[: len(instant.groups)] = [cut.index for cut in instant.groups]
         kept = _kept(header, base, self._copy.partial)
         self._copy.begin(kept)
-        return _Round(header, kept, base, [received.index for received in kept.groups])
+        return _Round(self._attempts, header, kept, base, [received.index for received in kept.groups])
 
     def _take(self, running: _Round, record: AnyRecord) -> None:
         match record:
@@ -207,7 +249,7 @@ class Follower:
         self._marks = {}
         self._copy.commit(instant, running.replaced)
         self._copy.delete_dead()
-        self._marks, self._round = running.marks, None
+        self._marks, self._round, self._broken = running.marks, None, None
         self._plan_pause(running)
         has_changed = is_full or running.base[METADATA_GROUP] != header.groups[METADATA_GROUP].index
         size_bytes = running.kept.size_bytes + self._size_bytes

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 from collections.abc import AsyncGenerator, Callable, Sequence
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from functools import partial
 from time import perf_counter
@@ -12,10 +12,11 @@ from cluster.backup.export import Pause
 from cluster.backup.manager import Backup, BackupManager
 from cluster.backup.merge import Base
 from cluster.backup.rounds import RoundRequest
-from cluster.backup.stream import Aborted, AnyRecord, BackupFailed, Cost, End, Header, Lost, encode
+from cluster.backup.stream import Aborted, AnyRecord, BackupFailed, Continued, Cost, End, Header, Lost, encode
 from cluster.cluster_time import TICK_MS
 from cluster.rate_limited_log import RateLimitedLog
 from node.broker.metadata.ancestors import Ancestor
+from node.management.held_answers import HeldAnswers, Reader
 from node.system.cooperative import yield_if_due
 
 logger = logging.getLogger(__name__)
@@ -35,6 +36,7 @@ class Backups:
         self._wake = wake
         self._cluster_name = cluster_name
         self.cluster_id = cluster_id
+        self._answers = HeldAnswers()
         self._round_failures = RateLimitedLog(logger, "the rounds of standbys", ROUND_LOG_PERIOD_S)
         self._full_rounds = RateLimitedLog(logger, "full copies", ROUND_LOG_PERIOD_S, level=logging.INFO)
 
@@ -63,9 +65,26 @@ class Backups:
         yield encode(Aborted(transfer.failure) if transfer.failure else End())
 
     async def round(
-        self, user: str, request: RoundRequest, ancestors: Sequence[Ancestor]
+        self, reader: Reader, request: RoundRequest, ancestors: Sequence[Ancestor]
     ) -> AsyncGenerator[bytes, None]:
-        """Like `stream`, for a standby. Only a full copy and a failure are logged."""
+        """Like `stream`, for a standby. After a break, the round is held for a while."""
+        answers = self._answers
+        if answers.can_continue(reader, attempt=request.broken_attempt, offset=request.offset):
+            pieces = answers.read(reader, request.offset, encode(Continued()))
+        else:
+            answers.make_room(reader)
+            answers.add(reader, request.attempt, self._begin_round(reader.user, request, ancestors))
+            pieces = answers.read(reader)
+        async with aclosing(pieces):
+            async for piece in pieces:
+                yield piece
+
+    def _begin_round(self, user: str, request: RoundRequest, ancestors: Sequence[Ancestor]) -> "_RoundFrames":
+        """Only a full copy and a failure are logged."""
+
+        def report_failure(failure: str) -> None:
+            text = f"a round of the standby of user {user!r} has failed: {failure}"
+            self._round_failures.warn(text, text)
 
         def report(record: AnyRecord) -> None:
             if isinstance(record, Header) and not record.is_incremental:
@@ -79,16 +98,7 @@ class Backups:
             on_progress=progress.set,
         )
         transfer = _Transfer(self._manager, backup, progress, self._wake, ancestors)
-        try:
-            while (frame := await transfer.next_frame(report)) is not None:
-                yield frame
-        finally:
-            transfer.end()
-            if transfer.failure:
-                text = f"a round of the standby of user {user!r} has failed: {backup.failure}"
-                self._round_failures.warn(text, text)
-        cost = Cost(round(transfer.work_s * 1000))
-        yield encode(Aborted(transfer.failure)) if transfer.failure else encode(cost) + encode(End())
+        return _RoundFrames(transfer, report, report_failure)
 
 
 @dataclass(slots=True)
@@ -142,6 +152,36 @@ class _Transfer:
             with suppress(TimeoutError):
                 async with asyncio.timeout(TICK_MS / 1000):
                     await self.progress.wait()
+
+
+@dataclass(slots=True)
+class _RoundFrames:
+    """Implements `Frames`."""
+
+    transfer: _Transfer
+    report: Callable[[AnyRecord], None]
+    report_failure: Callable[[str], None]
+    has_ended: bool = False
+
+    async def next_frame(self) -> bytes | None:
+        transfer = self.transfer
+        if self.has_ended:
+            return None
+        if (frame := await transfer.next_frame(self.report)) is not None:
+            return frame
+        self.end()
+        cost = Cost(round(transfer.work_s * 1000))
+        return encode(Aborted(transfer.failure)) if transfer.failure else encode(cost) + encode(End())
+
+    def note_read(self) -> None:
+        self.transfer.manager.note_read(self.transfer.backup)
+
+    def end(self) -> None:
+        if not self.has_ended:
+            self.has_ended = True
+            self.transfer.end()
+            if self.transfer.failure:
+                self.report_failure(self.transfer.backup.failure)
 
 
 def _report(record: AnyRecord, on_cut: Callable[[str], None]) -> None:

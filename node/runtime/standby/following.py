@@ -8,6 +8,7 @@ import asyncio
 import contextlib
 import logging
 import time
+import uuid
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
@@ -28,6 +29,9 @@ from node.storage.errors import DamagedStore, StoreError
 from node.storage.standby_copy import DiskCopy
 
 logger = logging.getLogger(__name__)
+
+FUTILE_ATTEMPTS_MAX = 2
+"""Then another URL has its turn. It is not one, because only the same node can continue a broken answer."""
 
 T = TypeVar("T")
 
@@ -73,12 +77,14 @@ class Following:
         self._thread = ThreadPoolExecutor(1, "copy")
         self._counts = CopyState(primary.name, config.name, primary.url)
         self._is_stopped = False  # the primary is one that the copy must not follow
+        self._futile_attempts = 0
         self._turn = asyncio.Lock()  # held during a round
         self._loop: asyncio.Task[None] | None = None
         self.instant: Instant | None = None
         # Only the thread changes these.
         self._copy: DiskCopy | None = None
         self._follower: Follower | None = None
+        self._reader_id = ""  # names the follower at the primary
         self._is_in_round = False
         self._metadata: MetadataMachine | None = None
         self._retirement: Retirement | None = None  # of the primary
@@ -154,13 +160,13 @@ class Following:
             try:
                 self._note(await self._receive(await self._in_thread(self._begin)))
             except (PrimaryError, BackupFailed, StoreError, OSError) as error:
-                if isinstance(error, BackupFailed):
-                    self._primary.pass_over()
                 self._is_stopped |= isinstance(error, Refused)
                 self.note_error(str(error))
                 with contextlib.suppress(StoreError, OSError):  # the next round meets it again
                     await self._in_thread(self._discard if isinstance(error, DamagedStore) else self._end)
+                self._choose_url(error)
                 return str(error)
+            self._futile_attempts = 0
         return ""
 
     def note_error(self, text: str) -> None:
@@ -172,6 +178,12 @@ class Following:
             text,
             counts.error_since_ms or now_ms(),
         )
+
+    def _choose_url(self, error: Exception) -> None:
+        self._futile_attempts = 0 if self.has_advanced else self._futile_attempts + 1
+        if isinstance(error, BackupFailed) or self._futile_attempts >= FUTILE_ATTEMPTS_MAX:
+            self._futile_attempts = 0
+            self._primary.pass_over()
 
     async def _follow(self) -> None:
         while True:
@@ -186,7 +198,7 @@ class Following:
                 self._counts.received_bytes += len(chunk)
                 if (outcome := await self._in_thread(self._feed, chunk)) is not None:
                     return outcome
-        raise BackupFailed(f"{self._primary.url} has ended a round before it was whole")
+        raise PrimaryError(f"{self._primary.url} has ended a round before it was whole")
 
     def _note(self, outcome: Outcome) -> None:
         counts = self._counts
@@ -226,7 +238,7 @@ class Following:
                 self._discard()
                 self._copy = self._open_copy()
             self._follower = Follower(self._copy, newest=NEWEST, interval_ms=self._config.standby_interval_ms)
-            self.instant = self._copy.instant
+            self.instant, self._reader_id = self._copy.instant, uuid.uuid4().hex
         return self._copy
 
     def _open_copy(self) -> DiskCopy:
@@ -240,7 +252,7 @@ class Following:
         self._end()
         assert self._follower is not None
         self._is_in_round = True
-        return self._follower.begin().as_json()
+        return self._follower.begin().as_json() | {"reader": self._reader_id}
 
     def _feed(self, chunk: bytes) -> Outcome | None:
         assert self._follower is not None and self._copy is not None

@@ -93,19 +93,24 @@ class PrimaryClient:
         raise _joined(errors)
 
     async def stream(self, path: str, body: Json) -> AsyncGenerator[bytes, None]:
-        """The answer to a POST, from the first URL that gives one. After a break, another URL has its turn."""
+        """The answer to a POST, from the first URL that gives one."""
         errors = []
         for url in self._in_turn():
             has_begun = False
             try:
                 async with self._request(url, "POST", path, body) as response:
-                    while chunk := await self._while_alive(url, response.content.readany()):
-                        has_begun = True
-                        yield chunk
+                    try:
+                        while chunk := await self._while_alive(url, response.content.readany()):
+                            has_begun = True
+                            yield chunk
+                    except aiohttp.ClientError:
+                        if chunk := _take_unread(response.content):
+                            has_begun = True
+                            yield chunk
+                        raise
                     return
             except PrimaryError as error:
                 if has_begun:
-                    self.pass_over()
                     raise
                 errors.append(error)
         raise _joined(errors)
@@ -216,6 +221,12 @@ class PrimaryClient:
             with contextlib.suppress(OSError):
                 stamp.append(file.stat().st_mtime_ns)
         return stamp
+
+
+def _take_unread(content: aiohttp.StreamReader) -> bytes:
+    """aiohttp reports a break ahead of the bytes that came before it. They may be all that a connection brings."""
+    content.set_exception(None)  # type: ignore[arg-type]  # it has no other way to clear one
+    return content.read_nowait()
 
 
 async def _read_json(response: aiohttp.ClientResponse) -> Json:

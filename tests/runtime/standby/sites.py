@@ -93,6 +93,26 @@ class Primary:
             yield self
 
 
+@contextlib.asynccontextmanager
+async def breaking_link(url: str, size_bytes: int) -> AsyncIterator[str]:
+    """A proxy that ends each connection after so many bytes of the answer. Yields its URL."""
+    head, _, port = url.rpartition(":")
+
+    async def pump(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        left_bytes = size_bytes
+        with contextlib.closing(writer), contextlib.suppress(ConnectionError):
+            while data := await reader.read(left_bytes):
+                writer.write(data)
+                left_bytes -= len(data)
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        from_primary, to_primary = await asyncio.open_connection("127.0.0.1", int(port))
+        await asyncio.gather(pump(reader, to_primary), pump(from_primary, writer))
+
+    async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
+        yield f"{head}:{server.sockets[0].getsockname()[1]}"
+
+
 class Blank:
     """`joined` ends when the node has founded or joined a cluster."""
 

@@ -9,12 +9,13 @@ from typing import Any
 import pytest
 from aiohttp import web
 
+from cluster.standby import follower
 from node.runtime.standby import promotion
 from node.storage import restored_store
 from node.storage.data_directory import StartupError
 from node.storage.site_record import SiteRecord, read_record
 from node.storage.standby_copy import FOLDER, DiskCopy
-from tests.runtime.standby.sites import Blank, Primary, in_loop, two_sites, unavailable, until
+from tests.runtime.standby.sites import Blank, Primary, breaking_link, in_loop, two_sites, unavailable, until
 
 
 @pytest.fixture(autouse=True)
@@ -59,6 +60,22 @@ async def test_lost_primary_needs_force_and_the_answer_has_the_ends_of_streams(t
         predecessor = (await standby.founded()).standbys.predecessor
         assert predecessor is not None
         assert (predecessor.is_planned, predecessor.is_retired) == (False, False)
+
+
+@in_loop
+async def test_first_copy_and_planned_switch_pass_a_link_that_lasts_for_no_whole_message(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(follower, "RETRY_MS", 1)
+    first, last = "f" * 200_000, "l" * 200_000
+    async with Primary().serving() as primary, breaking_link(primary.url, 20_000) as url:
+        await primary.publish("orders", first)
+        async with Blank(tmp_path, url).running() as standby:
+            await standby.has_copy()
+            primary.faults["retirement"] = lambda: primary.publish("orders", last)
+            assert (await standby.promote())[0] == 200
+            await standby.founded()
+            assert (standby.holds(first), standby.holds(last)) == (True, True)
 
 
 @pytest.mark.parametrize("slow", ["running round", "retirement", "last round"])

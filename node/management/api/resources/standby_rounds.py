@@ -1,5 +1,6 @@
 """`/api/standby/rounds`: what has changed since the instant that a standby holds."""
 
+import uuid
 from typing import TypeVar
 
 from pydantic import Field
@@ -13,6 +14,7 @@ from node.management.api.parsing.models import Count, Model, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.responses.byte_stream import ByteStream
+from node.management.held_answers import Reader
 
 T = TypeVar("T", Since, Received)
 
@@ -29,6 +31,12 @@ class RoundBody(Model):
         default_factory=list, description="By group, the index, the incarnation and the mark of that round."
     )
     partial: PartialBody | None = Field(None, description="The entries that broken rounds have brought.")
+    reader: str = Field("", max_length=64, description="Random for each process of a standby.")
+    attempt: Count = Field(0, description="Counts the requests of that process.")
+    broken_attempt: Count = Field(
+        0, description="The one whose answer is to go on, if the node still has it."
+    )
+    offset: Count = Field(0, description="How many bytes of that answer have arrived.")
 
 
 class StandbyRounds(Resource, path="standby/rounds", write_tag=Tag.STANDBY, serves_retired=True):
@@ -42,8 +50,11 @@ class StandbyRounds(Resource, path="standby/rounds", write_tag=Tag.STANDBY, serv
         if (partial := body.partial) is not None:
             received = _parse(Received, partial.groups, "two indexes and an incarnation")
             held = held._replace(partial=PartialCopy(partial.lineage, partial.is_full, received))
+        if body.reader:
+            held = held._replace(attempt=body.attempt, broken_attempt=body.broken_attempt, offset=body.offset)
+        reader = Reader(request.caller.name, body.reader or uuid.uuid4().hex)
         await request.require(Behaviour.RELEASE_1_0)
-        frames = request.node.backups.round(request.caller.name, held, ancestors_of(request.metadata))
+        frames = request.node.backups.round(reader, held, ancestors_of(request.metadata))
         return ByteStream(await anext(frames), frames, ROUND_STALLED_MS_MAX / 1000)
 
 
