@@ -78,6 +78,8 @@ MQTT_FILTER_SHAPES_MAX: Final = 128
 """Different placements of wildcards among the filters of one session. No more filters than that can match one topic."""
 MQTT_SHARES_MAX: Final = 1_000
 """Shared subscriptions of one session. Each is a consumer that every acknowledgement of the client looks at."""
+MQTT_BRIDGE_PACKET_IDS: Final = 2_048
+"""Of deliveries to the cluster's own bridges. A bridge passes them on, and releases them all after a reconnect."""
 MQTT_RECEIVE_MAX: Final = 1024
 """Unacknowledged publishes of a client at QoS 1 and 2: enough to keep a replicated queue busy."""
 MQTT_TOPIC_ALIASES_MAX: Final = 64

@@ -4,7 +4,7 @@
                 destination <--- inward link ----- source
 
 Unlike those of AMQP, these ends never fail: an MQTT session outlasts its connections, and so does what it knows of the
-messages in flight. That is in the owner's memory. When the owner dies, the brokers repeat those messages.
+messages in flight. When the owner dies, the brokers repeat those messages; destination.py keeps QoS 2 exact.
 """
 
 import json
@@ -26,6 +26,7 @@ class Bridge:
     Args:
         checkpoint: that of its last `Status`, under whichever owner and settings.
         has_heir: whether another bridge has its remote session, now that it is deleted.
+        is_upgraded: whether each possible owner knows `Checkpoint.in_step_at`.
     """
 
     def __init__(
@@ -34,7 +35,9 @@ class Bridge:
         settings: BridgeSettings,
         checkpoint: str,
         has_heir: Callable[[], bool] = lambda: False,
+        is_upgraded: Callable[[], bool] = lambda: True,
     ) -> None:
+        self._is_upgraded = is_upgraded
         self._has_heir = has_heir
         self._context = context
         self._settings = settings
@@ -48,6 +51,8 @@ class Bridge:
         )
         self._local = local = Session(context, settings.local, checkpoints[0], notices, self._advance)
         self._remote = remote = Session(context, settings.remote, checkpoints[1], notices, self._advance)
+        local.pair(remote)
+        remote.pair(local)
         self._sessions = (local, remote)
         # A direction without rules still acknowledges what its former rules have left.
         self._links = (
@@ -73,7 +78,8 @@ class Bridge:
             self._remote.close()
         self._local.tick(may_dial=self._stop is None)
         # An owner that is cut off from its cluster must not take the remote session from its successor.
-        self._remote.tick(may_dial=self._stop is None and self._local.client is not None)
+        is_owner = self._local.client is not None and self._context.has_lease()
+        self._remote.tick(may_dial=self._stop is None and is_owner)
         self._restore_retained()
         self._advance()
         if self._stop is None:
@@ -102,6 +108,7 @@ class Bridge:
 
     def status(self) -> Status:
         links, sessions = [link.status() for link in self._links], self._sessions
+        checkpoints = [each.checkpoint[: None if self._is_upgraded() else 2] for each in sessions]
         return replace(
             self._status,
             reason=_printable(self._status.reason),
@@ -113,7 +120,7 @@ class Bridge:
             + sum([len(each.source.inbox) for each in sessions]),
             stalled_ms=max(self._unreached_ms, *[each.stalled_ms for each in links]),
             is_connected=any(each.is_connected for each in links),
-            checkpoint=json.dumps([each.checkpoint for each in sessions], ensure_ascii=False),
+            checkpoint=json.dumps(checkpoints, ensure_ascii=False),
         )
 
     def _advance(self) -> None:
@@ -133,9 +140,13 @@ class Bridge:
             self._local.subscriptions.subscribe(client, filters, wants_retained=True)
 
     def _wind_down(self) -> None:
-        if not all(session.client for session in self._sessions):  # so nothing can be finished
+        is_connected = all(session.client for session in self._sessions)
+        if not is_connected:  # so nothing can be finished
             for link in self._links:
                 link.abort()
+        may_wait = is_connected and self._context.now_ms() < self._status.since_ms + STOP_MS // 2
+        if may_wait and any(session.destination.has_open_ids for session in self._sessions):
+            return
         if all(link.status().state is State.STOPPED for link in self._links):
             for session in self._sessions:
                 session.leave(is_deleted=self._stop is Stop.DELETED)

@@ -171,7 +171,8 @@ class MqttClient:
                     self._skipped_bytes = max(start + length - len(data), 0)
                 self._events.on_message(message)
             else:
-                self._on_answer(read_answer(kind, Reader(data, start, end), self.version))
+                reader = Reader(data, start, end)
+                self._on_answer(read_answer(kind, reader, self.version, is_local=self.uri.is_local))
             offset = start + length
         return len(data)
 

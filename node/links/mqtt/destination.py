@@ -3,8 +3,16 @@
 A message has arrived with its PUBACK or PUBCOMP, and at QoS 0 when it is written. After a reconnect, each open exchange
 goes on under its packet id, so QoS 2 arrives once.
 
-A broker discards a PUBLISH at QoS 2 whose packet id still waits for PUBREL, and an earlier owner may have left such
-ids. So the ids come from a small pool, and a resumed session releases each before it uses it.
+It does so across a change of the owner too, although a bridge stores no receipts. A message keeps the packet id of its
+source, and each step of QoS 2 is passed on before it is answered:
+
+    source --PUBLISH--> destination --PUBREC--> source --PUBREL--> destination --PUBCOMP--> source
+
+Invariant: an id stays open at the destination while the source may repeat its message, and is free there before the
+source can use it again. So the two sessions hold the whole state, and a new owner only passes on what is repeated.
+
+A broker discards a PUBLISH whose id is open. If either broker has lost state, an id may be open that the source no
+longer knows. So on each connection, all ids that no repeated message claims are released before a new message leaves.
 """
 
 from collections import deque
@@ -13,11 +21,13 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import Final, cast
 
+from node.limits import MQTT_BRIDGE_PACKET_IDS
 from node.links.ends import DestinationEvents, Message
 from node.links.mqtt.client import REQUEST_MS, MqttClient
-from node.links.mqtt.message import MqttMessage
+from node.links.mqtt.message import MqttMessage, Receipt
 from node.links.mqtt.notices import CURE, Notices
 from node.links.mqtt.packets import Answer
+from node.links.mqtt.source import MqttSource
 from node.protocols.mqtt.wire import properties
 from node.protocols.mqtt.wire.packets import PACKET_BYTES_MAX, PacketType, acks
 from node.protocols.mqtt.wire.publishes import template
@@ -25,6 +35,7 @@ from node.protocols.mqtt.wire.publishes import template
 BLOCKED_MS: Final = 10_000
 UNANSWERED_BYTES_MAX: Final = 1 << 20
 """QoS 0 has no answers. So a ping follows so many bytes of it, and as many more may be written before its answer."""
+_ALL_LOCAL_IDS: Final = (1 << MQTT_BRIDGE_PACKET_IDS + 1) - 2
 
 
 @dataclass(slots=True, frozen=True)
@@ -48,10 +59,15 @@ class Limits:
 
 @dataclass(slots=True)
 class _Exchange:
-    """What a packet id is used for. Without a message, it is being released in case an earlier owner has left it."""
+    """What a packet id is used for. Without a receipt, it is being released in case an earlier owner has left it.
+
+    PUBREL is awaited from the source. `message` is None when the link need not send it again.
+    """
 
     message: MqttMessage | None
     awaited: PacketType
+    receipt: Receipt | None = None
+    is_inherited: bool = False
 
 
 class MqttDestination:
@@ -59,14 +75,20 @@ class MqttDestination:
 
     Attributes:
         skipped: messages that it has confirmed, but dropped.
+        inherits: an open packet id stands for the message that the source repeats under it.
     """
 
     is_open = True
     is_numbered = False
 
-    def __init__(self, limits: Limits, notices: Notices, *, drops_refused: bool) -> None:
+    def __init__(
+        self, source: MqttSource, limits: Limits, notices: Notices, *, drops_refused: bool, is_kept: bool
+    ) -> None:
         self.skipped = 0
+        self.inherits = True
         self.blocked_reason = ""
+        self._source = source
+        self._is_kept = is_kept
         self._limits = limits
         self._notices = notices
         self._drops_refused = drops_refused
@@ -74,7 +96,9 @@ class MqttDestination:
         self._waiting: deque[MqttMessage] = deque()
         self._exchanges: dict[int, _Exchange] = {}  # oldest first
         self._interrupted: deque[int] = deque()  # those that this connection has not taken up yet
-        self._free_ids: deque[int] = deque()
+        self._parked: dict[int, _Exchange] = {}  # those that wait for the source
+        self._unclaimed = -1  # a bit for each id that earlier connections may have left open
+        self._is_resumed = False
         self._window = 1  # a slow start: a message that ends each connection has none repeated with it
         self._unanswered_bytes = self._awaited_pong = 0
         self._confirmed: list[Message] = []
@@ -106,6 +130,23 @@ class MqttDestination:
         return bool(self._exchanges or self._waiting)
 
     @property
+    def has_open_ids(self) -> bool:
+        return bool(self._exchanges or self._parked)
+
+    @property
+    def needs_releases(self) -> bool:
+        """Whether its link is held up until the source's PUBREL is read."""
+        return bool(self._parked and (self._waiting or next(iter(self._parked.values())).message))
+
+    @property
+    def is_in_step(self) -> bool:
+        """Whether each id that is or will be open here names the same message at the source."""
+        exchanges = chain(self._exchanges.values(), self._parked.values())
+        return not (self._unclaimed or self._source.orphans) and all(
+            each.receipt is not None and not each.receipt.is_lost for each in exchanges
+        )
+
+    @property
     def is_idle(self) -> bool:
         """Whether nothing is in flight on this connection."""
         return len(self._exchanges) == len(self._interrupted)
@@ -115,8 +156,18 @@ class MqttDestination:
         """Of the messages that were sent and have not arrived."""
         return next((each.message for each in self._exchanges.values() if each.message), None)
 
-    def connected(self, client: MqttClient, limits: Limits, *, is_present: bool) -> None:
-        goes_on = is_present and limits == self._limits
+    def is_free(self, packet_id: int) -> bool:
+        return not (
+            packet_id in self._exchanges or packet_id in self._parked or self._unclaimed >> packet_id & 1
+        )
+
+    def connected(self, limits: Limits, connack: Answer) -> None:
+        goes_on = connack.is_present and limits == self._limits
+        if not goes_on:
+            released = {
+                key: each for key, each in self._exchanges.items() if each.awaited is PacketType.PUBCOMP
+            }
+            self._exchanges, self._parked = released | self._parked | self._exchanges, {}
         for packet_id, exchange in reversed(list(self._exchanges.items())):
             if (message := exchange.message) is not None:
                 message.is_in_doubt |= not goes_on or exchange.awaited is PacketType.PUBACK
@@ -126,45 +177,51 @@ class MqttDestination:
             del self._exchanges[packet_id]
         self._limits, self._window, self._unanswered_bytes, self._awaited_pong = limits, 1, 0, 0
         self._interrupted, self._watched = deque(self._exchanges), (None, 0)
-        unused = [each for each in range(1, limits.in_flight_max + 1) if each not in self._exchanges]
-        if is_present and limits.qos_max == 2:
-            self._exchanges.update({each: _Exchange(None, PacketType.PUBCOMP) for each in unused})
-            client.write(acks(PacketType.PUBREL, unused, 0))
-            unused = []
-        self._free_ids = deque(unused)
+        self._is_resumed = connack.is_present
+        if connack.open_ids is not None:
+            self._unclaimed = connack.open_ids
+        else:
+            self._unclaimed = _ALL_LOCAL_IDS if connack.is_present and limits.qos_max == 2 else 0
+        for packet_id, exchange in chain(self._exchanges.items(), self._parked.items()):
+            if exchange.awaited is not PacketType.PUBACK:
+                self._claim(packet_id)
+        self._source.ended.update(dict.fromkeys(self._source.releases))
 
     def answered(self, client: MqttClient, answer: Answer) -> None:
         """Take PUBACK, PUBREC or PUBCOMP. Mosquitto repeats a PUBREC unasked when a session resumes."""
-        packet_id = answer.packet_id
+        packet_id, is_pubrec = answer.packet_id, answer.kind is PacketType.PUBREC and not answer.is_refusal
         exchange = self._exchanges.get(packet_id)
+        if is_pubrec and self._is_resumed and self.is_free(packet_id):
+            self._release(client, packet_id, _Exchange(None, PacketType.PUBREL))
         if exchange is None or exchange.awaited is not answer.kind or packet_id in self._interrupted:
             return
-        if answer.kind is PacketType.PUBREC and not answer.is_refusal:
-            exchange.awaited = PacketType.PUBCOMP
-            client.write(acks(PacketType.PUBREL, [packet_id], 0))
+        if is_pubrec:
+            self._on_pubrec(client, packet_id, exchange)
             return
         del self._exchanges[packet_id]
-        self._free_ids.append(packet_id)
         if exchange.message is None:
             return
         if answer.is_refusal and answer.kind is not PacketType.PUBCOMP:
             self._refuse(client, exchange.message, answer.text)
         else:
-            self._confirmed.append(exchange.message)
-            self._window += 1
+            self._confirm(exchange)
 
     def write(self, client: MqttClient, now_ms: int) -> None:
+        if self._source.ended:
+            self._pass_releases(client)
+        if self._unclaimed and not self.inherits:
+            self._release_unclaimed(client)
         while len(self._exchanges) - len(self._interrupted) < self._window:
             if self._interrupted:
                 self._repeat(client, self._interrupted.popleft(), now_ms)
-            elif self._waiting and self._free_ids and not self._refused and self._is_read(client):
+            elif self._waiting and not self._refused and self._may_publish(client, self._waiting[0]):
                 self._publish(client, self._waiting.popleft(), now_ms)
             else:
                 return
 
     def watch(self, client: MqttClient, now_ms: int) -> None:
         """A packet may be repeated only on a new connection (4.4). This node forgets none, but it may have an alarm."""
-        awaited = next(chain(self._exchanges.values(), self._waiting), None)
+        awaited = next(chain(self._exchanges.values(), () if self._parked else self._waiting), None)
         if awaited is None or awaited is not self._watched[0]:
             self._watched = (awaited, now_ms)
         waited_ms = now_ms - self._watched[1]
@@ -188,6 +245,62 @@ class MqttDestination:
             return False
         return True
 
+    def _on_pubrec(self, client: MqttClient, packet_id: int, exchange: _Exchange) -> None:
+        """This cluster has routed the message by now. Others wait for PUBREL, and lose it with their session."""
+        receipt = exchange.receipt
+        assert receipt is not None
+        if receipt.is_released or receipt.is_lost or not self._is_kept:
+            self._release(client, packet_id, exchange)
+            return
+        exchange.awaited = PacketType.PUBREL
+        self._parked[packet_id] = self._exchanges.pop(packet_id)
+        if client.uri.is_local:
+            self._confirm(exchange)
+        else:
+            self._source.taken(packet_id, receipt)
+
+    def _confirm(self, exchange: _Exchange) -> None:
+        message, exchange.message = exchange.message, None
+        assert message is not None
+        if exchange.is_inherited:
+            message.is_redelivered = False
+        self._confirmed.append(message)
+        self._window += 1
+
+    def _pass_releases(self, client: MqttClient) -> None:
+        ended, self._source.ended = self._source.ended, {}
+        for packet_id in ended:
+            if packet_id in self._parked:
+                self._release(client, packet_id, self._parked.pop(packet_id))
+            elif self._unclaimed >> packet_id & 1 and packet_id not in self._exchanges:
+                self._release(client, packet_id, _Exchange(None, PacketType.PUBREL))
+
+    def _release_unclaimed(self, client: MqttClient) -> None:
+        """An id that a message at QoS 1 is using has its turn later."""
+        rest = self._unclaimed
+        while rest:
+            packet_id = (rest & -rest).bit_length() - 1
+            rest &= rest - 1
+            if packet_id not in self._exchanges:
+                self._release(client, packet_id, _Exchange(None, PacketType.PUBREL))
+
+    def _release(self, client: MqttClient, packet_id: int, exchange: _Exchange) -> None:
+        exchange.awaited, self._exchanges[packet_id] = PacketType.PUBCOMP, exchange
+        self._claim(packet_id)
+        client.write(acks(PacketType.PUBREL, [packet_id], 0))
+
+    def _claim(self, packet_id: int) -> None:
+        if self._unclaimed:
+            self._unclaimed &= ~(1 << packet_id)
+
+    def _may_publish(self, client: MqttClient, message: MqttMessage) -> bool:
+        packet_id, exchanges, parked = message.tag, self._exchanges, self._parked
+        if self.inherits and packet_id and not message.is_redelivered:  # the source has no more repeats
+            self.inherits = False
+            self._release_unclaimed(client)
+        has_room = len(exchanges) + len(parked) < self._limits.in_flight_max
+        return has_room and packet_id not in exchanges and packet_id not in parked and self._is_read(client)
+
     def _is_read(self, client: MqttClient) -> bool:
         """Whether the broker keeps up with QoS 0."""
         if self._unanswered_bytes >= UNANSWERED_BYTES_MAX and client.pongs >= self._awaited_pong:
@@ -200,14 +313,18 @@ class MqttDestination:
             self._skip(message, "it has expired")
             return
         qos, bytes_max = min(message.head.qos, self._limits.qos_max), self._limits.packet_bytes_max
-        packet = self._encode(client, message, self._free_ids[0], now_ms, is_dup=False)
+        packet_id, is_inherited = message.tag, qos == 2 and self.inherits
+        is_dup = is_inherited and not self.is_free(packet_id)
+        packet = self._encode(client, message, packet_id, now_ms, is_dup=is_dup)
         if len(packet) > bytes_max:
             self._refuse(client, message, f"its packet has {len(packet)} bytes, and the limit is {bytes_max}")
             return
         client.write(packet)
+        if is_dup:
+            self._claim(packet_id)
         if qos:
             awaited = PacketType.PUBACK if qos == 1 else PacketType.PUBREC
-            self._exchanges[self._free_ids.popleft()] = _Exchange(message, awaited)
+            self._exchanges[packet_id] = _Exchange(message, awaited, message.receipt, is_inherited)
         else:
             self._unanswered_bytes += len(packet)
             self._confirmed.append(message)

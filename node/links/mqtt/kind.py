@@ -5,6 +5,7 @@ from contextlib import suppress
 from functools import partial
 
 from node.broker.metadata.machine import MetadataMachine
+from node.broker.version import Behaviour
 from node.links.mqtt.bridge import Bridge
 from node.links.mqtt.session import SessionOptions
 from node.links.mqtt.settings import BridgeSettings, parse_bridge
@@ -29,7 +30,11 @@ def _specs(metadata: MetadataMachine, parameter: LinkParameter[BridgeSettings]) 
             [f"{_topics(rules, rules[0].destination_filter)} at {uri}" for _, uri, rules in ways]
         ),
         build=lambda start: Bridge(
-            start.context, settings, start.progress.checkpoint, partial(_is_wanted, metadata, remote)
+            start.context,
+            settings,
+            start.progress.checkpoint,
+            partial(_is_wanted, metadata, remote),
+            lambda: metadata.version >= Behaviour.RELEASE_1_1,
         ),
         details={"local_client_id": local.connect.client_id, "client_id": remote.connect.client_id},
     )

@@ -6,7 +6,7 @@ from typing import Any, Final, NamedTuple
 
 from node.protocols.mqtt.wire import properties
 from node.protocols.mqtt.wire.fields import Reader, encode_binary
-from node.protocols.mqtt.wire.packets import FIRST_BYTES, PacketType, packet, with_length
+from node.protocols.mqtt.wire.packets import FIRST_BYTES, OPEN_IDS, PacketType, packet, with_length
 from node.protocols.mqtt.wire.reasons import Reason
 
 V3_1_1: Final = 4
@@ -78,13 +78,14 @@ def _request(version: int, packet_id: int, topic_filter: str) -> bytes:
 
 
 class Answer(NamedTuple):
-    """Any packet of a broker but PUBLISH. `values` are its properties; `is_present` is of a CONNACK."""
+    """Any packet of a broker but PUBLISH. `values` are its properties. The last two are of a CONNACK."""
 
     kind: PacketType
     packet_id: int
     reason: int
     values: dict[int, Any]
     is_present: bool = False
+    open_ids: int | None = None
 
     @property
     def is_refusal(self) -> bool:
@@ -97,19 +98,21 @@ class Answer(NamedTuple):
         return f"{words} ({details[:300]})" if details else words
 
 
-def read_answer(kind: PacketType, reader: Reader, version: int) -> Answer:
+def read_answer(kind: PacketType, reader: Reader, version: int, *, is_local: bool) -> Answer:
     """It takes any reason code and property: brokers use more of them than the specification allows."""
     if kind is PacketType.CONNACK:
         flags, code = reader.take(2, "CONNACK")
         reason = _RETURN_CODES.get(code, max(code, Reason.UNSPECIFIED_ERROR))
-        return Answer(kind, 0, reason, _values(reader, version), bool(flags & 1))
+        announced, pairs, _ = _properties(reader, version)
+        open_ids = int(dict(pairs).get(OPEN_IDS, "0"), 16) if is_local and version == V5 else None
+        return Answer(kind, 0, reason, announced, bool(flags & 1), open_ids)
     packet_id = reader.packet_id() if kind <= PacketType.UNSUBACK else 0
-    values = _values(reader, version) if kind in (PacketType.SUBACK, PacketType.UNSUBACK) else {}
+    values = _properties(reader, version).values if kind in (PacketType.SUBACK, PacketType.UNSUBACK) else {}
     reason = reader.byte("the reason code") if reader.has_more else 0
-    return Answer(kind, packet_id, reason, values or _values(reader, version))
+    return Answer(kind, packet_id, reason, values or _properties(reader, version).values)
 
 
-def _values(reader: Reader, version: int) -> dict[int, Any]:
+def _properties(reader: Reader, version: int) -> properties.Properties:
     if version != V5 or not reader.has_more:
-        return {}
-    return properties.read_properties(reader, properties.KNOWN, "an answer").values
+        return properties.NO_PROPERTIES
+    return properties.read_properties(reader, properties.KNOWN, "an answer")

@@ -6,7 +6,7 @@ They must share it: No Local, which prevents echoes, holds only among the messag
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto
-from typing import NamedTuple
+from typing import Final, NamedTuple
 from urllib.parse import quote
 
 from cluster.backoff import Backoff
@@ -22,6 +22,9 @@ from node.links.mqtt.subscriptions import Subscriptions
 from node.links.uri import Uri
 from node.protocols.mqtt.wire.packets import PacketType
 
+NO_ROOM_MS: Final = 1_000
+"""For so long, a PUBREL that would free memory may wait behind a large message that waits for memory."""
+
 
 @dataclass(slots=True, frozen=True)
 class SessionOptions:
@@ -36,10 +39,14 @@ class SessionOptions:
 
 
 class Checkpoint(NamedTuple):
-    """What the next owner must know of a session: whether it exists, and all filters that it may have."""
+    """What the next owner must know of a session: whether it exists, and all filters that it may have.
+
+    `in_step_at` names the session and its broker, if its open packet ids are those of the other session's deliveries.
+    """
 
     was_opened: bool = False
     filters: Sequence[str] = ()
+    in_step_at: str = ""
 
 
 class Goal(Enum):
@@ -56,6 +63,9 @@ class Session:
         is_lost: a login has shown that the broker has forgotten it. The bridge resets it.
     """
 
+    destination: MqttDestination
+    _other: "Session"
+
     def __init__(
         self,
         context: LinkContext,
@@ -65,7 +75,6 @@ class Session:
         on_read: Callable[[], None],
     ) -> None:
         self.source = MqttSource(context.budget, notices)
-        self.destination = MqttDestination(options.limits, notices, drops_refused=options.drops_refused)
         self.subscriptions = Subscriptions(options.filters, checkpoint.filters, notices)
         self.on_read = on_read
         self.error = ""
@@ -76,7 +85,21 @@ class Session:
         self._goal = Goal.STAY
         self._client: MqttClient | None = None
         self._backoff = Backoff(options.reconnect_ms, max(options.reconnect_ms, RECONNECT_MS_MAX))
-        self._failures = self._opened_ms = 0
+        self._in_step_at = checkpoint.in_step_at
+        places = [self._place(uri) for uri in options.uris]
+        self._failures = places.index(self._in_step_at) if self._in_step_at in places else 0
+        self._opened_ms = self._had_room_ms = 0
+
+    def pair(self, other: "Session") -> None:
+        """Call this first. It publishes what the other one receives."""
+        options, self._other = self._options, other
+        self.destination = MqttDestination(
+            other.source,
+            options.limits,
+            self._notices,
+            drops_refused=options.drops_refused,
+            is_kept=options.connect.expiry_s > 0,
+        )
 
     @property
     def client(self) -> MqttClient | None:
@@ -85,7 +108,7 @@ class Session:
 
     @property
     def checkpoint(self) -> Checkpoint:
-        return Checkpoint(self._was_opened, self.subscriptions.filters)
+        return Checkpoint(self._was_opened, self.subscriptions.filters, self._in_step_at)
 
     @property
     def has_left(self) -> bool:
@@ -102,11 +125,17 @@ class Session:
                 self._backoff.reset()
             self.subscriptions.tick(client, now_ms)
             self.destination.watch(client, now_ms)
+            if not self._in_step_at and self.destination.is_in_step:
+                self._in_step_at = self._place(client.uri)
+        if client is None or client.intake.is_reading or not self._other.destination.needs_releases:
+            self._had_room_ms = now_ms
+        elif self.client is not None and now_ms > self._had_room_ms + NO_ROOM_MS:
+            self._reconnect_for_less(client)
 
     def advance(self) -> bool:
         """Returns whether a link was told anything, so that either session may have more to do."""
         if (client := self.client) is not None:
-            self.source.write(client)
+            self.source.write(client, self._other.destination.is_free)
             # Before SUBACK, a retained message would come back as one of the broker's own.
             if not (self.subscriptions.is_busy or self.source.needs_reconnect):
                 self.destination.write(client, self._context.now_ms())
@@ -116,11 +145,14 @@ class Session:
         if (client := self.client) is None:
             return
         client.flush()
-        awaits_answers = self.destination.awaits_answers or self.subscriptions.is_busy
+        awaits_answers = (
+            self.destination.awaits_answers
+            or self.subscriptions.is_busy
+            or self._other.destination.needs_releases
+        )
         client.intake.want(is_reading=awaits_answers or not self.source.inbox, needs_answers=awaits_answers)
         if self.source.needs_reconnect and self.destination.is_idle:
-            self._connect = replace(self._connect, receive_max=self._connect.receive_max // 4 or 1)
-            client.log_out()
+            self._reconnect_for_less(client)
 
     def leave(self, *, is_deleted: bool) -> None:
         """It needs ticks until it `has_left`. It may be called again."""
@@ -141,6 +173,17 @@ class Session:
             self._client.close()
         self._goal, self._client = Goal.LEAVE, None
         self.source.close()
+
+    def fall_out_of_step(self) -> None:
+        self._in_step_at, self.destination.inherits = "", False
+
+    def _place(self, uri: Uri) -> str:
+        """Two URIs may lead to brokers that each have a session of this client id."""
+        return f"{self._connect.client_id} at {uri}"
+
+    def _reconnect_for_less(self, client: MqttClient) -> None:
+        self._connect = replace(self._connect, receive_max=self._connect.receive_max // 4 or 1)
+        client.log_out()
 
     def _dial(self) -> None:
         uri = self._options.uris[self._failures % len(self._options.uris)]
@@ -200,6 +243,9 @@ class Session:
             self._notices.add(f"{client.uri} {', and '.join(texts)}")
         self.error, self._opened_ms = "", self._context.now_ms()
         self._was_opened, self.is_lost = True, self.is_lost or is_lost
+        if not is_present or self._in_step_at != self._place(client.uri):
+            self.fall_out_of_step()
+            self._other.fall_out_of_step()
         self.source.connected(is_present=is_present)
-        self.destination.connected(client, limits, is_present=is_present)
+        self.destination.connected(limits, connack)
         self.subscriptions.connected(client, is_present=is_present)

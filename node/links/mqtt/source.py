@@ -1,7 +1,8 @@
 """The receiving half of an MQTT session, as the source of a link.
 
 PUBACK or PUBREC is sent when the destination has the message, and in the order of arrival (MQTT 5, 4.6). What the
-broker repeats after a reconnect is recognized, and not forwarded again.
+broker repeats after a reconnect is recognized, and not forwarded again. PUBCOMP waits until the packet id is free at
+the destination too; see destination.py.
 
 The socket also brings the answers for the other direction, so it must sometimes be read while the link is full. What
 then exceeds `INBOX_BYTES_MAX` or the budget of all links is ignored. The broker still has it, and repeats it on the
@@ -10,15 +11,14 @@ next connection.
 
 import zlib
 from collections import OrderedDict
-from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import Final
+from collections.abc import Callable, Sequence
+from typing import Final, cast
 
 from node.links.budget import BEGUN_BYTES, Budget
 from node.links.ends import Message, SourceEvents
 from node.links.link import HELD_BYTES_MAX, MESSAGE_BYTES
 from node.links.mqtt.client import MqttClient
-from node.links.mqtt.message import MqttMessage
+from node.links.mqtt.message import MqttMessage, Receipt
 from node.links.mqtt.notices import Notices
 from node.protocols.mqtt.wire.packets import PacketType, acks
 
@@ -26,20 +26,14 @@ INBOX_BYTES_MAX: Final = HELD_BYTES_MAX
 """QoS 0 may fill half of it."""
 
 
-@dataclass(slots=True)
-class _Receipt:
-    """Of a delivery at QoS 1 or 2. `message` is None when the destination has it.
-
-    A broker that has lost some of its state gives a packet id to another message. `checksum` tells them apart.
-    """
-
-    qos: int
-    checksum: int
-    message: Message | None
-
-
 class MqttSource:
-    """A `Source` that outlasts connections, and so is always open. It reports to its link in `report`."""
+    """A `Source` that outlasts connections, and so is always open. It reports to its link in `report`.
+
+    Attributes:
+        ended: packet ids whose messages the broker will not repeat. The destination takes them from here.
+        releases: those that wait for PUBCOMP on this connection.
+        orphans: the lost receipts of messages that the link still holds.
+    """
 
     is_open = True
     is_numbered = False
@@ -54,8 +48,13 @@ class MqttSource:
         self._inbox_bytes = 0
         self._has_room = True
         self._is_finished = self._has_ignored = False
-        self._receipts: dict[int, _Receipt] = {}  # by packet id, until PUBACK or PUBREL
-        self._unanswered: OrderedDict[int, _Receipt] = OrderedDict()  # on this connection
+        self._receipts: dict[int, Receipt] = {}  # by packet id, until PUBACK or PUBREL
+        self._unanswered: OrderedDict[int, Receipt] = OrderedDict()  # on this connection
+        self._overtaking: list[int] = []  # their PUBREC is due
+        self._unrepeated: dict[int, Receipt] = {}  # of earlier connections
+        self.ended: dict[int, None] = {}
+        self.releases: OrderedDict[int, Receipt | None] = OrderedDict()
+        self.orphans: set[Receipt] = set()
 
     # -- for its link
 
@@ -77,9 +76,11 @@ class MqttSource:
 
     def ack(self, messages: Sequence[Message], *, is_oldest: bool) -> None:
         del is_oldest
-        for message in messages:
-            if (receipt := self._receipts.get(message.tag)) is not None and receipt.message is message:
-                receipt.message = None
+        for message in cast("Sequence[MqttMessage]", messages):
+            if (receipt := message.receipt) is not None:
+                receipt.is_forwarded = True
+                if receipt.is_lost:
+                    self.orphans.discard(receipt)
 
     def is_repeat(self, message: Message, earlier: Message) -> bool:
         """A repeat never reaches the link; see `receive`."""
@@ -97,6 +98,18 @@ class MqttSource:
         self._link = None
         self._take_inbox()
 
+    # -- for its destination
+
+    def taken(self, packet_id: int, receipt: Receipt) -> None:
+        """Send PUBREC now, also ahead of a refused message, which the link repeats only when this one has arrived.
+
+        Only this cluster is the source then, and it takes answers in any order.
+        """
+        receipt.is_taken = True
+        if self._unanswered.get(packet_id) is receipt:
+            del self._unanswered[packet_id]
+            self._overtaking.append(packet_id)
+
     # -- for its session
 
     @property
@@ -105,8 +118,11 @@ class MqttSource:
 
     def connected(self, *, is_present: bool) -> None:
         self._unanswered.clear()
-        self._has_ignored = False
+        self._overtaking.clear()
+        self.releases.clear()
+        self._has_ignored, self._unrepeated = False, dict(self._receipts)
         if not is_present:
+            self._end_unrepeated()
             self._receipts.clear()
 
     def receive(self, message: MqttMessage) -> None:
@@ -119,28 +135,54 @@ class MqttSource:
             return
         if self._has_ignored:
             return
+        if self._unrepeated and not message.is_redelivered:
+            self._end_unrepeated()
         checksum = zlib.crc32(message.body, zlib.crc32(message.head.topic.encode()))
-        receipt = self._receipts.get(packet_id) if message.is_redelivered else None
-        if receipt is None or (receipt.qos, receipt.checksum) != (qos, checksum):
+        receipt = self._receipts.get(packet_id)
+        if (
+            receipt is None
+            or not message.is_redelivered
+            or (receipt.qos, receipt.checksum) != (qos, checksum)
+        ):
+            if receipt is not None:
+                self._lose(packet_id, self._receipts.pop(packet_id))
             if self._is_over(INBOX_BYTES_MAX):
                 self._has_ignored = True
                 return
-            receipt = self._receipts[packet_id] = _Receipt(qos, checksum, message)
+            receipt = message.receipt = self._receipts[packet_id] = Receipt(qos, checksum)
             self._keep(message)
+        self._unrepeated.pop(packet_id, None)
         self._unanswered[packet_id] = receipt
+        if receipt.is_taken:
+            self.taken(packet_id, receipt)
 
     def release(self, client: MqttClient, packet_id: int) -> None:
-        """Take PUBREL, which may be for a message of an earlier owner."""
-        if packet_id not in self._unanswered:
-            self._receipts.pop(packet_id, None)
-        client.write(acks(PacketType.PUBCOMP, [packet_id], 0))
+        """Take PUBREL, which may be for a message of an earlier owner, or from a broker that has lost its state."""
+        if packet_id in self._unanswered:
+            client.write(acks(PacketType.PUBCOMP, [packet_id], 0))
+            return
+        receipt = self.releases[packet_id] = self._receipts.pop(packet_id, None)
+        if receipt is not None:
+            receipt.is_released = True
+        self._unrepeated.pop(packet_id, None)
+        self.ended[packet_id] = None
 
-    def write(self, client: MqttClient) -> None:
-        while self._unanswered and next(iter(self._unanswered.values())).message is None:
-            packet_id, receipt = self._unanswered.popitem(last=False)
-            if receipt.qos == 1:
-                del self._receipts[packet_id]
-            client.write(acks(PacketType.PUBACK if receipt.qos == 1 else PacketType.PUBREC, [packet_id], 0))
+    def write(self, client: MqttClient, is_free: Callable[[int], bool]) -> None:
+        """`is_free` tells that of a packet id at the destination."""
+        while self._unanswered and next(iter(self._unanswered.values())).is_forwarded:
+            packet_id, answered = self._unanswered.popitem(last=False)
+            if answered.qos == 1:
+                self._receipts.pop(packet_id, None)
+            client.write(acks(PacketType.PUBACK if answered.qos == 1 else PacketType.PUBREC, [packet_id], 0))
+        if self._overtaking:
+            client.write(acks(PacketType.PUBREC, self._overtaking, 0))
+            self._overtaking = []
+        while self.releases:
+            packet_id, receipt = next(iter(self.releases.items()))
+            if not (is_free(packet_id) and (receipt is None or receipt.is_forwarded)):
+                break
+            del self.releases[packet_id]
+            client.write(acks(PacketType.PUBCOMP, [packet_id], 0))
 
     def report(self) -> bool:
         """Returns whether there was anything to report."""
@@ -151,6 +193,17 @@ class MqttSource:
         else:
             return False
         return True
+
+    def _end_unrepeated(self) -> None:
+        """A broker repeats its open exchanges before it begins new ones (4.4, 4.6)."""
+        unrepeated, self._unrepeated = self._unrepeated, {}
+        for packet_id, receipt in unrepeated.items():
+            self._lose(packet_id, receipt)
+
+    def _lose(self, packet_id: int, receipt: Receipt) -> None:
+        receipt.is_lost, self.ended[packet_id] = True, None
+        if not receipt.is_forwarded:
+            self.orphans.add(receipt)
 
     def _is_over(self, bytes_max: int) -> bool:
         return self._inbox_bytes > (min(bytes_max, BEGUN_BYTES) if self._budget.is_full else bytes_max)

@@ -118,7 +118,7 @@ def test_faults_lose_nothing(fault, qos, seed):
     assert 0 < len(set(sites.far.payloads)) < len(sent), "the faults have come under load"
     sites.wait(12)
     for device in (sites.near, sites.far):
-        is_exact = fault == "pause" or (fault, qos) == ("cut", 2)
+        is_exact = fault == "pause" or qos == 2
         assert (device.payloads if is_exact else list(dict.fromkeys(device.payloads))) == sent
     assert len(sites.near.messages + sites.far.messages) - 2 * len(sent) <= doubtful + sites.status.doubtful
 

@@ -95,11 +95,19 @@ class Connection(ProtocolConnection[Event]):
 
     # For the session
 
-    def accept(self, *, is_present: bool, assigned_id: str = "", session_expiry_s: int | None = None) -> None:
+    def accept(
+        self,
+        *,
+        is_present: bool,
+        assigned_id: str = "",
+        session_expiry_s: int | None = None,
+        open_ids: Sequence[int] = (),
+    ) -> None:
         """Answer a Connect. If the CONNACK is larger than the client allows, the client is refused instead.
 
         Args:
             session_expiry_s: what the session gets, if that is not what the client asked for.
+            open_ids: see `OPEN_IDS`.
         """
         if self.state is not LOGGING_IN:
             return
@@ -110,6 +118,7 @@ class Connection(ProtocolConnection[Event]):
             session_expiry_s=session_expiry_s,
             packet_bytes_max=self._options.packet_bytes_max,
             offers_subscription_ids=self._options.offers_subscription_ids,
+            open_ids=open_ids,
         )
         if len(connack) > self._packet_bytes_max:
             self.refuse(Reason.PACKET_TOO_LARGE, "")

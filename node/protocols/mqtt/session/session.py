@@ -301,6 +301,7 @@ class MqttSession(MqttClient):
             is_present=opened.is_present,
             assigned_id="" if packet.client_id else self.client_id,
             session_expiry_s=None if self.expiry_s == packet.session_expiry_s else self.expiry_s,
+            open_ids=[packet_id for packet_id, _ in opened.received] if self.is_internal else (),
         )
         if opened.released:
             self.outbound.resume(opened.released)

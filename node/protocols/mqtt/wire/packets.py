@@ -33,6 +33,8 @@ class PacketType(IntEnum):
 FIRST_BYTES: Final = tuple(kind << 4 | (2 if kind in (6, 8, 10) else 0) for kind in range(16))
 """By type: PUBREL, SUBSCRIBE and UNSUBSCRIBE have a flag set (2.1.3)."""
 PACKET_BYTES_MAX: Final = 5 + VARINT_MAX
+OPEN_IDS: Final = "open-packet-ids"
+"""A user property of the CONNACK for the cluster's own bridges: in hex, a bit for each id that waits for PUBREL."""
 CONNACK_BYTES_MIN: Final = 16
 """Of one that accepts a client of version 5."""
 PINGREQ: Final = b"\xc0\x00"
@@ -61,6 +63,7 @@ def connack(
     session_expiry_s: int | None,
     packet_bytes_max: int,
     offers_subscription_ids: bool,
+    open_ids: Sequence[int] = (),
 ) -> bytes:
     """The CONNACK that accepts a client."""
     if version < 5:
@@ -74,6 +77,9 @@ def connack(
     announced += struct.pack(">BH", properties.RECEIVE_MAXIMUM, MQTT_RECEIVE_MAX)
     if not offers_subscription_ids:
         announced += bytes((properties.SUBSCRIPTION_ID_AVAILABLE, 0))
+    if open_ids:
+        pair = (OPEN_IDS.encode(), b"%x" % sum(1 << each for each in open_ids))
+        announced += bytes((properties.USER_PROPERTY,)) + b"".join(map(encode_binary, pair))
     return packet(0x20, bytes((is_present, 0)) + with_length(announced))
 
 

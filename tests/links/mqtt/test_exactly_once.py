@@ -1,0 +1,151 @@
+"""QoS 2 across a change of the bridge's owner, and brokers that lose their state."""
+
+import json
+
+import pytest
+
+from node.links.budget import Budget
+from node.links.interfaces import State, Stop
+from tests.links import pair
+from tests.links.mqtt.sites import Puppet, Sites, numbers, topic
+from tests.protocols.mqtt import client as wire
+
+
+def carry(sites, count):
+    """So many wires move once, in turn."""
+    for at in range(count):
+        sites.wires[at % len(sites.wires)].carry()
+
+
+def said(sites, puppet, *packets):
+    """What the bridge answers."""
+    puppet.say(*packets)
+    sites.wait(0.25)
+    return [(each.kind, each.packet_id) for each in puppet.take()]
+
+
+def with_puppet(direction, **keys):
+    sites = Sites()
+    puppet = Puppet(sites)
+
+    def start(**more):
+        sites.start(topic(direction=direction), **{"uri": "mqtt://puppet"} | keys | more)
+
+    start()
+    return sites, puppet, start
+
+
+@pytest.mark.parametrize(("version", "uri"), [("5", "mqtt://b"), ("3.1.1", ["mqtt://nobody", "mqtt://b"])])
+def test_the_owner_may_die_after_each_packet(version, uri):
+    sites, sent, keys = Sites(), [], {"protocol_version": version, "uri": uri, "reconnect_delay": 0.001}
+    sites.start(**keys)
+    for count in range(12):
+        for is_first in (True, False):  # the first ones end what is left of the last death
+            sent += (payloads := [b"%d" % (len(sent) + each) for each in range(3)])
+            for device in (sites.near, sites.far):
+                device.publish("t", *payloads, qos=2)
+            sites.wait(0.25 * is_first)
+        carry(sites, count)
+        sites.build(**keys)
+        sites.wait(1)
+        assert sites.near.payloads == sites.far.payloads == sent
+        assert sites.status.doubtful == 0
+
+
+def test_a_restart_while_the_remote_broker_does_not_answer():
+    sites = Sites()
+    sites.start()
+    sites.far.publish("t", b"in", qos=2)
+    remote = sites.wire_to("b")
+    remote.carry()
+    remote.is_deaf = True
+    sites.near.publish("t", b"out", qos=2)
+    sites.wait(1)
+    sites.stop(Stop.HANDED_OVER, 11)
+    sites.start()
+    assert (sites.near.payloads, sites.far.payloads) == ([b"in"], [b"out"])
+
+
+@pytest.mark.parametrize("has_died", [False, True])
+def test_an_id_that_the_remote_broker_has_forgotten_swallows_no_message(has_died):
+    sites, puppet, start = with_puppet("in")
+    said(sites, puppet, *[wire.publish("t", b"old", qos=2, packet_id=each) for each in (7, 60_000)])
+    if has_died:
+        start()
+    else:
+        sites.wire_to("puppet").cut()
+        sites.wait(3)
+    said(sites, puppet, wire.publish("t", b"new", qos=2, packet_id=7))
+    start()
+    said(sites, puppet, wire.publish("t", b"newer", qos=2, packet_id=60_000, dup=True))
+    assert sites.near.payloads == [b"old", b"old", b"new", b"newer"]
+
+
+@pytest.mark.parametrize("change", [{"uri": "mqtt://puppet:2"}, {"client_id": "other"}])
+def test_the_ids_of_another_remote_session_are_not_inherited(change):
+    sites, puppet, start = with_puppet("in")
+    said(sites, puppet, wire.publish("t", b"old", qos=2))
+    start(**change)
+    said(sites, puppet, wire.publish("t", b"new", qos=2, dup=True))
+    assert sites.near.payloads == [b"old", b"new"]
+
+
+def test_during_an_upgrade_the_checkpoint_suits_1_0_and_nothing_is_inherited():
+    sites, puppet, start = with_puppet("in", is_upgraded=lambda: False)
+    said(sites, puppet, wire.publish("t", b"old", qos=2))
+    assert json.loads(sites.status.checkpoint) == [[True, []], [True, ["#"]]]
+    start()
+    said(sites, puppet, wire.publish("t", b"new", qos=2, dup=True))
+    assert (sites.near.payloads, sites.status.doubtful) == ([b"old", b"new"], 1)
+
+
+def test_a_release_by_a_broker_that_has_gone_back_frees_the_id_here():
+    sites, puppet, start = with_puppet("in")
+    said(sites, puppet, wire.publish("t", b"same", qos=2))
+    start()
+    assert said(sites, puppet, wire.ack("PUBREL", 1)) == [("PUBCOMP", 1)]
+    start()
+    said(sites, puppet, wire.publish("t", b"same", qos=2, dup=True))
+    assert sites.near.payloads == [b"same"] * 2
+
+
+def test_a_message_that_is_lost_with_the_remote_session_before_its_release_is_sent_again():
+    sites, puppet, _ = with_puppet("out")
+    sites.near.publish("t", b"x", qos=2)
+    assert said(sites, puppet) == [("PUBLISH", 1)]
+    assert said(sites, puppet, wire.ack("PUBREC", 1)) == [("PUBREL", 1)]
+    puppet.connections = 0
+    sites.wire_to("puppet").cut()
+    sites.wait(3)
+    assert said(sites, puppet) == [("PUBLISH", 1)]
+
+
+def test_without_a_kept_remote_session_a_message_stays_here_until_it_is_complete():
+    sites, puppet, start = with_puppet("out", session_expiry=0)
+    sites.near.publish("t", b"x", qos=2)
+    said(sites, puppet)
+    assert said(sites, puppet, wire.ack("PUBREC", 1)) == [("PUBREL", 1)]
+    puppet.connections = 0
+    start()
+    assert said(sites, puppet) == [("PUBLISH", 1)]
+
+
+def test_a_message_behind_a_refused_one_is_completed():
+    sites, puppet, _ = with_puppet("out")
+    sites.near.publish("t", *numbers(3), qos=2)
+    said(sites, puppet)
+    said(sites, puppet, wire.ack("PUBREC", 1))
+    assert said(sites, puppet, wire.ack("PUBCOMP", 1)) == [("PUBLISH", 2), ("PUBLISH", 3)]
+    assert said(sites, puppet, wire.ack("PUBREC", 2, 0x97), wire.ack("PUBREC", 3)) == [("PUBREL", 3)]
+    assert said(sites, puppet, wire.ack("PUBCOMP", 3)) == [("PUBLISH", 2)]
+
+
+def test_a_release_behind_a_large_message_that_has_no_room_is_reached(monkeypatch):
+    monkeypatch.setattr(pair, "READ_BYTES_MAX", 50_000)
+    sites, sent = Sites(), numbers(8, 100_000)
+    sites.context = sites.a.context(budget=Budget(150_000, lambda _: False))
+    sites.start()
+    sites.near.publish("t", *sent, qos=2)
+    sites.wait(15)
+    assert (len(sites.far.payloads), sites.status.state) == (len(sent), State.RUNNING)
+    assert sites.far.payloads == sent
