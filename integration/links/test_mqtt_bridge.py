@@ -141,6 +141,27 @@ def test_a_pause_a_change_and_the_deletion(hub: Hub, version: str) -> None:
             assert not successor.is_session_present
 
 
+@VERSIONS
+def test_a_message_of_several_filters_crosses_once(hub: Hub, version: str) -> None:
+    with (
+        hub.mosquitto("allow_duplicate_messages true") as remote,
+        Device(hub.node) as near,
+        Device(remote.address) as far,
+    ):
+        near.subscribe(f"{hub.name}/+/+/down")
+        far.subscribe("+/+/up")
+        ways = ((near, f"{hub.name}/%s/up"), (far, "%s/down"))
+        for device, name in ways:
+            device.publish(name % "a/b", b"retained", 2, retain=True)
+        hub.set(remote.uri, "a/+/#", "+/b/#", "a/b/+", protocol_version=version)
+        hub.expect(state="running")
+        for device, name in ways:
+            for levels in ("a/b", "a/b", "x/y", "a/y", "x/b"):
+                device.publish(name % levels, levels.encode(), 2)
+        assert near.payloads(5) == far.payloads(5) == [b"retained", b"a/b", b"a/b", b"a/y", b"x/b"]
+        hub.expect(forwarded=10, dropped=0)
+
+
 def test_the_limits_of_the_remote_broker(hub: Hub) -> None:
     limits = ("max_qos 1", "retain_available false", "max_packet_size 500", "max_inflight_messages 2")
     with hub.mosquitto(*limits) as remote, Device(hub.node) as near, Device(remote.address) as far:

@@ -101,7 +101,7 @@ def test_between_two_warrens_over_tls(tmp_path: Path) -> None:
         uri = f"mqtts://guest:guest@{HOST}:{port(remote, 'mqtts')}?cacertfile={far.ca.file}"
         with loaded(near, far.nodes, {"uri": uri}) as load:
             assert not load.through("the remote Warren is killed", kill_remote)[2]
-            load.through("the owner is killed", load.kill_owner)
+            assert not load.through("the owner is killed", load.kill_owner)[2]
 
 
 @pytest.mark.parametrize("version", ["5", "3.1.1"])
@@ -125,5 +125,5 @@ def test_with_mosquitto(tmp_path: Path, version: str) -> None:
 
         assert not load.through("the bridge is restarted", restart_bridge).total()
         assert not load.through("the connection is cut", proxy.cut)[2]
-        load.through("the owner is killed", load.kill_owner)
+        assert not load.through("the owner is killed", load.kill_owner)[2]
         load.through("Mosquitto is restarted", restart_remote)

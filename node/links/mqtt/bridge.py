@@ -26,7 +26,7 @@ class Bridge:
     Args:
         checkpoint: that of its last `Status`, under whichever owner and settings.
         has_heir: whether another bridge has its remote session, now that it is deleted.
-        is_upgraded: whether each possible owner knows `Checkpoint.in_step_at`.
+        is_upgraded: whether each possible owner knows `Checkpoint.in_step_at` and overlaps.py.
     """
 
     def __init__(
@@ -49,8 +49,9 @@ class Bridge:
             if checkpoint
             else [Checkpoint(), Checkpoint()]
         )
-        self._local = local = Session(context, settings.local, checkpoints[0], notices, self._advance)
-        self._remote = remote = Session(context, settings.remote, checkpoints[1], notices, self._advance)
+        session = partial(Session, context, on_read=self._advance, is_upgraded=is_upgraded)
+        self._local = local = session(settings.local, checkpoints[0], notices)
+        self._remote = remote = session(settings.remote, checkpoints[1], notices)
         local.pair(remote)
         remote.pair(local)
         self._sessions = (local, remote)
@@ -65,7 +66,9 @@ class Bridge:
 
     def _link(self, source: Session, destination: Session, rules: Sequence[Rule]) -> Link:
         options = LinkOptions(
-            TopicMapper(rules, self._notices, drops_refused=self._settings.remote.drops_refused)
+            TopicMapper(
+                rules, source.subscriptions, self._notices, drops_refused=self._settings.remote.drops_refused
+            )
         )
         return Link(self._context, source.source.open, destination.destination.open, options)
 
@@ -137,7 +140,7 @@ class Bridge:
         if self._remote.is_lost and (client := self._local.client) is not None:
             settings, self._remote.is_lost = self._settings, False
             filters = [rule.source_filter for rule in settings.outward if not settings.comes_back(rule)]
-            self._local.subscriptions.subscribe(client, filters, wants_retained=True)
+            self._local.subscriptions.fetch_retained(client, filters)
 
     def _wind_down(self) -> None:
         is_connected = all(session.client for session in self._sessions)

@@ -11,8 +11,8 @@ from node.links.uri import Uri
 from node.protocols.mqtt.connection.inbound import read_head
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.wire.fields import Reader, read_varint
-from node.protocols.mqtt.wire.packets import FIRST_BYTES, PINGREQ, PacketType
-from node.protocols.mqtt.wire.properties import SERVER_KEEP_ALIVE
+from node.protocols.mqtt.wire.packets import FIRST_BYTES, PINGREQ, PacketType, with_length
+from node.protocols.mqtt.wire.properties import SERVER_KEEP_ALIVE, SUBSCRIPTION_ID, split_subscription_ids
 from node.protocols.mqtt.wire.reasons import PacketError, Reason, protocol_error
 
 LOGIN_MS: Final = 15_000
@@ -183,16 +183,32 @@ class MqttClient:
             raise protocol_error("PUBLISH has QoS 3")
         topic = reader.binary("the topic")
         packet_id = reader.packet_id() if qos else 0
+        fields, end, properties_at = data, reader.end, reader.offset
+        identifiers: tuple[int, ...] = ()
         try:
-            _, properties, head, alias = read_head(data, first & ~_DUP, start, reader.end, self.version)
+            if self.version == V5 and properties_at < end and data[properties_at]:
+                encoded = reader.take(reader.varint("the property length"), "the list of properties")
+                if SUBSCRIPTION_ID in encoded:
+                    identifiers, encoded = split_subscription_ids(encoded)
+                    fields = data[start:properties_at] + with_length(encoded)
+                    start, end = 0, len(fields)
+            _, properties, head, alias = read_head(fields, first & ~_DUP, start, end, self.version)
             fault = "it has a topic alias, which the bridge has not offered" if alias else ""
         except PacketError as error:
             properties, head, fault = b"", Header(topic.decode(errors="replace"), qos), error.text
         if head.expiry_s >= 0:
             head = head._replace(published_ms=self._read_ms)
-        body, is_dup = data[reader.offset + len(properties) : reader.end], bool(first & _DUP)
+        body = data[reader.offset if identifiers else properties_at + len(properties) : reader.end]
         return MqttMessage(
-            b"", b"", topic + properties, body, packet_id, is_redelivered=is_dup, head=head, fault=fault
+            b"",
+            b"",
+            topic + properties,
+            body,
+            packet_id,
+            is_redelivered=bool(first & _DUP),
+            head=head,
+            fault=fault,
+            identifiers=identifiers,
         )
 
     def _on_answer(self, answer: Answer) -> None:

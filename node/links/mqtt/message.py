@@ -31,6 +31,7 @@ class MqttMessage(Message):
     """`tag` is its packet id at the source, and `header` serves only to count its size."""
 
     head: Header
+    identifiers: tuple[int, ...] = ()  # of the subscriptions for which it has come
     receipt: Receipt | None = None
 
     @property

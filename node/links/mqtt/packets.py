@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from node.protocols.mqtt.wire import properties
-from node.protocols.mqtt.wire.fields import Reader, encode_binary
+from node.protocols.mqtt.wire.fields import Reader, encode_binary, encode_varint
 from node.protocols.mqtt.wire.packets import FIRST_BYTES, OPEN_IDS, PacketType, packet, with_length
 from node.protocols.mqtt.wire.reasons import Reason
 
@@ -59,13 +59,20 @@ class Connect:
 
 
 def subscribe(
-    version: int, packet_id: int, topic_filter: str, qos: int, *, wants_retained: bool = False
+    version: int,
+    packet_id: int,
+    topic_filter: str,
+    qos: int,
+    *,
+    identifier: int,
+    wants_retained: bool = False,
 ) -> bytes:
     """`wants_retained`: the retained messages come even if the session has the filter. In 3.1.1 they always do."""
     options = (
         _NO_LOCAL | _RETAIN_AS_PUBLISHED | _RETAINED_IF_NEW * (not wants_retained) if version == V5 else 0
     )
-    fields = _request(version, packet_id, topic_filter) + bytes((options | qos,))
+    encoded = bytes((properties.SUBSCRIPTION_ID,)) + encode_varint(identifier) if identifier else b""
+    fields = _request(version, packet_id, topic_filter, encoded) + bytes((options | qos,))
     return packet(FIRST_BYTES[PacketType.SUBSCRIBE], fields)
 
 
@@ -73,8 +80,12 @@ def unsubscribe(version: int, packet_id: int, topic_filter: str) -> bytes:
     return packet(FIRST_BYTES[PacketType.UNSUBSCRIBE], _request(version, packet_id, topic_filter))
 
 
-def _request(version: int, packet_id: int, topic_filter: str) -> bytes:
-    return packet_id.to_bytes(2) + b"\0" * (version == V5) + encode_binary(topic_filter.encode())
+def _request(version: int, packet_id: int, topic_filter: str, encoded_properties: bytes = b"") -> bytes:
+    return (
+        packet_id.to_bytes(2)
+        + with_length(encoded_properties) * (version == V5)
+        + encode_binary(topic_filter.encode())
+    )
 
 
 class Answer(NamedTuple):

@@ -72,10 +72,12 @@ class Session:
         options: SessionOptions,
         checkpoint: Checkpoint,
         notices: Notices,
+        *,
         on_read: Callable[[], None],
+        is_upgraded: Callable[[], bool],
     ) -> None:
         self.source = MqttSource(context.budget, notices)
-        self.subscriptions = Subscriptions(options.filters, checkpoint.filters, notices)
+        self.subscriptions = Subscriptions(options.filters, checkpoint.filters, notices, is_upgraded)
         self.on_read = on_read
         self.error = ""
         self.is_lost = False
@@ -248,4 +250,4 @@ class Session:
             self._other.fall_out_of_step()
         self.source.connected(is_present=is_present)
         self.destination.connected(limits, connack)
-        self.subscriptions.connected(client, is_present=is_present)
+        self.subscriptions.connected(client, connack)

@@ -7,9 +7,10 @@ from typing import Any, Final
 from node.broker.topics.names import SHARE_PREFIX, has_wildcards, is_reserved, is_valid_filter
 from node.limits import MQTT_RECEIVE_MAX
 from node.links.mqtt.destination import Limits
+from node.links.mqtt.overlaps import overlap
 from node.links.mqtt.packets import V3_1_1, V5, Connect
 from node.links.mqtt.session import SessionOptions
-from node.links.mqtt.topics import Rule, overlap
+from node.links.mqtt.topics import Rule
 from node.links.uri import PORTS, Uri
 from node.links.values import Values
 from node.protocols.mqtt.connection.handshake import NEVER_EXPIRES_S

@@ -3,37 +3,59 @@
 Each filter has a packet of its own, because brokers limit the filters of a packet without saying so.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import cycle
 from typing import Final
 
 from node.links.mqtt import packets
 from node.links.mqtt.client import REQUEST_MS, MqttClient
 from node.links.mqtt.notices import Notices
+from node.links.mqtt.overlaps import Ranking, covers_of, overlap
+from node.protocols.mqtt.wire.properties import SUBSCRIPTION_ID_AVAILABLE
 
 RETRY_MS: Final = 10_000
 """After a refusal: the rights may have changed."""
+COVER_TRIES_MAX: Final = 3
+"""Some brokers refuse a filter by ending the connection."""
 _PACKET_IDS: Final = range(0xF000, 0x10000)
 """Above those of messages."""
 
 
 class Subscriptions:
-    """`wanted` has the QoS of each filter. MQTT cannot list a session's filters, so `former` must name all others."""
+    """It asks in rounds, so a filter is removed only when those that replace it are there.
 
-    def __init__(self, wanted: Mapping[str, int], former: Iterable[str], notices: Notices) -> None:
-        self._wanted = wanted
-        self._unwanted = [each for each in former if each not in wanted]
+    Args:
+        wanted: the QoS of each filter.
+        former: all others that the session may have. MQTT cannot list them.
+        is_upgraded: whether each possible owner knows overlaps.py. Release 1.0 takes an identifier for a fault.
+    """
+
+    def __init__(
+        self,
+        wanted: Mapping[str, int],
+        former: Iterable[str],
+        notices: Notices,
+        is_upgraded: Callable[[], bool],
+    ) -> None:
+        self.ranking = Ranking(wanted)
+        self._wanted = self._planned = wanted
+        self._covers = covers_of(wanted)
+        self._tries = dict.fromkeys(self._covers, 0)  # since each was last granted
+        self._known = dict.fromkeys(former)
         self._notices = notices
-        self._granted: set[str] = set()
+        self._is_upgraded = is_upgraded
+        self._has_identifiers = False  # the broker
+        self._granted: dict[str, int] = {}  # with their identifiers
         self._refusals: dict[str, str] = {}
-        self._requests: dict[int, str] = {}
+        self._declined: set[str] = set()  # refused, and not to be asked for until the next retry
+        self._requests: dict[int, tuple[str, int]] = {}
         self._packet_ids = cycle(_PACKET_IDS)
         self._asked_ms = 0
 
     @property
     def filters(self) -> list[str]:
         """All that the session may have."""
-        return [*self._wanted, *self._unwanted]
+        return list({**self._planned, **self._known})
 
     @property
     def is_busy(self) -> bool:
@@ -41,51 +63,127 @@ class Subscriptions:
 
     @property
     def refusal(self) -> str:
-        return next(iter(self._refusals.values()), "")
+        return next((text for each, text in self._refusals.items() if each in self._planned), "")
 
-    def connected(self, client: MqttClient, *, is_present: bool) -> None:
+    def covers(self, topic: str) -> bool:
+        """Whether a topic that no wanted filter matches comes by one that stands for several."""
+        return any(each not in self._wanted and overlap(topic, each) for each in self._planned)
+
+    def connected(self, client: MqttClient, connack: packets.Answer) -> None:
         """In 3.1.1 a filter that is subscribed again brings all its retained messages again."""
+        for topic_filter, _ in self._requests.values():
+            self._count_failure(client, topic_filter, 1)
         self._requests.clear()
-        if not is_present or client.version == packets.V5:
+        self._declined.clear()
+        is_v5 = client.version == packets.V5
+        if is_v5 or not connack.is_present:
             self._granted.clear()
-        self.subscribe(client, [each for each in self._wanted if each not in self._granted])
-        for topic_filter in self._unwanted:
-            client.write(packets.unsubscribe(client.version, self._request(topic_filter), topic_filter))
+        is_offered = bool(connack.values.get(SUBSCRIPTION_ID_AVAILABLE, 1))
+        self._has_identifiers = is_v5 and (is_offered or client.uri.is_local)
+        self._ask(client)
 
-    def subscribe(self, client: MqttClient, filters: Iterable[str], *, wants_retained: bool = False) -> None:
+    def fetch_retained(self, client: MqttClient, filters: Sequence[str]) -> None:
+        present = [each for each in filters if each in self._granted]
         for each in filters:
-            qos = self._wanted[each]
-            client.write(
-                packets.subscribe(
-                    client.version, self._request(each), each, qos, wants_retained=wants_retained
-                )
-            )
+            self._subscribe(client, each, self._identify(each, present), wants_retained=True)
 
     def answered(self, client: MqttClient, answer: packets.Answer) -> None:
         """Take SUBACK or UNSUBACK."""
-        topic_filter = self._requests.pop(answer.packet_id, None)
-        if topic_filter is None:
+        if answer.packet_id not in self._requests:
             return
-        if topic_filter not in self._wanted:
+        topic_filter, identifier = self._requests.pop(answer.packet_id)
+        self._granted.pop(topic_filter, None)
+        if answer.is_refusal:
+            self._declined.add(topic_filter)
+        if topic_filter not in self._planned:
             if answer.is_refusal:
                 self._notices.add(f"{client.uri} keeps the old filter {topic_filter!r}: {answer.text}")
             else:
-                self._unwanted.remove(topic_filter)
+                del self._known[topic_filter]
         elif answer.is_refusal:
             self._refusals[topic_filter] = f"{client.uri} refuses the filter {topic_filter!r}: {answer.text}"
+            self._count_failure(client, topic_filter, COVER_TRIES_MAX)
         else:
-            self._granted.add(topic_filter)
+            self._granted[topic_filter], self._tries[topic_filter] = identifier, 0
             self._refusals.pop(topic_filter, None)
-            if answer.reason < self._wanted[topic_filter]:
+            if answer.reason < self._planned[topic_filter]:
                 self._notices.add(f"{client.uri} grants only QoS {answer.reason} for {topic_filter!r}")
+            elif topic_filter not in self._wanted:
+                self._notices.add(
+                    f"{client.uri} has no subscription identifiers, so it sends all of {topic_filter!r} "
+                    "for the filters that overlap: to save traffic, use filters that do not"
+                )
+        if not self._requests:
+            self._ask(client)
 
     def tick(self, client: MqttClient, now_ms: int) -> None:
         if self._requests and now_ms > self._asked_ms + REQUEST_MS:
             client.end(f"a subscription has had no answer for {REQUEST_MS // 1000} s")
         elif not self._requests and now_ms > self._asked_ms + RETRY_MS:
-            self.subscribe(client, self._refusals)
+            self._asked_ms = now_ms
+            self._declined.difference_update(self._planned)
+            self._ask(client)
 
-    def _request(self, topic_filter: str) -> int:
+    def _ask(self, client: MqttClient) -> None:
+        """Begin the next round, if anything is left to change. An identifier needs the answers for its superiors."""
+        planned = self._plan()
+        for each in [
+            each for each in self._granted if each in planned and planned[each] != self._planned.get(each)
+        ]:
+            del self._granted[each]
+        self._planned, granted = planned, self._granted
+        unanswered = planned.keys() - granted.keys() - self._declined
+        for each in planned:
+            if each not in self._declined and unanswered.isdisjoint(self.ranking.superiors.get(each, ())):
+                identifier = self._identify(each, granted)
+                if granted.get(each) != identifier:
+                    self._subscribe(client, each, identifier)
+        for each in () if self._requests else self._known:
+            if each not in planned and each not in self._declined:
+                client.write(packets.unsubscribe(client.version, self._request(each, 0), each))
+
+    def _plan(self) -> Mapping[str, int]:
+        if self._has_identifiers or not self._is_upgraded():
+            return self._wanted
+        planned: dict[str, int] = {}
+        for cover, members in self._covers.items():
+            own = {each: self._wanted[each] for each in members}
+            planned |= {cover: max(own.values())} if self._tries[cover] < COVER_TRIES_MAX else own
+        return planned
+
+    def _count_failure(self, client: MqttClient, cover: str, tries: int) -> None:
+        if not self._has_identifiers and len(self._covers.get(cover, ())) > 1:
+            self._tries[cover] += tries
+            if self._tries[cover] >= COVER_TRIES_MAX and cover not in self._wanted:
+                self._notices.add(
+                    f"{client.uri} refuses {cover!r} in place of the filters that overlap, "
+                    "so their messages can arrive twice: permit it there, and restart the bridge"
+                )
+
+    def _identify(self, topic_filter: str, present: Iterable[str]) -> int:
+        return (
+            self.ranking.identify(topic_filter, present)
+            if self._has_identifiers and self._is_upgraded()
+            else 0
+        )
+
+    def _subscribe(
+        self, client: MqttClient, topic_filter: str, identifier: int, *, wants_retained: bool = False
+    ) -> None:
+        self._known[topic_filter] = None
+        packet_id, qos = self._request(topic_filter, identifier), self._planned[topic_filter]
+        client.write(
+            packets.subscribe(
+                client.version,
+                packet_id,
+                topic_filter,
+                qos,
+                identifier=identifier,
+                wants_retained=wants_retained,
+            )
+        )
+
+    def _request(self, topic_filter: str, identifier: int) -> int:
         packet_id, self._asked_ms = next(self._packet_ids), self._notices.now_ms()
-        self._requests[packet_id] = topic_filter
+        self._requests[packet_id] = (topic_filter, identifier)
         return packet_id

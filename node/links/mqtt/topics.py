@@ -2,13 +2,13 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from itertools import zip_longest
 
 from node.broker.topics.filter_trie import FilterTrie
 from node.limits import MQTT_TOPIC_LEVELS_MAX
 from node.links.ends import Message
 from node.links.mqtt.message import MqttMessage
 from node.links.mqtt.notices import CURE, Notices
+from node.links.mqtt.subscriptions import Subscriptions
 from node.protocols.mqtt.wire.fields import STRING_BYTES_MAX
 
 
@@ -36,9 +36,12 @@ class Rule:
 
 
 class TopicMapper:
-    """The `Rewrite` of one direction. The first rule that matches gives the name."""
+    """The `Rewrite` of one direction. The first rule that matches gives the name, and the highest gives the QoS."""
 
-    def __init__(self, rules: Sequence[Rule], notices: Notices, *, drops_refused: bool) -> None:
+    def __init__(
+        self, rules: Sequence[Rule], source: Subscriptions, notices: Notices, *, drops_refused: bool
+    ) -> None:
+        self._source = source
         self._drops_refused = drops_refused
         self._rules = rules
         self._notices = notices
@@ -51,8 +54,14 @@ class TopicMapper:
         old = message.head.topic
         positions = [matched[0] for matched in self._positions.matching(old)]
         if not positions:
-            self._notices.drop(message, "the bridge no longer has a filter for it")
+            if not self._source.covers(old):
+                self._notices.drop(message, "the bridge no longer has a filter for it")
             return False
+        if message.identifiers and self._source.ranking.is_copy(old, message.identifiers):
+            return False
+        if message.head.qos > self._rules[positions[0]].qos:
+            qos = max([self._rules[each].qos for each in positions])
+            message.head = message.head._replace(qos=min(message.head.qos, qos))
         if message.fault and (self._drops_refused or not message.head.qos):
             self._notices.drop(message, message.fault)
             return False
@@ -66,15 +75,3 @@ class TopicMapper:
             return False
         message.head = message.head._replace(topic=topic)
         return True
-
-
-def overlap(one: str, other: str) -> bool:
-    """Whether a topic can match both filters."""
-    if {one[0], other[0]} in ({"$", "+"}, {"$", "#"}):
-        return False
-    for levels in zip_longest(one.split("/"), other.split("/")):
-        if "#" in levels:
-            return True
-        if None in levels or ("+" not in levels and levels[0] != levels[1]):
-            return False
-    return True

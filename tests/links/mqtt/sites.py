@@ -9,6 +9,8 @@ from node.links.mqtt.bridge import Bridge
 from node.links.mqtt.settings import parse_bridge
 from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.session import MqttSession
+from node.protocols.mqtt.wire.fields import Reader
+from node.protocols.mqtt.wire.properties import OF_SUBSCRIBE, SUBSCRIPTION_ID, read_properties
 from tests.links.pair import Network
 from tests.protocols.mqtt import client as wire
 
@@ -63,6 +65,7 @@ class Puppet:
         network.brokers["puppet"] = self.core = self.frontend = self
         self.announced, self.connack, self.is_awake = announced, None, True
         self.connections, self.packets = 0, []
+        self.filters, self.forbidden = {}, ()  # the former with their QoS and subscription identifier
 
     def accept(self, end, *_, **__):
         self.end, self.connections = end, self.connections + 1
@@ -78,13 +81,29 @@ class Puppet:
                 self.say(
                     self.connack or wire.packet(0x20, bytes((self.connections > 1, 0, len(terms))) + terms)
                 )
-            elif kind == "SUBSCRIBE":
-                self.say(wire.packet(0x90, data[start : start + 2] + bytes((0, data[end - 1] & 3))))
+            elif kind in ("SUBSCRIBE", "UNSUBSCRIBE"):
+                self._change_filter(Reader(data, start, end))
             elif kind == "PINGREQ":
                 self.say(*[b"\xd0\0"] * self.is_awake)
             else:
                 self.packets += wire.Decoder().feed(data[:end])
             data = data[end:]
+
+    def _change_filter(self, reader):
+        packet_id = reader.take(2, "")
+        identifier = read_properties(reader, OF_SUBSCRIBE, "").values.get(SUBSCRIPTION_ID)
+        name = reader.string("")
+        if not reader.has_more:
+            self.filters.pop(name, None)
+            self.say(wire.packet(0xB0, packet_id + bytes(2)))
+        elif name in self.forbidden:
+            self.refuse(packet_id)
+        else:
+            self.filters[name] = (qos := reader.byte("") & 3, identifier)
+            self.say(wire.packet(0x90, packet_id + bytes((0, qos))))
+
+    def refuse(self, packet_id):
+        self.say(wire.packet(0x90, packet_id + b"\0\x87"))
 
     def say(self, *packets):
         self.end.feed(packets)

@@ -6,8 +6,8 @@ import re
 import pytest
 
 from node.broker.topics.names import is_valid_filter, matches
+from node.links.mqtt.overlaps import overlap
 from node.links.mqtt.settings import parse_bridge
-from node.links.mqtt.topics import overlap
 from tests.links.mqtt.sites import topic
 
 

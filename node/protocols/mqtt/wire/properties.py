@@ -119,6 +119,18 @@ def read_properties(reader: Reader, allowed: frozenset[int], packet: str) -> Pro
     return decode_properties(encoded, allowed, packet) if encoded else NO_PROPERTIES
 
 
+def split_subscription_ids(encoded: bytes) -> tuple[tuple[int, ...], bytes]:
+    """Take the subscription identifiers out of the properties of a broker's PUBLISH, which are without their length."""
+    reader, found, others = Reader(encoded, 0, len(encoded)), [], []
+    while (start := reader.offset) < reader.end and (kind := _KINDS.get(reader.byte("a property"))):
+        value = kind.read(reader, kind.name)
+        if encoded[start] == SUBSCRIPTION_ID:
+            found.append(value)
+        else:
+            others.append(encoded[start : reader.offset])
+    return tuple(found), b"".join([*others, encoded[start:]])
+
+
 def escape_forwarded(forwarded: bytes) -> tuple[bytes, int]:
     """Valid properties of FORWARDED, with `escape_string` applied to their strings.
 
