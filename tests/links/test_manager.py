@@ -12,6 +12,7 @@ from node.links import catalog, manager
 from node.links.link import Link
 from node.links.rows import NO_RECORD, RESTORED
 from node.message.properties import BasicProperties
+from node.protocols.amqp091.wire.methods import QueueDeclare, QueueDeclareOk
 from node.session.access.login_tickets import VALID_MS
 from node.session.access.token_scopes import Identity
 from tests.links.managed import LOCAL, NAMES, Site, numbered
@@ -39,6 +40,26 @@ def test_counts_last_through_pause_restart_and_change(site):
     assert wires.isdisjoint(site.network.wires)
     assert (site.row["state"], site.row["forwarded"]) == ("running", 2)
     assert site.here.bodies("out") == numbered(2)
+
+
+@pytest.mark.parametrize("host", ["", "there"])
+def test_an_auto_delete_source_lasts_until_its_link_is_deleted(site, host):
+    source = site.there if host else site.here
+    client = source.client()
+    client.call(QueueDeclare(queue="in", auto_delete=True), QueueDeclareOk)
+    site.shovel(src_uri=f"amqp://{host}")
+    site.control(LinkAction.PAUSE)
+    client.publish("in", b"0")
+    site.control(LinkAction.RESUME)
+    site.manager.abort()
+    site.wait(1)
+    client.publish("in", b"1")
+    site.start_manager()
+    site.wait(3)
+    assert site.here.bodies("out") == numbered(2)
+    site.control(LinkAction.PAUSE)
+    site.delete()
+    assert source.core.metadata.topology.queue("/", "in") is None
 
 
 def test_links_of_a_retired_cluster_stop_until_that_is_cleared(site):

@@ -30,6 +30,8 @@ RELEASED_RUNS_MAX = 8192
 """Most delayed runs of a queue that one `apply` makes ready. The rest waits for the next entry."""
 RETRIED_RUNS_MAX = 100_000
 """Returned runs are not packed. While so many are ready in a queue with delayed retries, no more become ready."""
+ABSENT_CONSUMERS_MAX = 1_000
+"""With more detached consumers, an auto-delete queue waits for no further link. Any client can claim to be one."""
 
 
 class Engine:
@@ -282,7 +284,10 @@ class Engine:
             queue.consumers.detach(consumer)
             self.effects.cancel(consumer)
         runs = queue.release(consumer, 1, consumer.next_id)
-        self.consumers.remove(consumer, queue)
+        if self.awaits_link(consumer, queue):
+            queue.consumers.dirty[consumer.key] = None
+        else:
+            self.consumers.remove(consumer, queue)
         queue.kind.take_back(queue, self, runs, failed=False)
         queue.consumers.activate_next()
 
@@ -293,8 +298,18 @@ class Engine:
         queue.used_ts = self.now
         if queue.consumers.attached_count or not queue.config.auto_delete:
             return False
+        if self.version >= Behaviour.RELEASE_1_1 and any(
+            each.link for each in queue.consumers.by_key.values()
+        ):
+            return False
         self.expire_queue(queue)
         return True
+
+    def awaits_link(self, consumer: Consumer, queue: Queue) -> bool:
+        """Whether a detached consumer stays, and keeps its auto-delete queue, until its link is back or is deleted."""
+        if not (consumer.link and queue.config.auto_delete) or self.version < Behaviour.RELEASE_1_1:
+            return False
+        return len(queue.consumers.by_key) - queue.consumers.attached_count <= ABSENT_CONSUMERS_MAX
 
     def expire_queue(self, queue: Queue) -> None:
         """End a queue without a command. It appears empty until it is deleted from the metadata."""

@@ -170,7 +170,7 @@ class AmqpSource(AmqpClient):
         return message.body == earlier.body and _lasting_part(message) == _lasting_part(earlier)
 
     def suspend(self) -> None:
-        """The consumer of a queue stays until its successor ends it: an auto-delete queue would go with it."""
+        """The consumer of a queue stays until its successor ends it: in 1.0 an auto-delete queue would go with it."""
         self._is_suspended = True
         if self._cursor is not None:
             self.close()

@@ -5,9 +5,9 @@ import pytest
 from cluster.replication.state_machine import Meta
 from node.broker.argument_tables import encode_table
 from node.broker.effects import Cancelled, Deliver, Overflowed
-from node.broker.queues import commands
+from node.broker.queues import commands, engine
 from node.broker.queues.commands import links
-from node.broker.queues.handlers import numbered
+from node.broker.queues.handlers import link_consumers, numbered
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import sequence_window
 
@@ -16,11 +16,11 @@ RECORD = bytes(8)
 
 
 class Shard:
-    def __init__(self, arguments=None):
+    def __init__(self, arguments=None, **flags):
         self.machine, self.rows, self.index, self.now = QueueMachine(1), {}, 0, 1_000
         self.apply(
             commands.create_queue(
-                0, UID, commands.QueueConfig(arguments=encode_table(arguments or {})).encode()
+                0, UID, commands.QueueConfig(arguments=encode_table(arguments or {}), **flags).encode()
             )
         )
 
@@ -80,6 +80,34 @@ def test_successor_inherits_the_names_and_cannot_give_them_up(has_ended):
     shard.apply(commands.close_session(0, 12 * has_ended))
     shard.apply(links.release_link(UID, LINK))
     assert shard.machine.counts(UID) == (8, 0, 0)
+
+
+@pytest.mark.parametrize("settled", [0, 3])
+@pytest.mark.parametrize("has_cancelled", [False, True])
+def test_an_auto_delete_queue_waits_for_its_link_until_that_is_deleted(has_cancelled, settled):
+    shard = Shard(auto_delete=True)
+    shard.apply(commands.enqueue(0, commands.targets([UID]), 9, [RECORD * 9]))
+    shard.apply(links.release_link(UID, LINK))  # it has never consumed
+    shard.attach(10)
+    shard.apply(commands.resize(10, 0) + commands.detach(0, 10 * has_cancelled))
+    shard.apply(commands.settle(10, [(0, settled)]) + commands.close_session(0, 10))
+    shard.now += link_consumers.RESERVED_MS
+    shard.apply(commands.sync_point(0))
+    assert shard.machine.counts(UID) == (9 - settled, 0, 0)
+    assert shard.attach(11)[0] == (4, 11, settled)
+    shard.apply(commands.close_session(0, 11) + links.release_link(UID, LINK))
+    assert UID not in shard.machine._engine.queues
+
+
+def test_an_auto_delete_queue_waits_for_a_bounded_number_of_links(monkeypatch):
+    monkeypatch.setattr(engine, "ABSENT_CONSUMERS_MAX", 3)
+    shard = Shard(auto_delete=True)
+    for number in range(1, 9):
+        shard.apply(
+            links.attach_link(1, number, number, UID, prefetch=3, priority=0, link=number, sequence=number)
+        )
+        shard.apply(commands.detach(0, number) + commands.close_session(0, number))
+    assert len(shard.machine._engine.queues[UID].consumers.by_key) == 3
 
 
 def test_late_message_of_an_old_connection_overtakes_no_refused_one():

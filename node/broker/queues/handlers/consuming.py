@@ -161,6 +161,6 @@ def serve_or_remove(engine: Engine, consumer: Consumer, queue: Queue) -> None:
     """Serve a consumer again after it has released messages, or remove it if nothing is left of it."""
     if consumer.attached:
         queue.consumers.serve(consumer)
-    elif not (consumer.unacked or consumer.request_id):
+    elif not (consumer.unacked or consumer.request_id or engine.awaits_link(consumer, queue)):
         engine.consumers.remove(consumer, queue)
         queue.consumers.activate_next()

@@ -5,6 +5,7 @@ Invariants:
 - A message that may have been sent keeps its name until it is settled: it is reserved for the link's next consumer.
 - A name is never used for another message, not even after a restore or a recovery. For that, each channel begins a
   random sequence, and only inherited deliveries keep an older one.
+- For an auto-delete queue, a link counts as a consumer until `release_link`, also while it is paused or moves.
 """
 
 from collections import deque
@@ -65,20 +66,23 @@ def release_link(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) 
     uid, link = decode_pair(data, body, end)
     queue = engine.queues.get(uid)
     if queue is not None and link and (consumer := _consumer_of(queue, link)) is not None:
+        consumer.link = 0
         engine.time_out(consumer, queue)
-        engine.changed(queue)
+        may_end = queue.config.auto_delete and engine.version >= Behaviour.RELEASE_1_1
+        if not (may_end and engine.auto_delete(queue)):
+            engine.changed(queue)
 
 
 def try_reserve(engine: Engine, consumer: Consumer, queue: Queue, now: int) -> bool:
     """Keep what a detached consumer holds for its link. False: nothing has changed."""
-    if not (consumer.link and consumer.unacked):
+    if not ((consumer.link and consumer.unacked) or engine.awaits_link(consumer, queue)):
         return False
     key = (reservations.NO_NODE, consumer.sequences[-1][1])
     if key in engine.consumers.by_key:
         return False
     engine.consumers.remove(consumer, queue)
     reservations.reserve(engine, consumer, queue, key)
-    consumer.timeout_ms, consumer.assigned_at = RESERVED_MS, deque([(1, now)])
+    consumer.timeout_ms, consumer.assigned_at = RESERVED_MS, deque([(1, now)] if consumer.unacked else [])
     queue.is_timed = queue.has_timeouts = True
     return True
 

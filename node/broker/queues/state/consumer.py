@@ -52,7 +52,7 @@ class Member(NamedTuple):
 class Consumer(CountedByOwner):
     """A consumer of a queue, or the holder of what a basic.get took. A holder is never attached.
 
-    The machine removes a consumer that is not attached, holds nothing and waits for nothing.
+    The machine removes a consumer that is not attached, holds nothing and waits for nothing, not even its link.
     """
 
     key: ConsumerKey
