@@ -4,8 +4,15 @@ import pytest
 
 from node.links.amqp.client import AmqpClient
 from node.protocols.amqp10.session.session import Amqp10Session
-from node.protocols.amqp10.wire.sections import Message, Properties, encode_message, value_body
-from node.protocols.amqp10.wire.types import Symbol, Uint, Ulong
+from node.protocols.amqp10.wire.sections import (
+    Header,
+    Message,
+    Properties,
+    data_body,
+    encode_message,
+    value_body,
+)
+from node.protocols.amqp10.wire.types import Symbol, Ubyte, Uint, Ulong
 from tests.links.federation.sites import Sites
 from tests.links.managed import Site
 from tests.links.pair import Broker
@@ -82,6 +89,16 @@ def test_property_that_a_shovel_sets_is_not_hidden_by_the_original() -> None:
     site.shovel(dest_publish_properties={"content_type": "c/d"})
     message = Peer(site.here).receive("out")
     assert (message.properties.content_type, message.value) == ("c/d", {"a": 1})
+
+
+@pytest.mark.parametrize("body", [data_body(b"default"), value_body(b"default")])
+@pytest.mark.parametrize("keys", [{}, {"dest_verbatim": True}, {"dest_publish_properties": {"app_id": "a"}}])
+def test_shovel_keeps_the_default_priority(body, keys) -> None:
+    site = Site()
+    for priority in (Ubyte(3), None, Ubyte(5)):
+        Peer(site.here).send("in", encode_message(Message(Header(priority=priority), body=body)))
+    site.shovel(dest_uri=THERE, dest_queue="ranked", dest_queue_args={"x-max-priority": 9}, **keys)
+    assert [Peer(site.there).receive("ranked").header.priority for _ in range(3)] == [5, None, 3]
 
 
 def test_original_from_another_broker_is_not_trusted(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -131,8 +131,10 @@ def _rewrite(settings: ShovelSettings, hop: Table, now_ms: Callable[[], int], me
     for name, value in settings.properties.items():
         setattr(properties, name, value)
     headers = properties.headers or {}
-    if not _OUTSIDE_ORIGINAL.issuperset(settings.properties):  # it would show the old values
-        headers.pop(ORIGINAL_HEADER, None)
+    if ORIGINAL_HEADER in headers and not _OUTSIDE_ORIGINAL.issuperset(settings.properties):
+        del headers[ORIGINAL_HEADER]  # it would show the old values
+        if properties.priority is None:
+            headers[ORIGINAL_HEADER] = True
     if settings.has_forward_headers:
         earlier = headers.get("x-shovelled", [])
         headers["x-shovelled"] = [hop, *earlier] if isinstance(earlier, list) else [hop, earlier]

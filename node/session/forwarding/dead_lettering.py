@@ -61,6 +61,7 @@ class Arrival(NamedTuple):
         is_dead_letter: as dead letters of another queue.
         bcc: with these BCC keys; see `MessageOptions`.
         has_priority: with a priority above 0, which only AMQP 1.0 gives to a message that states none.
+            Release 1.0 has stored a bare binary body without `ORIGINAL_HEADER`.
     """
 
     is_dead_letter: bool

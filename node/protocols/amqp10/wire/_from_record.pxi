@@ -169,6 +169,8 @@ cdef bint write_converted(Buffer out, Stored* stored, int64_t start) except -1:
     cdef int number
     for number in range(stored.headers.count):
         name = stored.headers.names[number]
+        if equals(name, b"x-amqp10"):
+            continue
         if needs_reference(name):
             return False
         if starts_with(name, b"x-") and is_ascii(name) and not starts_with(name, b"x-mqtt-") and not is_route(name):
@@ -198,7 +200,7 @@ cdef bint needs_reference(Span name) noexcept:
     cdef const uint8_t* tagged = name.at + name.size
     if equals(name, b"x-correlation-id"):
         return tagged[0] != c"S" or longstr_of(tagged).size > SHORTSTR_BYTES_MAX or not is_string(longstr_of(tagged))
-    return equals(name, b"CC") or equals(name, b"x-reply-to-topic") or equals(name, b"x-basic-type") or equals(name, b"x-amqp10")
+    return equals(name, b"CC") or equals(name, b"x-reply-to-topic") or equals(name, b"x-basic-type")
 
 
 cdef bint write_entry(Buffer out, uint8_t key_code, Span name) except -1:

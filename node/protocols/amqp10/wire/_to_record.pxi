@@ -54,7 +54,7 @@ cdef bint write_properties(Buffer out, Published* published) except -1:
     out.number(0, 0, 1)
     put_property(out, BASIC_CONTENT_TYPE, text_of(fields[CONTENT_TYPE]))
     put_property(out, BASIC_CONTENT_ENCODING, text_of(fields[CONTENT_ENCODING]))
-    if not write_headers(out, published):
+    if not write_headers(out, published, header[1][0] == UBYTE):
         return False
     set_flag(out, BASIC_DELIVERY_MODE)
     out.octet(1 + flag_of(header[0]))
@@ -91,7 +91,7 @@ cdef int put_property(Buffer out, int number, Span text) except -1:
     return 0
 
 
-cdef bint write_headers(Buffer out, Published* published) except -1:
+cdef bint write_headers(Buffer out, Published* published, bint has_priority) except -1:
     cdef int64_t start = out.size
     published.seen.count = 0
     published.kind, published.jms_kind = NO_SPAN, -1
@@ -103,7 +103,7 @@ cdef bint write_headers(Buffer out, Published* published) except -1:
         and write_id_header(out, published, literal(b"x-correlation-id"), published.fields[CORRELATION_ID])
     ):
         return False
-    write_original(out, published.message, &published.sections)
+    write_original(out, published.message, &published.sections, has_priority)
     cdef int64_t size = out.size - start - 4
     if size:
         set_flag(out, BASIC_HEADERS)
@@ -204,13 +204,13 @@ cdef bint write_id_header(Buffer out, Published* published, Span name, Value val
     return True
 
 
-cdef int write_original(Buffer out, Span message, Layout* sections) except -1:
+cdef int write_original(Buffer out, Span message, Layout* sections, bint has_priority) except -1:
     cdef Span body = sections.body
     cdef Span before = span(message.at + sections.original_at, body.at - message.at - sections.original_at)
     cdef Span after = span(body.at + body.size, message.at + message.size - body.at - body.size)
     cdef const char* plain = b"\x00\x53\x75\xa0" if body.size <= 0xFF else b"\x00\x53\x75\xb0"
     if after.size == 0 and before.size >= 4 and memcmp(before.at, plain, 4) == 0:
-        return 0
+        return 0 if has_priority else out.put(b"\x08x-amqp10t\x01", 11)
     out.put(b"\x08x-amqp10", 9)
     out.number(c"x", before.size + after.size, 4)
     out.put(before.at, before.size)

@@ -62,6 +62,8 @@ def to_record(message: bytes, find_sections: SectionFinder = layout.find_section
     _check_size(len(table_of(headers)) - 4)
     if original != encoded.described(layout.DATA, encoded.sized_head(encoded.BINARY, len(body))):
         headers[ORIGINAL] = b"x" + encode_longstr(original)
+    elif not priority:
+        headers[ORIGINAL] = b"t\x01"
     user, reply_queue = user_of(user_id), _reply_queue(text_of(reply_to))
     if len(user) > NAME_BYTES_MAX:
         raise Amqp10Error(Condition.UNAUTHORIZED_ACCESS, f"user-id is longer than {NAME_BYTES_MAX} bytes")

@@ -112,9 +112,8 @@ def test_message_without_a_priority_has_4(header: Header) -> None:
     assert [each.message.header.priority for each in receiver.deliveries] == [5, None, 3, 0]
 
 
-@pytest.mark.parametrize(
-    ("body", "first"), [(value_body(b"none"), {}), (data_body(b"none"), {"x-max-priority": 9})]
-)
+@pytest.mark.parametrize("first", [{}, {"x-max-priority": 9}])
+@pytest.mark.parametrize("body", [value_body(b"none"), data_body(b"none")])
 def test_default_priority_outlasts_a_detour_of_dead_letters(body: Any, first: dict[str, int]) -> None:
     app = Application()
     app.request("PUT", "/queues/c", {"arguments": {"x-max-priority": 9}})

@@ -102,7 +102,15 @@ def test_a_record_has_the_converted_properties(codec: Any) -> None:
 
 
 def test_only_data_needs_no_original(codec: Any) -> None:
-    assert unpack(store(codec, Message(body=data_body(b"a")))) == (BasicProperties(delivery_mode=1), b"a")
+    record = store(codec, Message(Header(priority=Ubyte(0)), body=data_body(b"a")))
+    assert unpack(record) == (BasicProperties(delivery_mode=1, priority=0), b"a")
+
+
+def test_only_data_without_a_priority_has_a_flag_that_no_receiver_sees(codec: Any) -> None:
+    record = store(codec, Message(body=data_body(b"a")))
+    assert unpack(record) == (BasicProperties(headers={ORIGINAL_HEADER: True}, delivery_mode=1), b"a")
+    unflagged = pack_record("x", "k", BasicProperties(delivery_mode=1), b"a")
+    assert transfers(codec, record) == transfers(codec, unflagged)
 
 
 def test_the_stored_form_stays_readable(codec: Any) -> None:
