@@ -42,6 +42,7 @@ def split_definitions(definitions: dict[str, Any]) -> Iterator[dict[str, Any]]:
         for name, value in definitions.items()
         if name not in ORDER
     }
+    source = {name: definitions[name] for name in ("product_name", "rabbitmq_version") if name in definitions}
     part_bytes = part_values = 0
     for name in [name for name in ORDER if name not in LOGINS]:
         for entity in sections[name]:
@@ -50,7 +51,7 @@ def split_definitions(definitions: dict[str, Any]) -> Iterator[dict[str, Any]]:
                 part_bytes + size_bytes > PART_BYTES_MAX or part_values + values > PART_VALUES_MAX
             ):
                 yield part
-                part, part_bytes, part_values = {"product_name": definitions.get("product_name")}, 0, 0
+                part, part_bytes, part_values = dict(source), 0, 0
             part.setdefault(name, []).append(entity)
             part_bytes += size_bytes
             part_values += values

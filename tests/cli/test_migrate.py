@@ -1,6 +1,7 @@
 """The decisions of `warren migrate`, its ledger and its options. integration/migration/ runs the command."""
 
 import re
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -8,7 +9,7 @@ import pytest
 from node.broker.metadata.policies.parameter import write_value
 from node.cli.http_client import NotFound, Unavailable
 from node.cli.main import main
-from node.cli.migrate.brokers import Probes, read_queue
+from node.cli.migrate.brokers import Broker, Probes, read_queue
 from node.cli.migrate.decisions import (
     BACKLOG_MIN,
     BACKLOGS_MAX,
@@ -240,6 +241,41 @@ def test_rabbitmqs_own_rules_become_live_arguments(
     assert adjustments(old, new) == expected
     assert decision(old, new).startswith("differs" if expected else "moves")
     assert decision(old, Queue({**new.settings, **expected})).startswith("moves")
+
+
+def of_rabbitmq(version: str, arguments: Any, definition: Any) -> Queue:
+    """A quorum queue, as the command reads it from RabbitMQ's API."""
+    row = {"vhost": "/", "name": "orders", "arguments": QUORUM | arguments}
+    answers = {
+        "overview": {"rabbitmq_version": version},
+        "whoami": {"name": "admin", "tags": ["administrator"]},
+        "queues": [row | {"effective_policy_definition": definition}],
+    }
+    return Broker(SimpleNamespace(get=lambda path, **_: answers[path]), None).queues()[Q]
+
+
+@pytest.mark.parametrize("version", ["4.3.0", "4.3.0-rc.1", "4.4.1", "4.10.0", "5.0.0"])
+def test_default_limit_that_spares_nacks_is_not_carried_over(version: str) -> None:
+    old, new = of_rabbitmq(version, {}, {}), listed(None, arguments=QUORUM)
+    assert (adjustments(old, new), decision(old, new)) == ({}, "moves: ")
+    assert adjustments(of_rabbitmq("4.2.5", {}, {}), new) == {"delivery-limit": 20}
+    assert decision(new, old).startswith("differs"), "on the way back, rejections would count"
+
+
+@pytest.mark.parametrize(
+    ("arguments", "definition"), [({"x-delivery-limit": 5}, {}), ({}, {"delivery-limit": 5})]
+)
+@pytest.mark.parametrize(
+    ("more", "verdict"), [({}, "differs: basic.nack"), ({"dead-letter-exchange": "d"}, "moves")]
+)
+def test_explicit_limit_that_spares_nacks_is_named_and_drops_no_backlog(
+    arguments: Any, definition: Any, more: Any, verdict: str
+) -> None:
+    old, new = of_rabbitmq("4.3.1", arguments, definition | more), Queue({"delivery-limit": 5} | more)
+    assert decision(old, new).startswith(verdict)
+    assert decision(old, new, force="orders") == decision(old, Queue(more)) == "moves: "
+    notes = inspect_brokers(Survey({Q: old}, {Q: new}), {}, old_nodes=[], new_nodes=[])
+    assert any(note.startswith(f"{Q} has a delivery-limit") for note in notes)
 
 
 def test_adjustment_replaces_no_choice_of_the_operator() -> None:

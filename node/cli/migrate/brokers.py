@@ -16,7 +16,7 @@ from node.cli.migrate.settings import by_rabbitmq, by_warren
 from node.cli.output import Item, find
 from node.links.uri import Uri
 from node.management.definitions.files import ONLINE_ARGUMENTS
-from node.management.definitions.rabbitmq_policies import major_of
+from node.management.definitions.rabbitmq_policies import has_free_nacks, major_of
 
 SHOVEL_PREFIX: Final = "migrate:"
 _DOWN: Final = ("down", "crashed", "stopped", "minority")
@@ -41,6 +41,7 @@ class Broker:
             raise RequestError(f"{api.target.where} is not the HTTP API of RabbitMQ or Warren")
         self.is_warren = self.overview.get("product_name") == "Warren"
         self.major = None if self.is_warren else major_of(self.overview["rabbitmq_version"])
+        self._are_nacks_free = not self.is_warren and has_free_nacks(self.overview["rabbitmq_version"])
         caller = api.get("whoami")
         self.user: str = caller["name"]
         self._tags = caller["tags"]
@@ -105,7 +106,9 @@ class Broker:
     def queues(self) -> dict[Name, Queue]:
         policies = cache(lambda: Policies(index_of(self._policies()), self.major))
         return {
-            Name(row["vhost"], row["name"]): read_queue(row, self.major, policies)
+            Name(row["vhost"], row["name"]): read_queue(
+                row, self.major, policies, are_nacks_free=self._are_nacks_free
+            )
             for row in self._queue_rows()
         }
 
@@ -180,7 +183,9 @@ class Probes:
             probe.close()
 
 
-def read_queue(row: Item, major: int | None, policies: Callable[[], Policies]) -> Queue:
+def read_queue(
+    row: Item, major: int | None, policies: Callable[[], Policies], *, are_nacks_free: bool = False
+) -> Queue:
     """From a row of the list of queues, or of the definitions. `major` is as in `Broker`.
 
     RabbitMQ names a queue's policy only with its statistics. Until then, `policies` tell.
@@ -210,6 +215,7 @@ def read_queue(row: Item, major: int | None, policies: Callable[[], Policies]) -
         live=frozenset(name.removeprefix("x-") for name in _live_arguments(row)),
         is_unclear=definition is None,
         has_own_priorities=kind == "quorum" and major is not None and major >= 4,
+        has_free_nacks=kind == "quorum" and are_nacks_free,
         uses_priorities=_number(row, "messages_ready_high") > 0
         or any(count for level, count in dict(row.get("messages_by_priority") or {}).items() if level != "4"),
     )

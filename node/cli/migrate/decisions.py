@@ -8,7 +8,8 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
-from node.cli.migrate.settings import DEFAULTS, Settings, differing_keys, show_value
+from node.cli.migrate.settings import DEFAULTS, Settings, differing_keys, has_delivery_limit, show_value
+from node.management.definitions.rabbitmq_policies import NACKS_COUNT
 
 IDLE_SHOVELS_MAX: Final = 500
 """Each shovel is a connection to RabbitMQ. Beyond so many, a queue gets its shovel only with its first message."""
@@ -41,6 +42,7 @@ class Queue:
         is_unclear: it is not known which policy it follows.
         has_own_priorities: it is a quorum queue of RabbitMQ 4, whose priorities Warren gives only by an argument.
         uses_priorities: such a queue has messages with a priority that counts.
+        has_free_nacks: basic.nack does not count towards its delivery limit, so no limit on Warren is the same.
         obstacle: see `obstacle_of`.
         held: messages that are unacknowledged, delayed, or on their way as dead letters.
         consumers: including the migration's shovel.
@@ -64,6 +66,7 @@ class Queue:
     is_unclear: bool = False
     has_own_priorities: bool = False
     uses_priorities: bool = False
+    has_free_nacks: bool = False
 
     @property
     def messages(self) -> int:
@@ -198,9 +201,20 @@ def adjustments(old: Queue, new: Queue) -> dict[str, Any]:
         return {}
     return {
         key: old.settings.get(key, DEFAULTS[key])
-        for key in differing_keys(old.settings, new.settings, is_stream=old.is_stream)
+        for key in _differing_keys(old, new)
         if key not in new.live and old.by_warren.get(key) == new.settings.get(key) != old.settings.get(key)
     }
+
+
+def _differing_keys(old: Queue, new: Queue) -> list[str]:
+    """A limit that spares nacks may be missing on Warren: that can only keep messages."""
+    keys = differing_keys(old.settings, new.settings, is_stream=old.is_stream)
+    is_spared = old.has_free_nacks and not has_delivery_limit(new.settings)
+    return [key for key in keys if not (is_spared and key == "delivery-limit")]
+
+
+def starts_counting_nacks(old: Queue, new: Queue) -> bool:
+    return old.has_free_nacks and has_delivery_limit(new.settings)
 
 
 def _are_comparable(old: Queue, new: Queue) -> bool:
@@ -215,12 +229,17 @@ def _difference(old: Queue, new: Queue) -> str:
         return "RabbitMQ has not said which policy it follows"
     differences = [
         f"{key} is {show_value(old.settings, key)} on the old broker and {show_value(new.settings, key)} on the new"
-        for key in differing_keys(old.settings, new.settings, is_stream=old.is_stream)
+        for key in _differing_keys(old, new)
         if not (key in _CHOSEN_LIVE and key in old.live | new.live)
         and not (key == "max-priority" and old.has_own_priorities)
     ]
     if old.uses_priorities and not (new.has_own_priorities or new.settings.get("max-priority")):
         differences.append("its messages have priorities, which need x-max-priority on the new broker")
+    if starts_counting_nacks(old, new) and "dead-letter-exchange" not in new.settings:
+        differences.append(
+            f"{NACKS_COUNT}, so nacks would drop its messages: set the limit to -1 on the new broker, "
+            "or --force it if its consumers do not nack to retry"
+        )
     return "; ".join(differences)
 
 

@@ -3,9 +3,10 @@
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from node.cli.migrate.decisions import Survey
+from node.cli.migrate.decisions import Survey, starts_counting_nacks
 from node.cli.migrate.definitions import Index
 from node.cli.migrate.streams import CHANGES
+from node.management.definitions.rabbitmq_policies import NACKS_COUNT
 
 _SETTINGS: Final = "its settings are not imported: set up {} in Warren"
 _PLUGINS: Final = {
@@ -63,6 +64,7 @@ def inspect_brokers(
             f"quorum queues ({count:,}) have priorities on RabbitMQ 4, and on Warren only with x-max-priority: "
             "if their publishers set priorities, declare them here with that argument"
         )
+    yield from _delivery_limits(survey)
     if count := sum(queue.size_bytes is None and queue.messages > 0 for queue in movable):
         yield f"the size of some queues ({count:,}) is not known: check that the new broker's disks have room"
     size_bytes = sum(queue.size_bytes or 0 for queue in movable)
@@ -72,3 +74,11 @@ def inspect_brokers(
             and free - node.get("disk_free_limit", 0) < size_bytes
         ):
             yield f"the backlog has {size_bytes >> 20:,} MiB, which may not fit on the disk of {node['name']}"
+
+
+def _delivery_limits(survey: Survey) -> Iterator[str]:
+    if any(queue.has_free_nacks for queue in survey.old.values()):
+        yield f"{NACKS_COUNT}, so quorum queues do not get RabbitMQ's default limit"
+    for name, old in survey.old.items():
+        if name in survey.new and starts_counting_nacks(old, survey.new[name]):
+            yield f"{name} has a delivery-limit: if its consumers nack to retry, set that to -1 before they move"

@@ -69,6 +69,10 @@ def differing_keys(old: Settings, new: Settings, *, is_stream: bool) -> list[str
     return [key for key in keys if meanings[0][key] != meanings[1][key]]
 
 
+def has_delivery_limit(settings: Settings) -> bool:
+    return _is_limit(settings.get("delivery-limit"))
+
+
 def show_value(settings: Settings, key: str) -> str:
     value = settings.get(key, DEFAULTS[key])
     return "none" if value in (None, -1) else json.dumps(value, ensure_ascii=False)

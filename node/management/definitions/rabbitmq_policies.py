@@ -4,6 +4,7 @@ RabbitMQ skips a whole policy for a queue whose type lacks one of its keys, and 
 does so only for streams, because its other queues know every key.
 """
 
+import re
 from collections.abc import Collection
 from typing import Final
 
@@ -12,6 +13,7 @@ from node.broker.queue_arguments import REFUSED_BY_STREAMS
 
 DELIVERY_LIMIT: Final = 20
 """Of a quorum queue that sets none, from RabbitMQ 4."""
+NACKS_COUNT: Final = "basic.nack counts towards delivery-limit on Warren, but not on RabbitMQ 4.3 and later"
 ONLY: Final = {kinds[0]: apply_to for apply_to, kinds in APPLY_TO.items() if len(kinds) == 1}
 """The value of `apply-to` for one kind alone."""
 
@@ -38,6 +40,12 @@ def major_of(version: object) -> int:
     """Of a version of RabbitMQ. One that cannot be read counts as 4."""
     major = str(version).partition(".")[0]
     return int(major) if major.isdecimal() and len(major) < 4 else 4
+
+
+def has_free_nacks(version: object) -> bool:
+    """Whether basic.nack never counts towards the delivery limit in this version of RabbitMQ."""
+    found = re.match(r"(\d{1,3})\.(\d{1,3})", str(version))
+    return found is not None and (int(found[1]), int(found[2])) >= (4, 3)
 
 
 def lacked_keys(kind: str, keys: Collection[str], major: int) -> list[str]:

@@ -14,7 +14,14 @@ from node.management.definitions.policies import (
     PolicySection,
     policy_arguments,
 )
-from node.management.definitions.rabbitmq_policies import DELIVERY_LIMIT, ONLY, major_of, skipped_kinds
+from node.management.definitions.rabbitmq_policies import (
+    DELIVERY_LIMIT,
+    NACKS_COUNT,
+    ONLY,
+    has_free_nacks,
+    major_of,
+    skipped_kinds,
+)
 from node.management.definitions.section import Entity
 from node.management.definitions.topology import QueueSection
 from node.management.stats.cluster import ClusterStats
@@ -26,6 +33,7 @@ async def find_warnings(
 ) -> list[Consequence]:
     """`header`: the fields of the file that describe its source. Without a product, it may be meant for RabbitMQ."""
     product, major = header.get("product_name"), major_of(header.get("rabbitmq_version"))
+    are_nacks_free = product != "Warren" and has_free_nacks(header.get("rabbitmq_version"))
     proposal, found, quorum_queues = Proposal(), list[Consequence](), Counter[str]()
     for step in plan.steps:
         entity = step.entity
@@ -40,9 +48,14 @@ async def find_warnings(
             found += _lost_upstreams(step)
         elif isinstance(step.section, QueueSection) and entity["arguments"].get("x-queue-type") == "quorum":
             quorum_queues[entity["vhost"]] += 1
+        if are_nacks_free:
+            found += _stricter_limit(step)
         await yield_if_due()
     if product not in (None, "Warren") and major >= 4:
-        found += [_other_defaults(vhost, count) for vhost, count in quorum_queues.items()]
+        found += [
+            _other_defaults(vhost, count, are_nacks_free=are_nacks_free)
+            for vhost, count in quorum_queues.items()
+        ]
     return await find_consequences(core, stats, proposal) + found
 
 
@@ -62,11 +75,30 @@ def _skipped(entity: Entity, policy: Entity, major: int, *, is_operator: bool) -
         yield Consequence(title, entity["vhost"], entity["name"], Effect.UNLIKE_RABBITMQ, text)
 
 
-def _other_defaults(vhost: str, count: int) -> Consequence:
+def _stricter_limit(step: ImportStep) -> Iterator[Consequence]:
+    entity = step.entity
+    if (policy := _policy_of(step)) is not None:
+        kind = "policy" if policy is entity else "operator policy"
+        limit = policy["definition"].get("delivery-limit")
+    elif isinstance(step.section, QueueSection):
+        kind, limit = "queue", entity["arguments"].get("x-delivery-limit")
+    else:
+        return
+    if isinstance(limit, int) and limit >= 0:
+        text = (
+            f"{NACKS_COUNT}, so a message is dropped or dead-lettered at nack number {limit + 1:,}: "
+            "if consumers nack to retry, set the limit to -1 before they connect"
+        )
+        yield Consequence(kind, entity["vhost"], entity["name"], Effect.UNLIKE_RABBITMQ, text)
+
+
+def _other_defaults(vhost: str, count: int, *, are_nacks_free: bool) -> Consequence:
     text = (
         f"on RabbitMQ 4 its quorum queues ({count:,}) have priorities, and by default delivery-limit {DELIVERY_LIMIT}; "
         "on Warren they have neither without x-max-priority and delivery-limit"
     )
+    if are_nacks_free:
+        text += f"; set no limit where consumers nack to retry, because {NACKS_COUNT}"
     return Consequence("vhost", vhost, vhost, Effect.UNLIKE_RABBITMQ, text)
 
 

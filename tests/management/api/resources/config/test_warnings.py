@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from node.cli.main import main
+from node.cli.split_definitions import split_definitions
 from node.management.api.warnings import HEADER, NAMED_MAX
 from tests.management.api.client import ApiDriver, Response
 from tests.management.api.test_documented_commands import served  # noqa: F401 - a fixture
@@ -167,6 +168,29 @@ def test_import_of_rabbitmqs_export_warns_and_keeps_its_status() -> None:
     assert reasons(api("POST", "definitions?dry_run=true", export | {"product_name": "Warren"})) == []
     response = api("POST", "definitions", export)
     assert response.status == 204 and "RabbitMQ skips it" in response.headers[HEADER]
+
+
+@pytest.mark.parametrize(("version", "count"), [("4.2.5", 0), ("4.3.0", 1)])
+def test_each_part_of_an_import_warns_of_limits_that_spared_nacks(
+    version: str, count: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    limited = policy({"delivery-limit": 3})
+    queues = [{"x-queue-type": "quorum", "x-delivery-limit": limit} for limit in (0, -1)]
+    export = {
+        "product_name": "RabbitMQ",
+        "rabbitmq_version": version,
+        "policies": [{"vhost": "/", "name": "p", **limited}],
+        "parameters": [{"vhost": "/", "component": "operator_policy", "name": "cap", "value": limited}],
+        "queues": [
+            {"vhost": "/", "name": f"q{at}", "durable": True, "arguments": each}
+            for at, each in enumerate(queues)
+        ],
+    }
+    monkeypatch.setattr("node.cli.split_definitions.UNSPLIT_BYTES_MAX", 1)
+    monkeypatch.setattr("node.cli.split_definitions.PART_BYTES_MAX", 1)
+    api = ApiDriver()
+    text = str([reasons(api("POST", "definitions?dry_run=true", part)) for part in split_definitions(export)])
+    assert (text.count("set the limit to -1"), text.count("set no limit")) == (3 * count, 2 * count)
 
 
 @pytest.mark.parametrize(
