@@ -118,12 +118,17 @@ groups:
           summary: "queues have dropped unfinished messages, with the reason {{ $labels.reason }}"
           description: "The column LOST of `warren queues` shows which queues, and `warren trace` finds a message."
 
+      # It names the queue if the job scrapes /metrics/per-object. To exempt a queue, give it x-stuck-after=0.
       - alert: WarrenConsumersAreStuck
-        expr: sum by (job) (warren_queues_consumers_stuck{job="warren"}) > 0
+        expr: >-
+          sum by (job, vhost, queue) (warren_queue_consumers_stuck{job="warren"}) > 0
+          or on (job) sum by (job) (warren_queues_consumers_stuck{job="warren"}) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} consumers hold messages and make no progress"
+          summary: >-
+            {{ $value }} consumers{{ with $labels.queue }} of the queue {{ . }} in {{ $labels.vhost }}{{ end }}
+            hold messages and make no progress
           description: "`warren consumers` shows which they are, and their clients."
 
       - alert: WarrenMessagesWaitLong

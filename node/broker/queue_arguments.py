@@ -211,9 +211,12 @@ QUEUE_ARGUMENTS: dict[str, QueueArgument] = {
         _online("x-order-by", _order_by, "order_by", Behaviour.RELEASE_0_5),
         _online("x-retain-acked", _retention, "retain_acked", Behaviour.RELEASE_0_5),
         _online("x-retain-acked-bytes", _not_negative, "history_bytes_max", Behaviour.RELEASE_1_0),
+        _online("x-stuck-after", _milliseconds, "stuck_after_ms", Behaviour.RELEASE_1_1),
     )
 }
-STREAM_SETTINGS = frozenset({"x-queue-type", "x-max-age", "x-max-length-bytes", "x-consumer-timeout"})
+STREAM_SETTINGS = frozenset(
+    {"x-queue-type", "x-max-age", "x-max-length-bytes", "x-consumer-timeout", "x-stuck-after"}
+)
 """The arguments that have an effect on a stream."""
 REFUSED_BY_STREAMS = frozenset(
     {name for name, row in QUEUE_ARGUMENTS.items() if not row.streams_only}
@@ -273,6 +276,7 @@ class Settings:
         order_by: where a message's key is: `BY_ROUTING_KEY`, `BY_GROUP_ID`, or `BY_HEADER` and a name. Empty: none.
         retain_acked: how long a queue keeps an acknowledged message; see `age_ms`.
         history_bytes_max: most bytes of the bodies of such messages, -1: no limit.
+        stuck_after_ms: a consumer without progress for so long is reported as stuck. 0: never, -1: the default.
     """
 
     type: str = "classic"
@@ -295,6 +299,7 @@ class Settings:
     order_by: str = ""
     retain_acked: str = ""
     history_bytes_max: int = -1
+    stuck_after_ms: int = -1
 
     @cached_property
     def is_stream(self) -> bool:

@@ -485,7 +485,7 @@ QUEUES: dict[str, dict[str, Any]] = {
     "stream": STREAM | {"x-max-age": "1h"},
     "priority queue": {"x-max-priority": 255},
     "ordered queue": {"x-order-by": "routing-key"},
-    "queue that retains": {"x-retain-acked": "1h", "x-retain-acked-bytes": 1_000_000},
+    "queue that retains": {"x-retain-acked": "1h", "x-retain-acked-bytes": 1_000_000, "x-stuck-after": 0},
     "queue with limits": {
         "x-expires": 600_000,
         "x-message-ttl": 600_000,

@@ -37,8 +37,11 @@ class _Held(NamedTuple):
     oldest_ms: int = 0
 
 
+_STUCK: Final = Column[_Held](
+    "consumers_stuck", "Consumers at this node that make no progress.", lambda each: each.stuck
+)
 _GAUGES: Final[tuple[Column[_Held], ...]] = (
-    Column("consumers_stuck", "Consumers at this node that make no progress.", lambda each: each.stuck),
+    _STUCK,
     Column(
         "oldest_unacked_age_seconds",
         "For how long a consumer at this node has held its oldest message, or 0.",
@@ -80,6 +83,14 @@ async def of_queues(core: NodeCore, vhosts: Collection[str] | None) -> Parts:
     for name, text, at in _HISTOGRAMS:
         async for part in _times(f"warren_queue_{name}", text, at, rows, has_buckets=False):
             yield part
+
+
+async def of_stuck_queues(core: NodeCore, vhosts: Collection[str] | None) -> Parts:
+    """Lets the alert name a queue. Other queues have no series, so that a scrape hardly grows."""
+    stuck = [(uid, held) for uid, held in (await _held_by_queue(core)).items() if held.stuck]
+    rows = await map_cooperatively(lambda each: (queues.labels_of(core, each[0], vhosts), each[1]), stuck)
+    async for part in series("warren_queue_", [_STUCK], [(labels, held) for labels, held in rows if labels]):
+        yield part
 
 
 async def histograms(core: NodeCore, vhosts: Collection[str] | None) -> Parts:

@@ -126,6 +126,7 @@ class Scrapes:
             yield queues.reader_lags(core, PREFIX, vhosts)
             yield queues.traffic(core, PREFIX, (queues.PUBLISHED, *queues.DELIVERED), vhosts)
             yield deliveries.capacities(core, managed.stats.local.samples, PREFIX, vhosts)
+            yield deliveries.of_stuck_queues(core, vhosts)
 
     async def _of_families(self, families: Iterable[str], vhosts: Vhosts) -> AsyncIterator[Parts]:
         if self._managed is not None:

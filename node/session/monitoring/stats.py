@@ -8,7 +8,6 @@ from typing import Final
 from node.message.field_types import shown
 from node.session.channels.holder import ConsumerOptions
 from node.session.clients.client import ClientSession, Row
-from node.session.clients.connection import ClientConnection
 from node.session.delivery.consumer import NO_CREDIT, ClientConsumer
 from node.session.delivery.progress import IDLE_MS, SENT_MS
 
@@ -17,12 +16,12 @@ STATES: Final = ("stuck", "slow", "healthy", "idle")
 STUCK, SLOW, HEALTHY, IDLE = STATES
 STUCK_MS = 60_000
 PATIENCE: Final = 3
-"""A consumer is stuck without progress for `STUCK_MS`, and for so many times its longest recent job."""
+"""A consumer is stuck without progress for x-stuck-after or `STUCK_MS`, and so many times its longest recent job."""
 SLOW_HOLD_MS: Final = 1_000
 """It is slow if it holds its messages for so long."""
 
 
-def state_of(consumer: ClientConsumer, session: ClientConnection, now_ms: int) -> tuple[str, int]:
+def state_of(consumer: ClientConsumer, session: ClientSession, now_ms: int) -> tuple[str, int]:
     """Its state, and for how long it has had work and has made no progress.
 
     To ack or to reject a message is progress, and to requeue one is not. A consumer that holds nothing, perhaps because
@@ -38,10 +37,17 @@ def state_of(consumer: ClientConsumer, session: ClientConnection, now_ms: int) -
         quiet_ms = 0
     else:
         return IDLE, 0
-    if quiet_ms >= STUCK_MS and quiet_ms >= PATIENCE * progress.job_ms:
+    if quiet_ms >= PATIENCE * progress.job_ms and 0 < _stuck_after_ms(consumer, session) <= quiet_ms:
         return STUCK, quiet_ms
     held_ms = max(now_ms - marks[0][SENT_MS] if marks else 0, progress.held_ms, quiet_ms)
     return SLOW if held_ms >= SLOW_HOLD_MS or not session.writable else HEALTHY, quiet_ms
+
+
+def _stuck_after_ms(consumer: ClientConsumer, session: ClientSession) -> int:
+    record = session.node.metadata.topology.queue_by_uid(consumer.uid)
+    return (
+        STUCK_MS if record is None or record.settings.stuck_after_ms < 0 else record.settings.stuck_after_ms
+    )
 
 
 def consumer_row(

@@ -218,7 +218,7 @@ export const en = {
     none: "No consumers.",
     clients: "Clients",
     search: "Client, queue or user",
-    stuckMeans: "A consumer is stuck when it has had messages and made no progress for a minute.",
+    stuckMeans: "A consumer is stuck when it has had messages and made no progress for a minute, or for its queue's stuck-after.",
     acks: "Acks /s",
     states: { stuck: "stuck", slow: "slow", healthy: "healthy", idle: "idle" },
     /** By the node's name of the reason. */

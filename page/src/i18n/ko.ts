@@ -214,7 +214,7 @@ export const ko: Texts = {
     none: "소비자가 없습니다.",
     clients: "클라이언트",
     search: "클라이언트, 큐 또는 사용자",
-    stuckMeans: "메시지를 받고도 1분 동안 진행이 없는 소비자는 멈춘 것으로 봅니다.",
+    stuckMeans: "메시지를 받고도 1분(또는 큐의 stuck-after) 동안 진행이 없는 소비자는 멈춘 것으로 봅니다.",
     acks: "초당 Ack",
     states: { stuck: "멈춤", slow: "느림", healthy: "정상", idle: "유휴" },
     reasons: {

@@ -1250,9 +1250,11 @@ spec:
     - alert: WarrenConsumersAreStuck
       annotations:
         description: '`warren consumers` shows which they are, and their clients.'
-        summary: '{{ $value }} consumers hold messages and make no progress'
-      expr: sum by (job) (warren_queues_consumers_stuck{job="shop-warren-nodes", namespace="sales"})
-        > 0
+        summary: '{{ $value }} consumers{{ with $labels.queue }} of the queue {{ . }}
+          in {{ $labels.vhost }}{{ end }} hold messages and make no progress'
+      expr: sum by (job, vhost, queue) (warren_queue_consumers_stuck{job="shop-warren-nodes",
+        namespace="sales"}) > 0 or on (job) sum by (job) (warren_queues_consumers_stuck{job="shop-warren-nodes",
+        namespace="sales"}) > 0
       for: 10m
       labels:
         severity: warning

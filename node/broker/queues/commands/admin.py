@@ -20,7 +20,12 @@ from node.broker.queues.commands.publishing import EntryTraits
 from node.broker.version import NEWEST, Behaviour
 
 CONFIG_VERSION = 1
-ARGUMENTS_VERSIONS: tuple[int, ...] = (Behaviour.RELEASE_0_4, Behaviour.RELEASE_0_5, Behaviour.RELEASE_1_0)
+ARGUMENTS_VERSIONS: tuple[int, ...] = (
+    Behaviour.RELEASE_0_4,
+    Behaviour.RELEASE_0_5,
+    Behaviour.RELEASE_1_0,
+    Behaviour.RELEASE_1_1,
+)
 """The versions that have brought new arguments. A configuration stores the position of its own."""
 _CONFIG_FLAGS = 3
 """The number of flags in a configuration. That position is in the bits above them."""

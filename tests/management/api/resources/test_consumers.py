@@ -117,6 +117,36 @@ def test_metrics_have_sums_and_each_queue_that_has_delivered(api: ApiDriver) -> 
     assert found["warren_queue_processing_seconds_sum", "/", "m-slow"] == 3
 
 
+@pytest.mark.parametrize("way", ["policy", "live"])
+def test_running_queue_says_when_its_consumers_are_stuck(api: ApiDriver, way: str) -> None:
+    for time_ms, count in ((0, 0), (STUCK_MS + 1_000, 1), (2 * STUCK_MS, 0)):
+        if way == "policy":
+            api("PUT", "policies/%2F/eta", {"pattern": "^z", "definition": {"stuck-after": time_ms}})
+        else:
+            api("PATCH", "queues/%2F/z-stuck", {"arguments": {"x-stuck-after": time_ms}})
+        assert api("GET", "consumers").json[3]["state"] == ("stuck" if count else "slow")
+        assert api("GET", "overview").json["stuck_consumers"]["count"] == count
+        assert _samples(api, "/metrics")["warren_queues_consumers_stuck",] == count
+        assert (
+            _samples(api, "/metrics/per-object").get(("warren_queue_consumers_stuck", "/", "z-stuck"), 0)
+            == count
+        )
+
+
+@pytest.mark.parametrize("kind", ["classic", "stream"])
+def test_declared_time_may_be_shorter_than_the_default_but_not_negative(kind: str) -> None:
+    api = ApiDriver()
+    for time_ms, status in ((-1, 400), (2_000, 201)):
+        arguments = {"x-queue-type": kind, "x-stuck-after": time_ms}
+        assert api("PUT", "queues/%2F/q", {"durable": True, "arguments": arguments}).status == status
+    client = api.connect("guest")
+    client.send(1, m.BasicQos(prefetch_count=1), m.BasicConsume(queue="q"))
+    client.publish("q", b"job")
+    for state in ("slow", "stuck"):
+        api.alone.wait(30)
+        assert api("GET", "consumers").json[0]["state"] == state
+
+
 def test_only_who_asks_for_them_gets_the_buckets_of_each_queue(api: ApiDriver) -> None:
     for path in ("/metrics/queues", "/metrics/per-object", "/metrics/detailed?family=queue_metrics"):
         assert not [key for key in _samples(api, path) if key[0].endswith("_bucket") and "m-slow" in key]
