@@ -260,6 +260,18 @@ class Vouched(NamedTuple):
     newcomer: int
 
 
+class StaleIds(NamedTuple):
+    """After a rollback, a client may hold the packet ids of the deliveries [first, end) for other messages.
+
+    Args:
+        attempts: connections that have tried to free them, while none has succeeded.
+    """
+
+    first: int
+    end: int
+    attempts: int = 0
+
+
 class SessionOpened(NamedTuple):
     """The reply to `open_session`.
 
@@ -286,6 +298,7 @@ class SessionOpened(NamedTuple):
     generation: int = 0
     pinned_qos: tuple[tuple[int, int], ...] = ()
     removed_qos: int = -1
+    stale_ids: StaleIds | None = None
 
 
 class Rope:

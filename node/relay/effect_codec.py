@@ -22,6 +22,7 @@ from node.broker.effects import (
     Rope,
     SessionOpened,
     Slice,
+    StaleIds,
     TakenOver,
     TurnChanged,
     Vouched,
@@ -29,6 +30,7 @@ from node.broker.effects import (
 
 DONE, COUNT, REJECTED, OVERFLOWED, GOT, STATE, DELIVER, CANCELLED, RECALL, REWOUND = range(10)
 OPENED, TAKEN_OVER, BLOB, CHALLENGED, VOUCHED, ASKED_TO_LEAVE, FOLLOWED, DATED, TURN_CHANGED = range(10, 19)
+OPENED_STALE = 19
 IS_LATE, IS_ORDERED = 1, 2
 """The flags of a `DELIVER`."""
 REJECTIONS: Final = tuple(Rejection)
@@ -84,7 +86,8 @@ def _encode_reply(
     elif isinstance(value, QueueState):
         numbers += (STATE, request_id, *value)
     elif isinstance(value, SessionOpened):
-        numbers += (OPENED, request_id, *value[:4], len(value.received), *chain.from_iterable(value.received))
+        numbers += (OPENED_STALE, *value.stale_ids) if value.stale_ids else (OPENED,)
+        numbers += (request_id, *value[:4], len(value.received), *chain.from_iterable(value.received))
         numbers += (len(value.released), *value.released, value.has_will_pending, value.generation)
         numbers += (len(value.pinned_qos), *chain.from_iterable(value.pinned_qos), value.removed_qos + 1)
     elif isinstance(value, bytes | Rope):
@@ -134,11 +137,13 @@ def _got(take: Next) -> Reply:
     return Reply(request_id, GetResult(first, remaining, tuple(ahead)))
 
 
-def _opened(take: Next) -> Reply:
+def _opened(take: Next, stale_ids: StaleIds | None = None) -> Reply:
     request_id, head = take(), (take(), bool(take()), take(), take())
     received = _pairs(take)
     released = tuple([take() for _ in range(take())])
-    opened = SessionOpened(*head, received, released, bool(take()), take(), _pairs(take), take() - 1)
+    opened = SessionOpened(
+        *head, received, released, bool(take()), take(), _pairs(take), take() - 1, stale_ids
+    )
     return Reply(request_id, opened)
 
 
@@ -177,6 +182,7 @@ _DECODERS: Final[dict[int, Callable[[Next], QueueEffect]]] = {
     RECALL: lambda take: Recall(take(), bool(take()), bool(take())),
     REWOUND: lambda take: Rewound(take()),
     OPENED: _opened,
+    OPENED_STALE: lambda take: _opened(take, StaleIds(take(), take(), take())),
     TAKEN_OVER: lambda take: TakenOver(take(), bool(take())),
     CHALLENGED: lambda take: Challenged(take(), take(), take()),
     VOUCHED: lambda take: Vouched(take()),

@@ -259,6 +259,7 @@ SHARD_ROWS = (
     Row(K.OPEN_SESSION, lambda _: scenes.open_session(NEW, "device")),
     Row(K.ATTACH_SESSION, lambda shard: mqtt.attach_session(1, *shard.device, Q, NEW, window=2)),
     Row(K.END_CONNECTION, lambda shard: mqtt.end_connection(1, *shard.device, **_ENDING)),
+    Row(K.FREE_STALE_IDS, lambda shard: mqtt.free_stale_ids(1, *shard.device, 2)),
     Row(K.PIN_QOS, lambda shard: mqtt.pin_qos(1, *shard.device, {1: 1}, 0)),
     Row(K.DELETE_SESSION, lambda _: mqtt.delete_session(1, VHOST, "device")),
     Row(K.LIST_SESSIONS, lambda _: mqtt.list_sessions(1, VHOST, "", 10), {"sessions": SCAN}),

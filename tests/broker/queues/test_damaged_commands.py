@@ -97,6 +97,7 @@ VALID = [
     mqtt.forget_received(REQUEST_ID, 1, 1, [4]),
     mqtt.release_qos2(REQUEST_ID, 1, 1, 5, [(1, 1), (2, 2)]),
     mqtt.forget_released(1, 1, [1]),
+    mqtt.free_stale_ids(1, 1, 1, 2),
     mqtt.pin_qos(1, 1, 1, {1: 2}, 1),
     mqtt.await_will(REQUEST_ID, 5, "c"),
     mqtt.wills_done(1),

@@ -101,6 +101,7 @@ class CommandKind(IntEnum):
     ANSWER_TURN = 72
     DROP = 73
     FORGET = 74
+    FREE_STALE_IDS = 75
 
 
 # Read for each command. A constant is faster than an attribute of an enum.

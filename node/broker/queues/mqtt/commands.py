@@ -34,12 +34,15 @@ from node.broker.queues.commands.special_ids import NUMBER_END
 
 NEVER_EXPIRES_S = 0xFFFFFFFF
 """The Session Expiry Interval of a session that does not expire."""
+DERIVED_IDS = 32_767
+"""In a kept session, the packet ids up to here are for its queue, and the others for shared subscriptions."""
 
 _OPEN = struct.Struct(">QQQBII")
 _SUCCESSION = struct.Struct(">QBQ")  # the end of `open_session`, which release 0.4 lacks
 _OWNER = struct.Struct(">QQQ")  # request id, connection, session
 _ATTACH = struct.Struct(">QQQQQQ")
 _END = struct.Struct(">QQQBIQ")
+_FREE = struct.Struct(">QQQQ")
 _PIN = struct.Struct(">QQQb")
 _LIST = struct.Struct(">QQIB")
 _STORE = struct.Struct(">QQQQQQ")
@@ -308,6 +311,16 @@ def decode_release_qos2(data: bytes, body: int, end: int) -> tuple[Owner, tuple[
     owner, packet_ids = Owner._make(reader.fixed(_OWNER)), reader.numbers("H")
     decode_settle(data, reader.offset, end)
     return owner, packet_ids, reader.offset
+
+
+def free_stale_ids(request_id: int, connection: int, session: int, first: int) -> Parts:
+    """Raise `StaleIds.first`, or else count an attempt (`Behaviour.RELEASE_1_1`). The reply is None."""
+    return frame(CommandKind.FREE_STALE_IDS, _FREE.pack(request_id, connection, session, first))
+
+
+def decode_free_stale_ids(data: bytes, body: int, end: int) -> tuple[Owner, int]:
+    request_id, connection, session, first = decode_exact(_FREE, data, body, end)
+    return Owner(request_id, connection, session), first
 
 
 def hand_over(consumer: int, ranges: Sequence[Range], target: int) -> Parts:

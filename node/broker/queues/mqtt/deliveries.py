@@ -1,7 +1,9 @@
 """Reserves the unacked deliveries of a session for its next connection; see reservations.py."""
 
+from node.broker.effects import StaleIds
 from node.broker.queues import reservations
 from node.broker.queues.engine import Engine
+from node.broker.queues.mqtt.commands import DERIVED_IDS
 from node.broker.queues.mqtt.sessions import Session
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
@@ -48,6 +50,15 @@ def detach(engine: Engine, session: Session, first_unsent: int, now: int) -> Que
     queue.consumers.activate_next()
     engine.dirty.touch(queue.uid)
     return queue
+
+
+def mark_ids_stale(engine: Engine, session: Session) -> None:
+    """After a rollback, only the deliveries that are assigned already mean to the client what they mean here."""
+    consumer, queue = engine.consumers.by_key.get((session.node, session.consumer), (None, None))
+    if consumer is not None and queue is not None and queue.uid == session.queue_uid:
+        session.first_new_id = consumer.next_id
+    first = min(session.first_new_id, session.stale_ids.first) if session.stale_ids else session.first_new_id
+    session.stale_ids = StaleIds(first, first + DERIVED_IDS)
 
 
 def _undo(consumer: Consumer, queue: Queue, first_id: int, now: int) -> None:

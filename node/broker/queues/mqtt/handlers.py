@@ -4,7 +4,7 @@ from collections.abc import Callable
 from heapq import nsmallest
 
 from cluster.replication.state_machine import Meta
-from node.broker.effects import AskedToLeave, Overflowed, Rejection, Reply, SessionOpened
+from node.broker.effects import AskedToLeave, Overflowed, Rejection, Reply, SessionOpened, StaleIds
 from node.broker.queues.commands import UNLIMITED_WINDOW, CommandKind, merge_ranges
 from node.broker.queues.commands.framing import decode_one
 from node.broker.queues.handlers import acks
@@ -56,6 +56,7 @@ def open_session(state: MqttState, meta: Meta, data: bytes, body: int, end: int)
             generation=generation,
             pinned_qos=tuple((session.pinned_qos or {}).items()),
             removed_qos=session.removed_qos,
+            stale_ids=session.stale_ids,
         )
         state.engine.effects.reply(meta, command.request_id, opened)
 
@@ -207,6 +208,17 @@ def forget_released(state: MqttState, meta: Meta, data: bytes, body: int, end: i
         session.released = session.released or None
 
 
+def free_stale_ids(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
+    owner, first = commands.decode_free_stale_ids(data, body, end)
+    if (session := _owned(state, meta, owner)) is None:
+        return
+    if (stale := session.stale_ids) is not None and first <= stale.first:
+        session.stale_ids = stale._replace(attempts=stale.attempts + 1)
+    elif stale is not None:
+        session.stale_ids = StaleIds(first, stale.end) if first < stale.end else None
+    state.engine.effects.reply(meta, owner.request_id)
+
+
 # --- wills ---
 
 
@@ -258,6 +270,7 @@ HANDLERS: dict[int, Callable[[MqttState, Meta, bytes, int, int], None]] = {
     CommandKind.FORGET_RECEIVED: forget_received,
     CommandKind.RELEASE_QOS2: release_qos2,
     CommandKind.FORGET_RELEASED: forget_released,
+    CommandKind.FREE_STALE_IDS: free_stale_ids,
     CommandKind.AWAIT_WILL: await_will,
     CommandKind.WILLS_DONE: wills_done,
     CommandKind.STORE_RETAINED: store_retained,

@@ -46,6 +46,7 @@ def rolled_back(state: MqttState) -> None:
     """A client may have released any of its packet ids since, and given it to a new message."""
     for session in state.sessions.by_uid.values():
         session.received = None
+        deliveries.mark_ids_stale(state.engine, session)
         state.sessions.touch(session)
 
 

@@ -17,6 +17,7 @@ from hashlib import sha256
 from itertools import chain
 
 from cluster.replication.state_machine import Row
+from node.broker.effects import StaleIds
 from node.broker.queues.commands.fields import FieldReader, pack_blob, pack_numbers, pack_text
 from node.broker.queues.commands.framing import U64, U64_PAIR
 from node.broker.queues.mqtt.retained import RetainedMessage, TopicKey
@@ -28,6 +29,7 @@ PREFIX = b"T"
 _COUNTERS, _SESSION, _WILL, _WAITERS, _RETAINED = (PREFIX + bytes((section,)) for section in range(5))
 _SORTED_BYTES_MAX = 256
 _SESSION_VALUE = struct.Struct(">QHQIQIQQQQQb")
+_STALE_IDS = struct.Struct(">QQQ")
 _IS_EXTERNAL = struct.Struct(">?")
 
 
@@ -115,7 +117,7 @@ def _session_row(uid: int, session: Session | None) -> Row:
         session_head(session),
         pack_blob(session.will),
     ]
-    if received or released or pinned or session.is_external:
+    if received or released or pinned or session.is_external or session.stale_ids:
         parts += (
             pack_numbers("H", received),
             pack_numbers("Q", received.values()),
@@ -123,8 +125,10 @@ def _session_row(uid: int, session: Session | None) -> Row:
             pack_numbers("Q", pinned),
             pack_numbers("B", pinned.values()),
         )
-    if session.is_external:
+    if session.is_external or session.stale_ids:
         parts.append(_IS_EXTERNAL.pack(session.is_external))
+    if session.stale_ids:
+        parts.append(_STALE_IDS.pack(*session.stale_ids))
     return key, b"".join(parts)
 
 
@@ -169,6 +173,8 @@ def _read_session(state: MqttState, key: FieldReader, value: FieldReader) -> Non
         session.pinned_qos = dict(zip(value.numbers("Q"), value.numbers("B"), strict=True)) or None
     if value.has_more:
         (session.is_external,) = value.fixed(_IS_EXTERNAL)
+    if value.has_more:
+        session.stale_ids = StaleIds(*value.fixed(_STALE_IDS))
     state.sessions.add(session)
 
 

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from sys import getsizeof
 from typing import Final
 
+from node.broker.effects import StaleIds
 from node.broker.queues.state.timer_heap import TimerHeap
 from node.sizes import NUMBER_BYTES, Counted, Holder, Sizes, shallow_bytes
 
@@ -36,6 +37,7 @@ class Session:
     pinned_qos: dict[int, int] | None = None  # delivery id -> QoS, while any delivery is unacked
     received: dict[int, int] | None = None  # packet id -> number, until PUBREL
     released: dict[int, None] | None = None  # packet ids until PUBCOMP, oldest first
+    stale_ids: StaleIds | None = None
 
     @property
     def due_ts(self) -> int:
@@ -43,7 +45,7 @@ class Session:
 
     def count_memory(self, sizes: Sizes) -> None:
         size_bytes = SESSION_BYTES + getsizeof(self.client_id) + len(self.will)
-        for table in (self.pinned_qos, self.received, self.released):
+        for table in (self.pinned_qos, self.received, self.released, self.stale_ids):
             if table is not None:
                 size_bytes += getsizeof(table) + 2 * NUMBER_BYTES * len(table)
         sizes.add(Holder.SUBSCRIBERS, size_bytes)

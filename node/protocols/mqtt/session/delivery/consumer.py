@@ -15,6 +15,7 @@ from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import unpack_records
 from node.protocols.mqtt.session.delivery.options import Options
 from node.protocols.mqtt.session.delivery.outbound import Outbound
+from node.protocols.mqtt.session.delivery.stale_ids import StaleIdRelease
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.access.access_control import vhost_error
@@ -30,7 +31,7 @@ class QueueConsumer(ClientConsumer, ABC):
         is_held: it sends nothing, because a SUBACK must go first, or its filters are about to change.
     """
 
-    __slots__ = ("_on_cancel", "_outbound", "is_held", "queue", "session")
+    __slots__ = ("_on_cancel", "_outbound", "is_held", "queue", "session", "stale_ids")
 
     def __init__(
         self,
@@ -49,6 +50,7 @@ class QueueConsumer(ClientConsumer, ABC):
         self._outbound = outbound
         self._on_cancel = on_cancel
         self.is_held = True
+        self.stale_ids: StaleIdRelease | None = None
         consumers.by_id[number] = self
         session.context.windows.begin(self)
         session.context.windows.add(self)
@@ -93,6 +95,8 @@ class QueueConsumer(ClientConsumer, ABC):
         session = self.session
         self._check_ids(piece)
         messages, readable = self._read(piece), self._outbound.readable
+        if self.stale_ids is not None:
+            self._check_stale_ids(self.stale_ids, piece, messages)
         self._check_copies(messages, piece.index)
         forbidden = {header.topic for header, _ in messages if not readable.allows(header.topic)}
         if forbidden and (error := vhost_error(session, session.vhost)):
@@ -184,6 +188,11 @@ class QueueConsumer(ClientConsumer, ABC):
 
     def _check_ids(self, piece: Slice) -> None:
         """Raises RepairPending, to be called again after a tick, if a packet id of the slice is in use."""
+
+    def _check_stale_ids(
+        self, stale: StaleIdRelease, piece: Slice, messages: list[tuple[Header, list[bytes]]]
+    ) -> None:
+        """Raises RepairPending, and flushes later, if the client may hold their packet ids for lost messages."""
 
     def _check_copies(self, messages: list[tuple[Header, list[bytes]]], index: int) -> None:
         """Raises RepairPending, and flushes later, if it must first read the retained values of these topics."""

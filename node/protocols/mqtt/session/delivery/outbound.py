@@ -5,12 +5,13 @@ delivery at QoS 2, the home shard commits each step before the next packet leave
 message again whose id the client has forgotten.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from enum import IntEnum
 from typing import Final
 
 from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt_commands
+from node.broker.queues.mqtt.commands import DERIVED_IDS
 from node.broker.topics.subscriptions import Subscription, session_queue_name
 from node.protocols.mqtt.connection.events import Acks
 from node.protocols.mqtt.message import Header
@@ -27,8 +28,6 @@ from node.session.pending_requests import Script, Task
 
 WINDOW_MAX: Final = 2_048
 """Deliveries in flight, whatever the client offers. Telegraf holds 1,000 before it acknowledges any."""
-DERIVED_IDS: Final = 32_767
-"""In a kept session, the packet ids up to here are for its queue, and the others for shared subscriptions."""
 PACKET_ID_MAX: Final = 65_535
 FAILURE: Final = 0x80
 """Reason codes from here on."""
@@ -56,7 +55,7 @@ class Outbound:
         held: the consumer and the delivery id of each packet id that stands for a message in a queue.
     """
 
-    __slots__ = ("_last_id", "held", "readable", "session", "stages", "window")
+    __slots__ = ("_last_id", "held", "on_unknown_pubcomp", "readable", "session", "stages", "window")
 
     def __init__(self, session: MqttClient) -> None:
         self.session = session
@@ -67,6 +66,7 @@ class Outbound:
         )
         self.stages: dict[int, int] = {}
         self.held: dict[int, tuple[ClientConsumer, int]] = {}
+        self.on_unknown_pubcomp: Callable[[list[int]], None] | None = None
         self._last_id = PACKET_ID_MAX
 
     @property
@@ -140,6 +140,8 @@ class Outbound:
         due = [packet_id for packet_id in acks.packet_ids if stages.get(packet_id) == expected]
         if len(due) < len(acks.packet_ids):
             self._check_unexpected(kind, acks.packet_ids, expected)
+            if kind is PacketType.PUBCOMP and self.on_unknown_pubcomp is not None:
+                self.on_unknown_pubcomp(acks.packet_ids)
         if kind is PacketType.PUBCOMP:
             self._on_pubcomp(due)
             return

@@ -18,6 +18,7 @@ from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.options import Options, identifiers, merged
 from node.protocols.mqtt.session.delivery.outbound import WINDOW_MAX, Outbound, derived_ids
+from node.protocols.mqtt.session.delivery.stale_ids import StaleIdRelease
 from node.protocols.mqtt.session.retained import RetainedScan
 from node.session.pending_requests import Script, Task
 
@@ -187,6 +188,18 @@ class SessionConsumer(QueueConsumer):
     def _check_ids(self, piece: Slice) -> None:
         stages = self._outbound.stages
         if stages and not stages.keys().isdisjoint(derived_ids(piece.first_id, piece.count)):
+            raise RepairPending
+
+    def _check_stale_ids(
+        self, stale: StaleIdRelease, piece: Slice, messages: list[tuple[Header, list[bytes]]]
+    ) -> None:
+        """A client that gets nothing at QoS 2 may not implement PUBREL."""
+        end_id = piece.first_id + piece.count
+        if stale.holds_back(end_id) and any(
+            header.qos == 2 and 2 in (self._present_options(header).qos, *self.pinned_qos.values())
+            for header, _ in messages
+        ):
+            stale.advance(end_id + self.read_ahead.count, self._packet_ids)
             raise RepairPending
 
     def _packet_ids(self, first: int, count: int) -> list[int]:

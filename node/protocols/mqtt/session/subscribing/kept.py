@@ -6,7 +6,7 @@ from typing import Final
 
 from cluster.interfaces import RepairPending
 from cluster.types import METADATA_GROUP
-from node.broker.effects import Rejection, SessionOpened
+from node.broker.effects import Rejection, SessionOpened, StaleIds
 from node.broker.metadata.mqtt import changes as mqtt_changes
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
@@ -17,6 +17,7 @@ from node.protocols.mqtt.records import pack_records
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.delivery.session_consumer import SessionConsumer
+from node.protocols.mqtt.session.delivery.stale_ids import StaleIdRelease
 from node.protocols.mqtt.session.permissions import queue_error, read_error, refusal_of
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
 from node.protocols.mqtt.session.retained import RetainedScan
@@ -31,7 +32,14 @@ QUEUE_DELETED: Final = "the queue of the session is deleted"
 class KeptSubscriptions(Subscriptions):
     """The session's queue is declared when it is first needed."""
 
-    __slots__ = ("_consumer", "_may_have_old_values", "_pinned_below", "no_local_queue", "queue_uid")
+    __slots__ = (
+        "_consumer",
+        "_may_have_old_values",
+        "_pinned_below",
+        "_stale_ids",
+        "no_local_queue",
+        "queue_uid",
+    )
 
     def __init__(self, outbound: Outbound) -> None:
         super().__init__(outbound)
@@ -39,6 +47,7 @@ class KeptSubscriptions(Subscriptions):
         self._consumer: SessionConsumer | None = None
         self._may_have_old_values = False  # in its queue, of filters that it has no more
         self._pinned_below = 1  # the delivery id up to which this connection has pinned the QoS
+        self._stale_ids: StaleIds | None = None
 
     @property
     def first_unsent(self) -> int:  # type: ignore[override]  # nobody writes it
@@ -46,6 +55,7 @@ class KeptSubscriptions(Subscriptions):
 
     def resume(self, opened: SessionOpened) -> Script:
         """Take over the queue and the filters. The metadata is current."""
+        self._stale_ids = opened.stale_ids
         session, metadata = self.session, self.session.node.metadata
         record = metadata.topology.queue(session.vhost, session_queue_name(session.client_id))
         queue = metadata.subscribers.queue(record.uid) if record is not None else None
@@ -207,6 +217,8 @@ class KeptSubscriptions(Subscriptions):
         session = self.session
         self.queue_uid = record.uid
         consumer = self._consumer = SessionConsumer(self.outbound, record, self._on_cancel)
+        if self._stale_ids is not None:
+            consumer.stale_ids = StaleIdRelease(self.outbound, self._stale_ids)
         session.context.queue_creator.ensure(record)
         reply = yield from session.script.ask(
             session.home, mqtt_commands.attach_session, session.id, session.uid, record.uid, consumer.id,

@@ -1,0 +1,96 @@
+"""After a rollback, frees each packet id at the client before a delivery at QoS 2 gets it.
+
+The client may still hold an id for a delivery that the cluster has lost, and would drop the next message with that id
+as a repeat. Nobody knows which ids these are. So each gets a PUBREL once, which a client must answer whether it knows
+the id or not (MQTT 5, 4.3.3). The home shard commits the answers before the ids are used: otherwise the next connection
+would free an id that is in use, and its message would arrive twice.
+"""
+
+from collections.abc import Callable
+from typing import Final
+
+from node.broker.effects import StaleIds
+from node.broker.queues.mqtt import commands as mqtt_commands
+from node.broker.queues.mqtt.commands import DERIVED_IDS
+from node.limits import REQUEST_TIMEOUT_MS
+from node.protocols.mqtt.session.delivery.outbound import Outbound
+from node.protocols.mqtt.session.refusal import Refusal
+from node.protocols.mqtt.wire.packets import PacketType
+from node.protocols.mqtt.wire.reasons import Reason
+from node.session.pending_requests import Script, Signal, Task
+
+IN_FLIGHT_MAX: Final = 256
+ATTEMPTS_MAX: Final = 5
+"""Some clients ignore a PUBREL of an unknown id, or hang up. After so many connections without an answer, they get
+their messages all the same."""
+UNANSWERED: Final = "the client does not answer PUBREL"
+GIVEN_UP: Final = (
+    f"{UNANSWERED}, so it may drop new messages at QoS 2 as repeats of lost ones: start a clean session"
+)
+
+
+class StaleIdRelease:
+    """Of one connection."""
+
+    __slots__ = ("_answered", "_attempts", "_awaited", "_end", "_first", "_is_busy", "_outbound")
+
+    def __init__(self, outbound: Outbound, stale: StaleIds) -> None:
+        self._outbound = outbound
+        self._first, self._end, self._attempts = stale
+        self._awaited: set[int] = set()
+        self._answered = Signal()
+        self._is_busy = False
+
+    def holds_back(self, end_id: int) -> bool:
+        """Whether a delivery before `end_id` has a packet id that the client may hold."""
+        return self._first < min(end_id, self._end)
+
+    def advance(self, end_id: int, packet_ids_of: Callable[[int, int], list[int]]) -> None:
+        """Free the next packet ids, of deliveries before `end_id`. The session is flushed when that is done."""
+        if self._is_busy:
+            return
+        session = self._outbound.session
+        packet_ids = packet_ids_of(self._first, min(min(end_id, self._end) - self._first, IN_FLIGHT_MAX))
+        if self._outbound.stages.keys().isdisjoint(packet_ids):  # else their acks flush the session
+            self._is_busy = True
+            session.requests.run(self._release, packet_ids, session=session)
+
+    def _release(self, task: Task, packet_ids: list[int]) -> Script:
+        session, first = self._outbound.session, self._first + len(packet_ids)
+        if self._attempts >= ATTEMPTS_MAX:
+            session.log(GIVEN_UP)
+            first = self._end
+        else:
+            yield from self._exchange(task, packet_ids)
+        if self._awaited:
+            session.leave(Refusal(Reason.PROTOCOL_ERROR, UNANSWERED))
+            return
+        reply = yield from task.ask(
+            session.home, mqtt_commands.free_stale_ids, session.id, session.uid, first
+        )
+        if session.is_still_owner(reply):
+            self._first, self._is_busy = first, False
+            session.flush()
+            session.touch()
+
+    def _exchange(self, task: Task, packet_ids: list[int]) -> Script:
+        """A client that has ever answered may take its time."""
+        outbound, session = self._outbound, self._outbound.session
+        self._awaited, outbound.on_unknown_pubcomp = set(packet_ids), self._on_pubcomp
+        session.mqtt.send_acks(PacketType.PUBREL, packet_ids)
+        session.touch()
+        try:
+            if self._end - self._first < DERIVED_IDS:
+                yield from task.wait(self._answered)
+            else:
+                session.node.submit(
+                    session.home, mqtt_commands.free_stale_ids(0, session.id, session.uid, self._first)
+                )
+                yield from task.wait(self._answered, REQUEST_TIMEOUT_MS)
+        finally:
+            outbound.on_unknown_pubcomp = None
+
+    def _on_pubcomp(self, packet_ids: list[int]) -> None:
+        self._awaited.difference_update(packet_ids)
+        if not self._awaited:
+            self._answered.fire()
