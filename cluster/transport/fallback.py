@@ -21,5 +21,7 @@ def describe_fallback(release: str, *, experiments: str) -> str:
             f"run `pip install grpcio=={TUNED_RELEASE}` in this node's environment, and restart it"
         )
     if not set(ENGINE_OFF.split(",")) <= set(experiments.split(",")):
-        return f"GRPC_EXPERIMENTS leaves gRPC's event engine on, {cost}: add `{ENGINE_OFF}` to it, and restart"
+        return (
+            f"GRPC_EXPERIMENTS leaves gRPC's event engine on, {cost}: add `{ENGINE_OFF}` to it, and restart"
+        )
     return ""

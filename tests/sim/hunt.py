@@ -40,6 +40,7 @@ from tests.sim.mutants import (
     relay,
     released,
     replay,
+    rollbacks,
     stalls,
     standby,
     streams,
@@ -100,6 +101,7 @@ MUTANTS = {
     "upgrade": upgrade_mutants.MUTANTS,
     "replica": divergence.MUTANTS,
     "recovery": recovery.MUTANTS,
+    "rollbacks": rollbacks.MUTANTS,
 }
 PLANTED = [
     (where, number, mutant.__name__)
@@ -167,7 +169,7 @@ RUNS = {
     **{name: lambda seed, script=script: script(seed).execute().failure for name, script in SCRIPTS.items()},
     **{
         name: _failure_of(name)
-        for name in ("moves", "streams", "groups", "links", "mqtt", "recovery", "standby")
+        for name in ("moves", "streams", "groups", "links", "mqtt", "recovery", "rollbacks", "standby")
     },
     "mqtt-lag": _slow_link_failure,
     "relay": _relay_failure,

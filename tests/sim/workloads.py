@@ -22,6 +22,7 @@ from tests.sim.part import Part
 from tests.sim.play import Play
 from tests.sim.protocols.stream import StreamProtocol
 from tests.sim.queues import Amqp091, Declarations, ExclusiveQueues, OneQueue, Purges, Queues, SteadyConsumers
+from tests.sim.rollbacks import story
 from tests.sim.run import Report, Run
 from tests.sim.standby import disasters
 from tests.sim.standby.part import PlannedSwitch, Standby, WorkQueue
@@ -153,6 +154,10 @@ WORKLOADS: dict[str, Workload] = {
     "standby": Workload(
         "a standby follows, and is promoted; every tenth seed has a recovery or a rollback",
         lambda seed, _, keep: standby(seed, keep_trace=keep),
+    ),
+    "rollbacks": Workload(
+        "clients outlive forced switches, restores and recoveries",
+        lambda seed, _, keep: story.tell(seed, keep_trace=keep),
     ),
     "recovery": Workload(
         "a majority is lost, and an operator recovers",

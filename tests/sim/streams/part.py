@@ -257,8 +257,9 @@ class Streams(Part):
         require(bool(read) and read[-1][1] == b"x", "restore is not the cut", f"{read[-1:]} is last")
         machine = QueueMachine(1)
         checkpoint.restore(taken.rows[stream.group], cut, checkpoint.GroupState(machine))
-        kept_end, gap = machine.history(stream.uid).end, read[-1][0] - end
-        is_new = kept_end + gap >= len(stream.indexes) if cluster.is_rollback else not gap
+        kept = machine.history(stream.uid)  # None: the cut is older than the stream
+        kept_end, gap = kept.end if kept else 0, read[-1][0] - end
+        is_new = kept_end + gap >= len(stream.indexes) if kept and cluster.is_rollback else not gap
         require(is_new, "offset used again", f"the stream goes on at {kept_end + gap}")
         read = [(offset - gap if offset >= kept_end else offset, body) for offset, body in read]
         start = read[0][0]
