@@ -39,6 +39,7 @@ from node.control.held_answers import HeldAnswers
 from node.control.hollower import Hollower
 from node.control.leader_tasks import LeaderTaskRunner
 from node.control.memory_reports import MemoryReports
+from node.control.name_eviction import NameEviction
 from node.control.queue_moves.coordinator import MoveCoordinator
 from node.control.queue_moves.policy import MovePolicy
 from node.control.queue_placement import QueuePlacement
@@ -190,6 +191,7 @@ class NodeCore:
             mover=self.mover,
             is_enabled=moves_queues,
         )
+        self.name_eviction = NameEviction(frontend.context, shards, self.auditor)
         self.retiring = Retiring(frontend, host.handles)
         self.standby_reports = StandbyReports(frontend.context)
         self.survivor = Survivor(
@@ -443,6 +445,7 @@ class NodeCore:
             self._reconciler.start_pass,
             partial(self.auditor.start_pass, self.host.roster),
             *[service.start_pass for service in self._services],
+            self.name_eviction.start_pass,
             self.mover.sweep,
             self.move_policy.start_pass,
         ]

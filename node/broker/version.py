@@ -42,6 +42,7 @@ class Behaviour(IntEnum):
     """A queue saves digests in place of its deduplication ids. An operator can make queues forget these ids and
     the sequences of links, and streams their stored offsets and the names of their publishers.
     An auto-delete queue waits for a link that has consumed from it, until the link is deleted.
+    A stream takes any number of names, and an attach counts as a use of a stored offset.
     Each user has its own sections of the audit trail, which knows who has made each queue, exchange and binding.
     After a rollback, streams skip offsets, and stored sessions do not trust their packet ids."""
 

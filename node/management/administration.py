@@ -341,7 +341,15 @@ class Administration:
         """Commit `command(request_id, uid)` for each queue that still exists, and return the replies.
 
         One audit record stands for all. It comes first, because the request may fail halfway.
+        A command whose reply is bytes has more to do, and is sent again with these as `resume`.
         """
+
+        async def finish(record: QueueRecord) -> object:
+            own = partial(command, uid=record.uid)
+            while isinstance(reply := await self._request(record.group, own, caller.name), bytes):
+                own = partial(command, uid=record.uid, resume=reply)
+            return reply
+
         await self._confirm_rights(caller)
         await self.record(caller, detail)
         replies: list[object] = []
@@ -349,9 +357,7 @@ class Administration:
             batch = uids[start : start + at_once]
             await self.await_moves(batch)
             records = filter(None, map(self._core.metadata.topology.queue_by_uid, batch))
-            replies += await asyncio.gather(
-                *[self._request(each.group, partial(command, uid=each.uid), caller.name) for each in records]
-            )
+            replies += await asyncio.gather(*map(finish, records))
             self.check_service(caller)
         return replies
 

@@ -22,7 +22,6 @@ CONSTANTS = {
         "`x-dedup-id`": "session.publishing.directives.DEDUP_ID_BYTES_MAX",
         "`x-delay`": "session.publishing.directives.DELAY_MS_MAX",
         "`expiration`, `x-message-ttl`, `x-expires`": "broker.queue_arguments.EXPIRY_MS_MAX",
-        "stored offsets per stream": "broker.queues.streams.readers.NAMES_MAX",
     },
     "AMQP 1.0": {
         "message with all its sections (`message_size_bytes_max`)": "limits.MESSAGE_SIZE_BYTES_MAX_DEFAULT",
@@ -62,7 +61,6 @@ CONSTANTS = {
         "list or map in a request": "limits.STREAM_ITEMS_MAX",
         "filter value": "limits.STREAM_FILTER_BYTES_MAX",
         "sub-entry after decompression": "limits.STREAM_SUB_ENTRY_BYTES_MAX",
-        "publisher names per stream": "broker.queues.streams.publishers.MARKS_MAX",
         "partitions per super stream": "protocols.stream.session.super_streams.PARTITIONS_MAX",
     },
     "HTTP API": {

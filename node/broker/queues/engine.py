@@ -52,6 +52,7 @@ class Engine:
         unfinished: queues with ready messages and credit, whose assignment `ASSIGN_SLICES_MAX` has stopped.
         with_dead_letters: queues whose outbox is not empty.
         to_merge: streams in which a merge is due.
+        with_many_names: streams whose unused names may be evicted.
         backfill_pending: by uid, the first and last entry that the leader must read again; see `reconfigure`.
         upgraded_to: no queue awaits an upgrade to this version; see `QueueConfig.awaits_upgrade`.
         targets: by the uid of a source queue, the queues that have accepted its dead letters.
@@ -90,6 +91,7 @@ class Engine:
         self.refcounts = EntryRefCounts(stored.values())
         self.unfinished = {uid: None for uid, queue in queues.items() if queue.kind.is_unfinished(queue)}
         self.to_merge = {uid: None for uid, queue in queues.items() if queue.kind.is_merge_due}
+        self.with_many_names = {uid: None for uid, queue in queues.items() if queue.kind.has_many_names}
         self.with_dead_letters = {uid: None for uid, queue in stored.items() if queue.outbox.run_count}
         self.backfill_pending = {
             uid: queue.backfill_pending for uid, queue in queues.items() if queue.backfill_pending[1]
@@ -352,6 +354,7 @@ class Engine:
             self.retimed,
             self.backfill_pending,
             self.to_merge,
+            self.with_many_names,
             self.published,
             self.effects.delivered,
         ):

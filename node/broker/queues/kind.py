@@ -5,7 +5,7 @@ enforces the limits and releases entries for all kinds.
 """
 
 from abc import abstractmethod
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import ClassVar, Generic, TypeVar
 
 from cluster.replication.state_machine import Meta
@@ -80,7 +80,7 @@ class Kind(Generic[Q, E]):
     # --- serving ---
 
     def attach(
-        self, queue: Q, consumer: Consumer, start: bytes, now: int, *, is_pinned: bool
+        self, queue: Q, consumer: Consumer, start: bytes, engine: E, *, is_pinned: bool
     ) -> Rejection | bytes | None:
         """Prepare a new consumer, and return the reply. `start` is what its command has behind `ATTACH`."""
         return None
@@ -169,6 +169,10 @@ class Kind(Generic[Q, E]):
     def is_merge_due(self) -> bool:
         return False
 
+    @property
+    def has_many_names(self) -> bool:
+        return False
+
     # --- time ---
 
     def next_due(self, queue: Q) -> int:
@@ -215,6 +219,10 @@ class Kind(Generic[Q, E]):
     def all_rows(self, uid: int) -> dict[bytes, bytes]:
         """Its other rows beside a history."""
         return {}
+
+    def saved_keys(self, uid: int) -> Iterable[bytes]:
+        """Of all such rows that the store may have."""
+        return ()
 
     def take_changed_rows(self, uid: int) -> dict[bytes, bytes | None]:
         """Those that have changed since the last call. None deletes a row."""

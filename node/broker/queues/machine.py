@@ -27,6 +27,7 @@ from node.broker.queues.browse import (
 )
 from node.broker.queues.checkpoint.export import import_queue
 from node.broker.queues.commands import CommandKind, MalformedCommand, Marks, framing
+from node.broker.queues.commands.forgetting import Remembered
 from node.broker.queues.commands.special_ids import AUDIT_UIDS
 from node.broker.queues.consumer_summary import ConsumerSummary, summarize
 from node.broker.queues.effect_buffer import EffectBuffer, new_counts
@@ -47,6 +48,7 @@ from node.broker.queues.state.history import History
 from node.broker.queues.state.queue import TIME_MAX, Queue
 from node.broker.queues.state.refcounts import EntryRefCounts, LiveSnapshot
 from node.broker.queues.state.runs import COUNT, LOG_INDEX
+from node.broker.queues.streams import forgetting
 from node.broker.queues.streams.commands import Seek
 from node.broker.queues.streams.handlers import facts_of
 from node.broker.queues.streams.kind import stream_of
@@ -106,6 +108,7 @@ class QueueMachine:
         self._states = {type(part.state): part.state for part in self._parts}
         self.backfill_pending = self._engine.backfill_pending
         self.with_dead_letters, self.to_merge = self._engine.with_dead_letters, self._engine.to_merge
+        self.with_many_names = self._engine.with_many_names
         self.is_save_due = False
         self._end()
 
@@ -289,6 +292,11 @@ class QueueMachine:
         """Like `stream`, for any queue that keeps messages."""
         queue = self._queues.get(uid)
         return queue.kind.history if queue is not None else None
+
+    def last_uses(self, uid: int, what: Remembered, after: bytes) -> tuple[dict[bytes, int], bytes]:
+        """See `forgetting.last_uses`."""
+        stream = self.stream(uid)
+        return forgetting.last_uses(self._queues[uid], stream, what, after) if stream else ({}, b"")
 
     def attached_readers(self, uid: int) -> list[AttachedReader]:
         stream = self.stream(uid)

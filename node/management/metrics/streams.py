@@ -1,13 +1,13 @@
 """The metrics of streams. Only its leader exports a stream, so sums over all nodes are correct."""
 
 from collections.abc import Collection
-from heapq import nsmallest
 from typing import Final, NamedTuple
 
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state.history import History
+from node.control.name_eviction import NOUNS
 from node.core import NodeCore
-from node.management.interfaces import Metric
+from node.management.interfaces import Metric, by_label
 from node.management.metrics import queues
 from node.management.metrics.exposition import Column, Parts, label, series
 from node.management.stats.streams import ReaderStats, consumer_lag_max, lag_max, read_readers
@@ -68,6 +68,11 @@ async def totals(core: NodeCore) -> list[Metric]:
         Metric.gauge("streams_messages", "Messages in the streams that this node leads.", messages),
         Metric.gauge("streams_bytes", "Bytes of the bodies in the streams that this node leads.", size_bytes),
         Metric.gauge("streams_max_lag_messages", "The highest lag of a named reader of these streams.", lag),
+        Metric.counter(
+            "streams_names_evicted",
+            "Unused names that this node has made streams forget, for lack of memory.",
+            by_label("kind", {what.name.lower(): core.name_eviction.evicted[what] for what in NOUNS}),
+        ),
     ]
 
 
@@ -79,7 +84,7 @@ async def sections(core: NodeCore, vhosts: Collection[str] | None) -> list[Parts
         if (stream := machine.stream(uid)) is not None:
             row = _Row(stream.history, len(stream.offsets), lag_max(stream), consumer_lag_max(machine, uid))
             streams.append((labels, row))
-            named = read_readers(machine, uid, nsmallest(READERS_MAX, stream.offsets))
+            named = read_readers(machine, uid, stream.offsets.after(b"", READERS_MAX))
             readers += [(f"{labels},{label('reader', each.name)}", each) for each in named]
         await yield_if_due()
     return [

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
-from itertools import chain
+from itertools import chain, islice
 from typing import Any, Final, NamedTuple
 
 from node.broker.queues.machine import QueueMachine
@@ -114,10 +114,14 @@ class ShardVhosts(ShardQuery, about="vhosts"):
 
 
 class ShardReaders(ShardQuery, about="readers"):
-    """The `ReaderStats` of all named readers of a stream, or of one."""
+    """The `ReaderStats` of all named readers of a stream, or of one.
+
+    With `first`, only so many by name, and then the number of the others. Release 1.0 sends all.
+    """
 
     uid: int
     name: str | None
+    first: int | None = None
 
 
 class ShardPublishers(ShardQuery, about="publisher_ids"):
@@ -171,7 +175,9 @@ class _Replicas:
     def readers(self, query: ShardReaders) -> Iterator[Any]:
         names = None if query.name is None else [query.name.encode(errors="surrogateescape")]
         for machine in self.machines.values():
-            yield from read_readers(machine, query.uid, names)
+            yield from islice(read_readers(machine, query.uid, names), query.first)
+            if query.first and (stream := machine.stream(query.uid)) and len(stream.offsets) > query.first:
+                yield len(stream.offsets) - query.first
 
     def publishers(self, query: ShardPublishers) -> Iterator[Any]:
         for machine in self.machines.values():

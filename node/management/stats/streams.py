@@ -74,7 +74,7 @@ def read_readers(machine: QueueMachine, uid: int, names: list[bytes] | None = No
     if (stream := machine.stream(uid)) is None:
         return
     attached = Counter([each.name for each in machine.attached_readers(uid)])
-    for name in list(stream.offsets) if names is None else names:
+    for name in (name for name, _ in stream.offsets.in_order()) if names is None else names:
         if (stored := stream.offsets.get(name)) is not None:
             text, missed = (
                 name.decode(errors="surrogateescape"),
@@ -88,7 +88,7 @@ def read_readers(machine: QueueMachine, uid: int, names: list[bytes] | None = No
 def read_publishers(machine: QueueMachine, uid: int) -> Iterator[tuple[str, int]]:
     """The stream may change between two of them."""
     if (stream := machine.stream(uid)) is not None:
-        for name, mark in stream.marks.copy().items():
+        for name, mark in stream.marks.in_order():
             yield name.decode(errors="surrogateescape"), mark.last_id
 
 
@@ -107,7 +107,7 @@ def consumer_lag_max(machine: QueueMachine, uid: int) -> int:
 
 
 def lag_max(stream: Stream) -> int:
-    return _lag(stream, min(stream.offsets.values()).offset) if stream.offsets else 0
+    return _lag(stream, stream.offsets.least()) if stream.offsets else 0
 
 
 def _lag(stream: Stream, offset: int) -> int:

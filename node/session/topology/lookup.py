@@ -9,8 +9,6 @@ from node.broker.effects import QueueState, Rejection
 from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.metadata.audit.commands import delete_ended
 from node.broker.metadata.records import Owner, QueueRecord
-from node.broker.queues.streams.publishers import MARKS_MAX, UNUSED_DAYS
-from node.broker.queues.streams.readers import NAMES_MAX
 from node.errors import AccessRefused, AmqpError, InternalError, NotFound, PreconditionFailed
 from node.session.clients.client import ClientSession
 from node.session.clients.sequencer import Sequencer
@@ -102,13 +100,9 @@ def rejection_error(session: ClientSession, rejection: Rejection, name: str) -> 
             return PreconditionFailed(f"{queue} in use")
         case Rejection.NOT_EMPTY:
             return PreconditionFailed(f"{queue} not empty")
-        case Rejection.TOO_MANY_NAMES:
+        case Rejection.TOO_MANY_NAMES | Rejection.TOO_MANY_PUBLISHERS:
             return PreconditionFailed(
-                f"{queue} stores the offsets of {NAMES_MAX} readers already: delete one"
-            )
-        case Rejection.TOO_MANY_PUBLISHERS:
-            return PreconditionFailed(
-                f"{queue} has had {MARKS_MAX} named publishers in the last {UNUSED_DAYS} days: use a name again"
+                f"{queue} takes no more names until all nodes run the newest release: use a name again"
             )
         case Rejection.MIXED_GROUP:
             return PreconditionFailed(

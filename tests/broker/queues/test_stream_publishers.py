@@ -9,10 +9,11 @@ from node.broker.queues.commands import TimeColumns, hollow
 from node.broker.queues.commands.due_time import due_ms
 from node.broker.queues.commands.forgetting import Remembered, forget
 from node.broker.queues.commands.publishing import PublishingIds
+from node.broker.queues.legacy import name_limits
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.history import History
 from node.broker.queues.streams import commands as streams
-from node.broker.queues.streams import publishers, readers
+from node.broker.queues.streams import publishers
 from node.broker.queues.streams.commands import Seek, StreamFacts, Whence
 from node.broker.queues.streams.stream import Stream
 from node.broker.version import Behaviour
@@ -75,8 +76,9 @@ def test_each_name_has_a_mark_that_outlives_its_messages_and_declarations():
     assert stored(scene) == [6, 1]
 
 
-def test_a_full_table_refuses_new_names_until_a_mark_has_been_unused_for_a_week(monkeypatch):
-    monkeypatch.setattr(publishers, "MARKS_MAX", 2)
+def test_a_full_table_of_1_0_refuses_new_names_until_a_mark_has_been_unused_for_a_week(monkeypatch):
+    monkeypatch.setattr("node.broker.queues.machine.QueueMachine.version", Behaviour.RELEASE_1_0)
+    monkeypatch.setattr(name_limits, "NAMES_MAX", 2)
     scene = declared(b"p", b"q")
     scene.wait(7 * DAY_MS - 1)
     scene.do(named([1]))
@@ -90,8 +92,8 @@ def test_a_full_table_refuses_new_names_until_a_mark_has_been_unused_for_a_week(
 
 def test_a_full_table_is_read_once_a_week_and_not_for_each_new_name(monkeypatch):
     reads = []
-    monkeypatch.setattr(publishers, "MARKS_MAX", 3)
-    monkeypatch.setattr(publishers, "_ts_of", lambda mark: reads.append(mark) or mark.ts)
+    monkeypatch.setattr(name_limits, "NAMES_MAX", 3)
+    monkeypatch.setattr(name_limits, "_ts_of", lambda mark: reads.append(mark) or mark.ts)
     stream = Stream(History())
     for day, names, taken, count in (
         (0, "pqr", "pqr", 0),
@@ -99,7 +101,13 @@ def test_a_full_table_is_read_once_a_week_and_not_for_each_new_name(monkeypatch)
         (7, "abc", "ab", 3),
         (8, "cd", "c", 6),
     ):
-        assert [each for each in names if publishers.declare(stream, each.encode(), day * DAY_MS)] == [*taken]
+        for name in names:
+            has_room = name_limits.make_room_for_publisher(
+                stream, name.encode(), day * DAY_MS, Behaviour.RELEASE_1_0
+            )
+            assert has_room == (name in taken)
+            if has_room:
+                publishers.declare(stream, name.encode(), day * DAY_MS)
         assert len(reads) == count
     assert set(stream.marks) == {b"a", b"b", b"c"}
 
@@ -132,7 +140,8 @@ def test_an_offset_comes_back_as_it_was_stored_and_a_named_reader_goes_on_behind
 
 
 def test_a_named_reader_that_has_settled_nothing_has_no_last_offset(monkeypatch):
-    monkeypatch.setattr(readers, "NAMES_MAX", 1)
+    monkeypatch.setattr("node.broker.queues.machine.QueueMachine.version", Behaviour.RELEASE_1_0)
+    monkeypatch.setattr(name_limits, "NAMES_MAX", 1)
     scene = Scene()
     scene.attach(1, name=b"a")
     assert facts(scene, b"a").last_offset is None
@@ -179,12 +188,7 @@ def test_a_deleted_stream_with_many_names_makes_a_checkpoint_due():
     assert driver.machine.is_save_due
 
 
-def test_a_publisher_whose_name_is_forgotten_is_refused_and_the_table_still_evicts(monkeypatch):
-    monkeypatch.setattr(publishers, "MARKS_MAX", 1)
+def test_a_publisher_whose_name_is_forgotten_is_refused():
     scene = declared(b"p")
-    assert scene.do(streams.declare_publisher(9, UID, b"q")) is Rejection.TOO_MANY_PUBLISHERS
     scene.do(forget(9, UID, Remembered.PUBLISHER_NAMES, 1 << 50))
     assert scene.do(named([1])) == Overflowed(((0, 0),))
-    assert scene.do(streams.declare_publisher(9, UID, b"q")) is None
-    scene.wait(8 * DAY_MS)
-    assert scene.do(streams.declare_publisher(9, UID, b"r")) is None

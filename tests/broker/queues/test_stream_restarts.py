@@ -6,10 +6,11 @@ import pytest
 
 from node.broker.argument_tables import encode_table
 from node.broker.queues import commands, engine
+from node.broker.queues.commands.forgetting import Remembered, forget
 from node.broker.queues.commands.publishing import PublishingIds
 from node.broker.queues.state import consumer, history
 from node.broker.queues.streams import commands as streams
-from node.broker.queues.streams import groups, merging, publishers, readers
+from node.broker.queues.streams import groups, merging, readers
 from node.broker.queues.streams.commands import Seek, Whence
 from tests.broker.queues.driver import enqueue_with
 from tests.broker.queues.test_streams import UID, Scene
@@ -63,6 +64,7 @@ def draw(rng, scene, revision):
             commands.change_queue(1, UID, revision, arguments),
             streams.truncate(1, UID, Seek(Whence.OFFSET, first)),
             streams.store_offset(1, UID, name, seek),
+            forget(1, UID, rng.choice(list(Remembered)), scene.now_ms),
             streams.delete_offset(1, UID, min(scene.stream.offsets, default=b"c")),
         ]
     )
@@ -77,8 +79,6 @@ def test_a_restart_changes_nothing(seed, monkeypatch):
     monkeypatch.setattr(merging, "WINDOW_WEIGHT", 5 * merging.EXTENT_WEIGHT)
     monkeypatch.setattr(merging, "COMMANDS_MIN", 2)
     monkeypatch.setattr(groups, "ANSWER_MS", 2000)
-    monkeypatch.setattr(publishers, "MARKS_MAX", 1 + seed % 2)
-    monkeypatch.setattr(publishers, "UNUSED_DAYS", 0)
     rng, scene = random.Random(seed), Scene()
     for revision in range(1, 150):
         scene.submit([part for _ in range(rng.randint(1, 4)) for part in draw(rng, scene, revision)])

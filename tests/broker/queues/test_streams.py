@@ -8,10 +8,11 @@ from cluster.types import Entry
 from node.broker.effects import Deliver, Recall, Rejection, Reply
 from node.broker.queues import commands, engine, retention
 from node.broker.queues.commands import links
+from node.broker.queues.legacy import name_limits
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import history
 from node.broker.queues.streams import commands as streams
-from node.broker.queues.streams import merging, overtaking, readers
+from node.broker.queues.streams import merging, overtaking
 from node.broker.queues.streams.commands import Seek, Whence
 from node.broker.version import NEWEST, Behaviour
 from node.control.merger import MERGES
@@ -238,7 +239,8 @@ def test_the_stored_offset_passes_a_rejected_message_but_no_returned_one():
 
 
 def test_names_are_limited_until_one_is_deleted(monkeypatch):
-    monkeypatch.setattr(readers, "NAMES_MAX", 1)
+    monkeypatch.setattr("node.broker.queues.machine.QueueMachine.version", Behaviour.RELEASE_1_0)
+    monkeypatch.setattr(name_limits, "NAMES_MAX", 1)
     scene = Scene()
     assert scene.do(streams.store_offset(9, UID, b"a", Seek(Whence.OFFSET, 5))) == 5
     assert scene.attach(1, name=b"b") is Rejection.TOO_MANY_NAMES

@@ -6,7 +6,7 @@ import pytest
 
 from node.broker.metadata import changes
 from node.broker.queues import commands
-from node.broker.queues.streams import readers
+from node.broker.queues.legacy import name_limits
 from node.broker.queues.streams.commands import Seek, Whence
 from node.broker.queues.streams.groups import ANSWER_MS
 from node.broker.version import Behaviour
@@ -140,7 +140,7 @@ def test_nothing_is_confirmed_for_a_deleted_stream(broker, is_declared_again, an
 
 
 def test_a_query_sees_a_store_that_is_not_applied_yet_and_a_refusal_is_logged(broker, monkeypatch):
-    monkeypatch.setattr(readers, "NAMES_MAX", 1)
+    monkeypatch.setattr(name_limits, "has_room_for_offset", lambda _stream, name, _version: name == b"a")
     writer(broker)
     channel, lines = Channel(broker), []
     monkeypatch.setattr(type(channel.session), "log", lambda _session, line: lines.append(line))

@@ -8,7 +8,8 @@ import pytest
 
 from cluster.interfaces import LostEntry, RepairPending
 from node.broker.metadata import changes
-from node.broker.queues.streams import overtaking, readers
+from node.broker.queues.legacy import name_limits
+from node.broker.queues.streams import overtaking
 from node.message.field_types import Timestamp
 from node.protocols.amqp091.wire import methods as m
 from node.session.topology.queue_creation import arguments_command
@@ -183,8 +184,8 @@ def test_priority_get_and_a_name_too_many_are_refused(monkeypatch: pytest.Monkey
     consume = m.BasicConsume(queue="s", arguments={"x-priority": 0})
     assert writer(broker).call(consume, m.ChannelClose).reply_code == 406
     assert writer(broker).call(m.BasicGet(queue="s"), m.ConnectionClose).reply_code == 540
-    monkeypatch.setattr(readers, "NAMES_MAX", 0)
-    assert "readers already: delete one" in reader(broker, consumer="n").take_methods()[0].reply_text
+    monkeypatch.setattr(name_limits, "has_room_for_offset", lambda *_: False)
+    assert "takes no more names until" in reader(broker, consumer="n").take_methods()[0].reply_text
 
 
 @pytest.mark.parametrize(

@@ -1,10 +1,10 @@
-"""The command by which an operator drops what a queue remembers of its clients (`Behaviour.RELEASE_1_1`)."""
+"""The command that drops what a queue remembers of its clients (`Behaviour.RELEASE_1_1`)."""
 
 import struct
 from enum import IntEnum
-from typing import Final
+from typing import Final, NamedTuple
 
-from node.broker.queues.commands.framing import CommandKind, MalformedCommand, Parts, decode_exact, frame
+from node.broker.queues.commands.framing import CommandKind, MalformedCommand, Parts, decode_head, frame
 
 _FORGET: Final = struct.Struct(">QQBQ")
 
@@ -17,17 +17,32 @@ class Remembered(IntEnum):
     PUBLISHER_NAMES = 3
 
 
-def forget(request_id: int, uid: int, what: Remembered, before_ms: int = 0) -> Parts:
-    """The reply is how many the queue has forgotten, or a `Rejection`.
+class Scan(NamedTuple):
+    """How far a stream has come: it goes on behind the name `after`."""
+
+    forgotten: int = 0
+    after: bytes = b""
+
+    def pack(self) -> bytes:
+        return min(self.forgotten, 0xFFFF_FFFF).to_bytes(4) + self.after
+
+    @classmethod
+    def unpack(cls, packed: bytes) -> "Scan":
+        return cls(int.from_bytes(packed[:4]), packed[4:])
+
+
+def forget(request_id: int, uid: int, what: Remembered, before_ms: int = 0, resume: bytes = b"") -> Parts:
+    """The reply is how many the queue has forgotten, a `Rejection`, or a packed `Scan` if there are more names.
 
     Args:
         before_ms: a stream keeps the names that were used since, and those of attached readers. Ids have no time.
+        resume: the `Scan` to go on with.
     """
-    return frame(CommandKind.FORGET, _FORGET.pack(request_id, uid, what, before_ms))
+    return frame(CommandKind.FORGET, _FORGET.pack(request_id, uid, what, before_ms) + resume)
 
 
-def decode_forget(data: bytes, body: int, end: int) -> tuple[int, int, Remembered, int]:
-    request_id, uid, what, before_ms = decode_exact(_FORGET, data, body, end)
+def decode_forget(data: bytes, body: int, end: int) -> tuple[int, int, Remembered, int, Scan]:
+    request_id, uid, what, before_ms, resume = decode_head(_FORGET, data, body, end)
     if not min(Remembered) <= what <= max(Remembered):
         raise MalformedCommand
-    return request_id, uid, Remembered(what), before_ms
+    return request_id, uid, Remembered(what), before_ms, Scan.unpack(resume)

@@ -10,14 +10,14 @@ from node.broker.queues.commands.admin import (
     decode_message_op,
     decode_pause,
 )
-from node.broker.queues.commands.forgetting import Remembered, decode_forget
+from node.broker.queues.commands.forgetting import Remembered, Scan, decode_forget
 from node.broker.queues.commands.framing import MalformedCommand, decode_head, decode_pair
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import message_ops, numbered, reconfigure
 from node.broker.queues.kinds import kind_for
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.streams import publishers
+from node.broker.queues.streams import forgetting
 from node.broker.queues.streams.kind import stream_of
 from node.broker.version import Behaviour
 
@@ -129,23 +129,21 @@ def purge(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
 def forget(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     if engine.version < Behaviour.RELEASE_1_1:
         raise MalformedCommand
-    request_id, uid, what, before_ms = decode_forget(data, body, end)
+    request_id, uid, what, before_ms, begun = decode_forget(data, body, end)
     queue = engine.queues.get(uid)
     if queue is None:
         engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
         return
-    count = 0
+    scan = Scan()
     if what is Remembered.DEDUP_IDS:
-        count = queue.dedup_window.clear() + numbered.forget_sequences(engine, queue)
+        scan = Scan(queue.dedup_window.clear() + numbered.forget_sequences(engine, queue))
     elif (stream := stream_of(queue)) is not None:
-        if what is Remembered.STORED_OFFSETS:
-            count = stream.offsets.forget_unused(before_ms, queue.consumers.by_name)
-        else:
-            count = publishers.forget_unused(stream, before_ms)
-        engine.dirty.is_save_due |= count > 0
-    if count:
+        scan = forgetting.forget_unused(queue, stream, what, before_ms, begun)
+        forgetting.note_names(engine, queue, stream)
+        engine.dirty.is_save_due |= scan.forgotten > begun.forgotten
+    if scan.forgotten:
         engine.dirty.touch(uid)
-    engine.effects.reply(meta, request_id, count)
+    engine.effects.reply(meta, request_id, scan.pack() if scan.after else scan.forgotten)
 
 
 def pause(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:

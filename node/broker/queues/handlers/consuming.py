@@ -49,7 +49,7 @@ def attach(engine: Engine, meta: Meta, data: bytes, body: int, end: int, *, star
             timeout_ms=0 if no_ack else timeout_ms or queue.settings.consumer_timeout_ms,
         )
         is_pinned = is_pinned and engine.version >= Behaviour.RELEASE_1_0
-        reply = queue.kind.attach(queue, consumer, start, meta.ts, is_pinned=is_pinned)
+        reply = queue.kind.attach(queue, consumer, start, engine, is_pinned=is_pinned)
         engine.effects.reply(meta, request_id, reply)
         if isinstance(reply, Rejection):
             return

@@ -8,9 +8,10 @@ from node.broker.queues.commands.framing import MalformedCommand, decode_exact, 
 from node.broker.queues.commands.publishing import KIND_ENQUEUE, enqueue_layout
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import consuming
+from node.broker.queues.legacy import name_limits
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.streams import groups, merging, publishers, readers
+from node.broker.queues.streams import forgetting, groups, merging, publishers, readers
 from node.broker.queues.streams.commands import (
     ANSWER_TURN,
     AT_SEEK,
@@ -51,7 +52,9 @@ def declare_publisher(engine: Engine, meta: Meta, data: bytes, body: int, end: i
     request_id, uid, name = decode_head(REQUEST, data, body, end)
     _check_name(name)
     if found := _find(engine, meta, request_id, uid):
-        has_room = publishers.declare(found[1], name, meta.ts)
+        if has_room := name_limits.make_room_for_publisher(found[1], name, meta.ts, engine.version):
+            publishers.declare(found[1], name, meta.ts)
+            forgetting.note_names(engine, *found)
         engine.effects.reply(meta, request_id, None if has_room else Rejection.TOO_MANY_PUBLISHERS)
 
 
@@ -80,8 +83,9 @@ def store_last_offset(engine: Engine, meta: Meta, data: bytes, body: int, end: i
     if offset >= SEEK_VALUE_MAX:
         raise MalformedCommand
     if found := _find(engine, meta, request_id, uid):
-        if has_room := readers.has_room_for(found[1], name):
+        if has_room := name_limits.has_room_for_offset(found[1], name, engine.version):
             found[1].offsets.put(name, StoredOffset(offset + 1, meta.ts))
+            forgetting.note_names(engine, *found)
         engine.effects.reply(meta, request_id, None if has_room else Rejection.TOO_MANY_NAMES)
 
 
@@ -100,8 +104,9 @@ def store_offset(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
     request_id, uid, whence, value, name = decode_head(AT_SEEK, data, body, end)
     seek = decode_seek(whence, value)
     if stream := _free_name(engine, meta, request_id, uid, name):
-        if readers.has_room_for(stream, name):
+        if name_limits.has_room_for_offset(stream, name, engine.version):
             stream.offsets.put(name, StoredOffset(readers.offset_of(stream.history, seek, meta.ts), meta.ts))
+            forgetting.note_names(engine, engine.queues[uid], stream)
             engine.effects.reply(meta, request_id, stream.offsets[name].offset)
         else:
             engine.effects.reply(meta, request_id, Rejection.TOO_MANY_NAMES)
@@ -111,6 +116,7 @@ def delete_offset(engine: Engine, meta: Meta, data: bytes, body: int, end: int) 
     request_id, uid, name = decode_head(REQUEST, data, body, end)
     if stream := _free_name(engine, meta, request_id, uid, name):
         engine.effects.reply(meta, request_id, int(stream.offsets.forget(name)))
+        forgetting.note_names(engine, engine.queues[uid], stream)
 
 
 def merge(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:

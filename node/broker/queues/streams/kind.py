@@ -2,6 +2,7 @@
 
 import struct
 from collections.abc import Iterable, Iterator
+from itertools import chain
 from typing import Final
 
 from cluster.replication import incarnations
@@ -12,13 +13,14 @@ from node.broker.queues.commands import MessageOptions, Range
 from node.broker.queues.commands.consuming import UNSENT
 from node.broker.queues.engine import Engine
 from node.broker.queues.kind import Kind, Ranges
+from node.broker.queues.legacy import name_limits
 from node.broker.queues.read_ahead import needs_more
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.history import History
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, FIRST, Run
-from node.broker.queues.streams import appending, groups, merging, overtaking, publishers, readers
+from node.broker.queues.streams import appending, forgetting, groups, merging, overtaking, publishers, readers
 from node.broker.queues.streams.commands import Start, decode_start
 from node.broker.queues.streams.stream import HighWaterMark, StoredOffset, Stream
 from node.broker.version import Behaviour
@@ -28,7 +30,7 @@ _MERGING: Final = struct.Struct(">Qq?")
 """In the head of the history: `merged_end`, `unweighed`, `is_merge_due`. The incarnations follow."""
 _OFFSET_VALUE: Final = struct.Struct(">QQ")
 _MARK_VALUE: Final = struct.Struct(">?QQ")  # whether there is an id, and a `HighWaterMark`
-STREAM_BYTES = 1_800
+STREAM_BYTES = 2_300
 """The memory of an empty stream beside that of its queue."""
 
 
@@ -68,18 +70,23 @@ class StreamKind(Kind[Queue, Engine]):
     # --- serving ---
 
     def attach(
-        self, queue: Queue, consumer: Consumer, start: bytes, now: int, *, is_pinned: bool
+        self, queue: Queue, consumer: Consumer, start: bytes, engine: Engine, *, is_pinned: bool
     ) -> Rejection | bytes | None:
         seek, name, is_dated, partition = decode_start(start) if start else Start()
+        now, offsets = engine.now, self.stream.offsets
         if name and not groups.fits(queue, name, partition):
             return Rejection.MIXED_GROUP
         if partition is not None:
             readers.place(self.stream, consumer, seek, b"", now)
             groups.join(queue, consumer, name, partition)
-        elif readers.has_room_for(self.stream, name):
+        elif not name or name_limits.has_room_for_offset(self.stream, name, engine.version):
             readers.place(self.stream, consumer, seek, name, now)
         else:
             return Rejection.TOO_MANY_NAMES
+        if name in offsets:
+            if engine.version >= Behaviour.RELEASE_1_1:
+                offsets.put(name, offsets[name]._replace(ts=now))
+            forgetting.note_names(engine, queue, self.stream)
         consumer.is_pinned, consumer.is_dated = is_pinned, is_dated
         return incarnations.pack(self.stream.own_incarnations(queue.uid)) if is_pinned else None
 
@@ -155,6 +162,10 @@ class StreamKind(Kind[Queue, Engine]):
     def is_merge_due(self) -> bool:
         return self.stream.is_merge_due
 
+    @property
+    def has_many_names(self) -> bool:
+        return self.stream.offsets.is_large or self.stream.marks.is_large
+
     def next_due(self, queue: Queue) -> int:
         age_ms, overtaken_ts = queue.settings.retention_ms, self.stream.overtaken_ts
         aged = retention.next_due(self.history, age_ms, self.history.end) if age_ms else 0
@@ -166,8 +177,7 @@ class StreamKind(Kind[Queue, Engine]):
 
     def checksum_numbers(self) -> tuple[int, ...]:
         stream = self.stream
-        marks = sum([each.last_id + 1 for each in stream.marks.values()])
-        return stream.merged_end, sum([each.offset for each in stream.offsets.values()]) + marks
+        return stream.merged_end, stream.offsets.total + stream.marks.total + len(stream.marks)
 
     def history_head(self) -> tuple[tuple[int, int], bytes]:
         stream = self.stream
@@ -183,6 +193,10 @@ class StreamKind(Kind[Queue, Engine]):
 
     def all_rows(self, uid: int) -> dict[bytes, bytes]:
         return {key: value for key, value in self._rows(uid, self.stream.offsets, self.stream.marks) if value}
+
+    def saved_keys(self, uid: int) -> Iterator[bytes]:
+        for section, table in ((STORED_OFFSET, self.stream.offsets), (PUBLISHER, self.stream.marks)):
+            yield from map(QUEUE_KEY.pack(b"Q", uid, section).__add__, chain(table, table.dirty))
 
     def take_changed_rows(self, uid: int) -> dict[bytes, bytes | None]:
         stream = self.stream

@@ -1,11 +1,23 @@
-"""The table in which a stream keeps something for each name that clients choose."""
+"""The table in which a stream keeps something for each name that clients choose.
 
-from collections.abc import Container
+Only memory limits their number, so nothing reads all names at once. The table also keeps them in sorted pages, in which
+a scan can go on behind any name. Replicas divide their pages differently, and no result may depend on that.
+"""
+
+from bisect import bisect_left, bisect_right, insort
+from collections.abc import Iterator
 from sys import getsizeof
 from typing import Final, TypeVar
 
-_NAME_BYTES: Final = 48
-"""What the object of a name takes beside its characters."""
+FEW_NAMES = 1_000
+"""A table of at most so many names keeps them, however short memory is."""
+PAGE_NAMES_MAX = 512
+STALE_PAGES_MAX: Final = 16
+_PAGE_BYTES: Final = 400
+_SLOT_BYTES_MAX: Final = 160
+"""A dict that takes more for each name is mostly empty."""
+_NAME_BYTES: Final = 60
+"""What the object of a name takes beside its characters, with its place in a page."""
 _VALUE_BYTES: Final = 128
 """A tuple of a number and the time of its last use."""
 
@@ -17,54 +29,128 @@ class NameTable(dict[bytes, _Value]):
 
     Attributes:
         dirty: the names that were put or forgotten since the last checkpoint.
+        total: the sum of the numbers.
     """
 
-    __slots__ = ("_characters", "_dirty_characters", "dirty")
+    __slots__ = (
+        "_bounds",
+        "_characters",
+        "_dirty_characters",
+        "_least",
+        "_pages",
+        "_stale",
+        "dirty",
+        "total",
+    )
 
     def __init__(self) -> None:
         self.dirty: dict[bytes, None] = {}
-        self._characters = self._dirty_characters = 0
+        self._characters = self._dirty_characters = self.total = 0
+        self._pages: list[list[bytes]] = []  # none is empty
+        self._bounds: list[bytes] = []  # where each page but the first begins
+        self._least: list[int] = []  # the lowest number of each page
+        self._stale: tuple[int, ...] = ()  # the pages in which that may have risen
 
     @property
     def size_bytes(self) -> int:
         """The memory that it takes. Each dirty name counts again, because it may be another object."""
-        tables = getsizeof(self) + getsizeof(self.dirty)
+        tables = getsizeof(self) + getsizeof(self.dirty) + len(self._pages) * _PAGE_BYTES
         names = (len(self) + len(self.dirty)) * _NAME_BYTES + self._characters + self._dirty_characters
         return tables + names + len(self) * _VALUE_BYTES
 
+    @property
+    def is_large(self) -> bool:
+        return len(self) > FEW_NAMES
+
+    def least(self) -> int:
+        """The lowest number of a table that is not empty."""
+        self._refresh()
+        return min(self._least)
+
+    def after(self, name: bytes, count: int) -> list[bytes]:
+        """The next names in their order. No name is empty."""
+        names: list[bytes] = []
+        at = bisect_right(self._bounds, name)
+        while len(names) < count and at < len(self._pages):
+            start = bisect_right(self._pages[at], name)
+            names += self._pages[at][start : start + count - len(names)]
+            at += 1
+        return names
+
+    def in_order(self) -> Iterator[tuple[bytes, _Value]]:
+        """The table may change between two items."""
+        names = [b""]
+        while names := self.after(names[-1], PAGE_NAMES_MAX):
+            yield from ((name, self[name]) for name in names if name in self)
+
     def put(self, name: bytes, value: _Value) -> None:
-        if name not in self:
-            self._characters += len(name)
-        self[name] = value
+        if name in self:
+            old, number = self[name][0], value[0]
+            at = bisect_right(self._bounds, name) if self._bounds else 0
+            self[name] = value
+            self.total += number - old
+            if number < self._least[at]:
+                self._least[at] = number
+            elif old == self._least[at] and at not in self._stale:
+                if len(self._stale) >= STALE_PAGES_MAX:
+                    self._refresh()
+                self._stale += (at,)
+        else:
+            self.restore(name, value)
         if name not in self.dirty:
             self.dirty[name] = None
             self._dirty_characters += len(name)
 
     def restore(self, name: bytes, value: _Value) -> None:
         """Add a name that is saved."""
-        self._characters += len(name)
         self[name] = value
+        self._characters += len(name)
+        self.total += value[0]
+        if not self._pages:
+            self._pages, self._least = [[]], [value[0]]
+        at = bisect_right(self._bounds, name)
+        insort(page := self._pages[at], name)
+        self._least[at] = min(self._least[at], value[0])
+        if len(page) > PAGE_NAMES_MAX:
+            self._repage(at, at + 1)
 
     def forget(self, name: bytes) -> bool:
         """Returns whether it had the name."""
         if name not in self:
             return False
         self.put(name, self[name])
-        del self[name]
+        self.total -= self.pop(name)[0]
         self._characters -= len(name)
+        at = bisect_right(self._bounds, name)
+        page = self._pages[at]
+        del page[bisect_left(page, name)]
         if not self:
-            self.clear()  # a dict does not shrink by itself
+            self._pages, self._least, self._stale = [], [], ()
+        elif self._bounds and len(page) <= PAGE_NAMES_MAX // 4:
+            self._repage(max(at, 1) - 1, max(at, 1) + 1)
+        if getsizeof(self) > len(self) * _SLOT_BYTES_MAX:  # a dict does not shrink by itself
+            kept = dict(self)
+            self.clear()
+            self.update(kept)
         return True
 
-    def forget_unused(self, before_ms: int, in_use: Container[bytes] = ()) -> int:
-        """Forget the names whose time is earlier, and return their number."""
-        unused = [name for name, (_, ts) in self.items() if ts < before_ms and name not in in_use]
-        for name in unused:
-            self.forget(name)
-        kept = dict(self.items())
-        self.clear()
-        self.update(kept)
-        return len(unused)
+    def _repage(self, start: int, stop: int) -> None:
+        """Make one page of these, or two equal ones."""
+        self._refresh()
+        names = [name for page in self._pages[start:stop] for name in page]
+        half = len(names) // 2
+        pages = [names[:half], names[half:]] if len(names) > PAGE_NAMES_MAX else [names]
+        self._pages[start:stop] = pages
+        self._bounds[start : stop - 1] = [page[0] for page in pages[1:]]
+        self._least[start:stop] = map(self._least_of, pages)
+
+    def _refresh(self) -> None:
+        for at in self._stale:
+            self._least[at] = self._least_of(self._pages[at])
+        self._stale = ()
+
+    def _least_of(self, page: list[bytes]) -> int:
+        return min(map(self.__getitem__, page))[0]
 
     def take_dirty(self) -> dict[bytes, None]:
         dirty, self.dirty, self._dirty_characters = self.dirty, {}, 0

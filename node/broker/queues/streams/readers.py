@@ -28,8 +28,6 @@ from node.broker.queues.streams.stream import StoredOffset, Stream
 
 WINDOW_MAX: Final = 65_535
 """The window of a reader without a prefetch: the highest that AMQP 0-9-1 can ask for."""
-NAMES_MAX: Final = 10_000
-"""Stored offsets in one stream."""
 TURN_SLICES: Final = 256
 """After so many slices it is another reader's turn."""
 
@@ -51,10 +49,6 @@ def offset_of(history: History, seek: Seek, now: int) -> int:
             return history.position_at(seek.value)
         case Whence.AGE:
             return history.position_at(now - seek.value)
-
-
-def has_room_for(stream: Stream, name: bytes) -> bool:
-    return not name or name in stream.offsets or len(stream.offsets) < NAMES_MAX
 
 
 def place(stream: Stream, reader: Consumer, start: Seek, name: bytes, now: int) -> None:

@@ -1,9 +1,10 @@
 """What a stream has beyond other queues. Its messages are in the queue's history, where a position is an offset."""
 
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from cluster.replication.incarnations import Incarnation
+from node.broker.queues.commands.forgetting import Remembered
 from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.queues.state.history import History
 from node.broker.queues.streams import gaps
@@ -19,7 +20,7 @@ _AGE_BYTES = 104
 
 
 class StoredOffset(NamedTuple):
-    """Where a named reader goes on, and when that last changed."""
+    """Where a named reader goes on, and when that last changed or a reader of the name attached."""
 
     offset: int
     ts: int
@@ -38,7 +39,7 @@ class Stream:
 
     Attributes:
         marks: by the name of the publisher; see `publishers`.
-        marks_by_age: their times and names as of `sorted_ts`, the oldest last. Neither is saved.
+        marks_by_age: their times and names as of `sorted_ts`, the oldest last. Only `legacy.name_limits` has them.
         answers_due: by the name of a group, the `due_ts` of the member that is asked. It follows from the members.
         merged_end: the extents before this offset are merged, or need no merging.
         unweighed: how much more the stream may take before it looks for something to merge; see `merging`.
@@ -75,6 +76,9 @@ class Stream:
     def marks_bytes(self) -> int:
         """The memory that the names of publishers take."""
         return self.marks.size_bytes + len(self.marks_by_age) * _AGE_BYTES
+
+    def names_of(self, what: Remembered) -> NameTable[Any]:
+        return self.offsets if what is Remembered.STORED_OFFSETS else self.marks
 
     def begin_incarnation(self, incarnation: int) -> None:
         self.history.end = self.next_offset

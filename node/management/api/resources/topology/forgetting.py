@@ -13,6 +13,7 @@ from node.broker.metadata.audit.commands import Detail
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.commands.forgetting import Remembered, forget
 from node.broker.version import Behaviour
+from node.control.name_eviction import NOUNS
 from node.errors import ResourceLocked
 from node.management.api import errors
 from node.management.api.parsing.models import LongCount, Model, takes
@@ -23,13 +24,9 @@ from node.system.cooperative import filter_cooperatively
 
 QUEUES_AT_ONCE: Final = 200
 STREAMS_AT_ONCE: Final = 4
-"""Clients wait while their commands are applied, and a stream looks at each of its names."""
+"""Clients wait while their commands are applied, and each looks at many names."""
 
-_NOUNS: Final = {
-    Remembered.DEDUP_IDS: "deduplication ids",
-    Remembered.STORED_OFFSETS: "stored offsets",
-    Remembered.PUBLISHER_NAMES: "publishers' names",
-}
+_NOUNS: Final = {Remembered.DEDUP_IDS: "deduplication ids", **NOUNS}
 
 
 class UnusedParams(Model):
@@ -57,7 +54,7 @@ class StoredOffsets(Resource, path="stored-offsets", write_tag=Tag.ADMINISTRATOR
 
     @takes(query=UnusedParams)
     async def delete(self, request: ApiRequest) -> dict[str, Any]:
-        """Forget those that last changed `before_ms`, but for attached readers. Returns how many were `forgotten`."""
+        """Forget those last used `before_ms`, but for attached readers. Returns how many were `forgotten`."""
         return await _forget(request, Remembered.STORED_OFFSETS, request.params(UnusedParams).before_ms)
 
 

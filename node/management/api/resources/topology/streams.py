@@ -9,7 +9,6 @@ from node.broker.effects import Rejection
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams.commands import NAME_BYTES_MAX, SEEK_VALUE_MAX, Seek, Whence
-from node.broker.queues.streams.readers import NAMES_MAX
 from node.broker.version import Behaviour
 from node.management.api import errors
 from node.management.api.parsing.models import LongCount, Model, check_unicode, takes
@@ -17,7 +16,7 @@ from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.browse import open_queue
 from node.management.api.resources.topology.queues import find_queue
-from node.management.api.responses.pagination import Listing
+from node.management.api.responses.pagination import Listing, rows_needed, search_text
 from node.management.interfaces import Command
 from node.management.partial_results import require_shards
 from node.management.queries import read_row
@@ -67,7 +66,11 @@ class StreamReaders(Resource, path="queues/{vhost}/{queue}/readers"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them, each with its stored `offset`, its `lag`, and whether it is `attached`."""
-        return Listing(await _readers(request), _show, lambda row: ("", row[0]))
+        query = request.query
+        first = None if query.get("name") or search_text(query) else rows_needed(query)
+        rows = await _readers(request, first=first)
+        omitted = rows.pop() if rows and isinstance(rows[-1], int) else 0
+        return Listing(rows, _show, lambda row: ("", row[0]), omitted=(omitted, 0))
 
 
 class StreamReader(Resource, path="queues/{vhost}/{queue}/readers/{name}"):
@@ -152,10 +155,10 @@ def _stream(record: QueueRecord) -> QueueRecord:
     return record
 
 
-async def _readers(request: ApiRequest, name: str | None = None) -> list[Any]:
+async def _readers(request: ApiRequest, name: str | None = None, first: int | None = None) -> list[Any]:
     record = _stream(find_queue(request))
     await request.node.changes.queue_barrier(record)
-    return await request.node.stats.query_shard(ShardReaders([record.group], record.uid, name))
+    return await request.node.stats.query_shard(ShardReaders([record.group], record.uid, name, first))
 
 
 async def _by_name(rows: list[Any], shift: int = 0) -> dict[str, int]:
@@ -221,7 +224,9 @@ async def _submit(
     if reply is Rejection.IN_USE:
         raise errors.bad_request(f"reader '{request['name']}' is attached: stop its consumers first")
     if reply is Rejection.TOO_MANY_NAMES:
-        raise errors.bad_request(f"the stream has {NAMES_MAX} named readers: delete one first")
+        raise errors.bad_request(
+            "the stream takes no more readers until all nodes are upgraded: delete one first"
+        )
     if isinstance(reply, Rejection):
         raise errors.not_found()  # it was deleted at the same time
     return reply

@@ -82,3 +82,14 @@ def test_only_an_administrator_may_forget(api: ApiDriver, resource: str) -> None
     api.add_user("ann", "monitoring", "policymaker", vhost="/")
     for scope in ("", "/%2F", "/%2F/log"):
         assert api("DELETE", f"{resource}{scope}?before_ms=1", user="ann").status == 401
+
+
+def test_many_offsets_are_listed_and_forgotten_in_parts(
+    api: ApiDriver, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("node.broker.queues.streams.forgetting.SCAN_NAMES", 2)
+    for name in "ebdca":
+        api("PUT", f"queues/%2F/log/readers/{name}", {"offset": 0})
+    page = api("GET", "queues/%2F/log/readers?page=2&page_size=2").json
+    assert ([each["name"] for each in page["items"]], page["total_count"]) == (["c", "d"], 5)
+    assert api("DELETE", f"stored-offsets?before_ms={1 << 50}").json == {"forgotten": 5}

@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 
-from node.broker.queues.streams import merging, readers
+from node.broker.queues.legacy import name_limits
+from node.broker.queues.streams import merging
 from node.management.api.resources.messages import search
 from node.management.api.resources.messages.history_search import HistorySearch
 from node.management.metrics import streams as stream_metrics
@@ -138,7 +139,7 @@ def test_readers_show_their_lag_and_what_they_missed(api: ApiDriver) -> None:
 
 
 def test_refusals_say_why_and_change_nothing(api: ApiDriver, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(readers, "NAMES_MAX", 1)
+    monkeypatch.setattr(name_limits, "has_room_for_offset", lambda _stream, name, _version: name == b"busy")
     _attach(api, "busy")
     before = api("GET", LOG).json["stream"]
     for method, path, body, reason in (

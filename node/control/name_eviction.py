@@ -1,0 +1,119 @@
+"""Makes room for the new names of streams' readers and publishers, by evicting those that were long unused.
+
+Memory differs between nodes, so `apply` cannot decide that. Each node watches its own replicas, and submits the command
+that an operator would. The group checks each name again, so a replica that lags evicts none that is in use.
+"""
+
+from collections import Counter
+from collections.abc import Generator, Iterator, Mapping
+from typing import Any, Final, NamedTuple
+
+from node.broker.effects import Rejection
+from node.broker.metadata.audit.commands import Actor, Detail
+from node.broker.queues.commands.forgetting import Remembered, Scan, forget
+from node.broker.queues.machine import QueueMachine
+from node.broker.version import Behaviour
+from node.control.auditor import Auditor
+from node.session.context import SessionContext
+from node.session.pending_requests import NoReply, Script, Task
+from node.session.worker import Worker
+
+DAY_MS: Final = 86_400_000
+UNUSED_MS = 7 * DAY_MS
+SHARE_RESERVES: Final = 4
+"""Names may take so many times `Room.reserve_bytes`, a tenth of the memory, even if something else has filled it."""
+PAUSE_MS: Final = 60_000
+"""Between two searches."""
+NOUNS: Final = {Remembered.STORED_OFFSETS: "stored offsets", Remembered.PUBLISHER_NAMES: "publishers' names"}
+
+
+class _Table(NamedTuple):
+    group: int
+    uid: int
+    what: Remembered
+
+
+class NameEviction:
+    """Attributes: evicted: how many names this node has evicted since its start."""
+
+    def __init__(self, context: SessionContext, shards: Mapping[int, QueueMachine], auditor: Auditor) -> None:
+        self._node = context.node
+        self._guard = context.memory
+        self._shards = shards
+        self._auditor = auditor
+        self._worker = Worker(context.requests, repeats=False)
+        self._due_ms = 0
+        self.evicted: Counter[Remembered] = Counter()
+
+    def start_pass(self) -> None:
+        """Call this about once a second."""
+        for machine in self._shards.values():
+            if machine.with_many_names:
+                if self._node.now_ms() >= self._due_ms and self._is_short():
+                    self._worker.run(self._make_room)
+                return
+
+    def _make_room(self, task: Task) -> Script:
+        """The oldest go first: each round takes the names of more than half the highest age that the last has left."""
+        now = self._node.cluster_ms()
+        oldest = dict.fromkeys([table for table, _ in self._tables()], now)
+        for table in oldest:
+            oldest[table] = yield from self._sweep(task, table, 0)
+        while (oldest_ms := min(oldest.values(), default=now)) < now - UNUSED_MS and self._is_short():
+            before_ms = min((oldest_ms + now + 1) // 2, now - UNUSED_MS)
+            for table, used_ms in oldest.items():
+                if used_ms < before_ms and self._is_short():
+                    oldest[table] = yield from self._sweep(task, table, before_ms)
+        self._due_ms = self._node.now_ms() + PAUSE_MS
+
+    def _sweep(self, task: Task, table: _Table, before_ms: int) -> Generator[None, Any, int]:
+        """Evict the names that were last used before a time. Returns the earliest time of the others."""
+        group, uid, what = table
+        oldest_ms, after, count = self._node.cluster_ms(), b"", 0
+        if table not in dict(self._tables()):
+            return oldest_ms
+        try:
+            while group in self._shards:
+                times, last = self._shards[group].last_uses(uid, what, after)
+                oldest_ms = min([oldest_ms, *[ts for ts in times.values() if ts >= before_ms]])
+                if times and min(times.values()) < before_ms:
+                    reply = yield from task.ask(
+                        group, forget, uid, what, before_ms, Scan(count, after).pack()
+                    )
+                    if isinstance(reply, Rejection):
+                        break
+                    count, last = Scan.unpack(reply) if isinstance(reply, bytes) else Scan(reply)
+                else:
+                    yield from task.next_tick()
+                if not (after := last):
+                    break
+        except NoReply:
+            self._report(table, count, before_ms)
+            raise
+        self._report(table, count, before_ms)
+        return oldest_ms
+
+    def _report(self, table: _Table, count: int, before_ms: int) -> None:
+        self.evicted[table.what] += count
+        if count and (record := self._node.metadata.topology.queue_by_uid(table.uid)):
+            days = (self._node.cluster_ms() - before_ms) // DAY_MS
+            text = (
+                f"stream {record.name!r} in vhost {record.vhost!r}: "
+                f"forgot {count} {NOUNS[table.what]} that were unused for {days} days or more"
+            )
+            action = f"{table.what.name.lower()}_forgotten"
+            detail = Detail("queue", action, record.vhost, record.name, text, "low on memory")
+            self._auditor.note_eventually(Actor(self._node.node_name), detail)
+
+    def _is_short(self) -> bool:
+        """Whether names take more than their share, and more than is free. That begins before they cause an alarm."""
+        room, size_bytes = self._guard.own_room, sum([size for _, size in self._tables()])
+        return size_bytes > max(SHARE_RESERVES * room.reserve_bytes, room.free_bytes)
+
+    def _tables(self) -> Iterator[tuple[_Table, int]]:
+        """The large ones, each with its bytes."""
+        for group, machine in self._shards.items():
+            for uid in machine.with_many_names if machine.version >= Behaviour.RELEASE_1_1 else ():
+                for what in NOUNS:
+                    if (stream := machine.stream(uid)) and (names := stream.names_of(what)).is_large:
+                        yield _Table(group, uid, what), names.size_bytes

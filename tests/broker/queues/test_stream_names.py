@@ -1,0 +1,74 @@
+"""A stream takes any number of names, and never reads all of them at once."""
+
+import random
+
+import pytest
+
+from node.broker.queues.commands.forgetting import Remembered, forget
+from node.broker.queues.legacy import name_limits
+from node.broker.queues.streams import commands as streams
+from node.broker.queues.streams import forgetting, names
+from tests.broker.queues.driver import replies
+from tests.broker.queues.test_stream_publishers import with_saved_names
+from tests.broker.queues.test_streams import FIRST, UID, Scene
+
+
+def test_each_command_takes_a_name_beyond_the_limit_of_1_0(monkeypatch):
+    monkeypatch.setattr(name_limits, "NAMES_MAX", 0)
+    scene = Scene()
+    scene.attach(1, name=b"a")
+    scene.do(streams.store_offset(9, UID, b"b", FIRST))
+    scene.do(streams.store_last_offset(9, UID, b"c", 0))
+    scene.do(streams.declare_publisher(9, UID, b"p"))
+    assert (set(scene.stream.offsets), set(scene.stream.marks)) == ({b"a", b"b", b"c"}, {b"p"})
+
+
+def test_a_reader_uses_its_name_although_it_finds_nothing_to_read():
+    scene = Scene()
+    scene.do(streams.store_offset(9, UID, b"a", FIRST))
+    before = scene.stream.offsets[b"a"]
+    scene.wait(1000)
+    scene.attach(1, name=b"a")
+    assert scene.stream.offsets[b"a"] == (before.offset, before.ts + 1000)
+
+
+def test_names_are_forgotten_in_steps_that_a_restart_does_not_change(monkeypatch):
+    monkeypatch.setattr(names, "PAGE_NAMES_MAX", 4)
+    monkeypatch.setattr(forgetting, "SCAN_NAMES", 8)
+    scene, reply, left = Scene(), b"", []
+    for number in random.Random(1).sample(range(20), 20):
+        scene.do(streams.store_last_offset(9, UID, b"%d" % number, 0))
+    scene.attach(1, name=b"0")
+    while isinstance(reply, bytes):
+        reply = scene.do(forget(9, UID, Remembered.STORED_OFFSETS, 1 << 50, reply))
+        left.append(len(scene.stream.offsets))
+    assert (reply, left) == (19, [13, 5, 1])
+
+
+def test_many_unsaved_names_make_a_checkpoint_due_and_a_restart_finds_their_stream(monkeypatch):
+    monkeypatch.setattr(names, "FEW_NAMES", 5)
+    monkeypatch.setattr(forgetting, "UNSAVED_NAMES_MAX", 2)
+    driver = with_saved_names(6)
+    assert list(driver.restored().with_many_names) == [UID]
+    for name, is_due in ((b"a", False), (b"b", True)):
+        assert replies(driver.run(streams.declare_publisher(9, UID, name))) == [None]
+        assert driver.machine.is_save_due == is_due
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_the_table_agrees_with_a_plain_dict(seed, monkeypatch):
+    monkeypatch.setattr(names, "PAGE_NAMES_MAX", 4 << seed)
+    monkeypatch.setattr(names, "STALE_PAGES_MAX", 2)
+    rng, table, plain = random.Random(seed), names.NameTable(), {}
+    for step in range(4000):
+        name = b"%d" % rng.randrange(80)
+        if rng.random() < (0.3, 1)[step // 500 % 2]:
+            assert table.forget(name) == (plain.pop(name, None) is not None)
+        else:
+            plain[name] = (rng.randrange(200), step)
+            table.put(name, plain[name])
+        if plain and rng.random() < 0.2:
+            numbers = [number for number, _ in plain.values()]
+            assert (table.least(), table.total) == (min(numbers), sum(numbers))
+            assert list(table.in_order()) == sorted(plain.items())
+            assert table.after(name, 9) == sorted(each for each in plain if each > name)[:9]
