@@ -61,7 +61,9 @@ class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
                 if len(messages) == count or (messages and size_bytes > left_bytes):
                     search.cursor = each.cursor
                     break
-                messages.append(_show(each, now_ms, min(truncate, left_bytes)))
+                messages.append(
+                    {"id": each.id_in(request.node.core), **_show(each, now_ms, min(truncate, left_bytes))}
+                )
                 left_bytes -= size_bytes
                 await yield_if_due()
         await name_holders(request, messages)
@@ -170,7 +172,6 @@ def _show(matches: FoundMessage, now_ms: int, size_max: int) -> dict[str, Any]:
     run, message = matches.run, matches.record
     properties, body = message.properties, message.body[:size_max]
     shown_message: dict[str, Any] = {
-        "id": matches.id,
         "state": run.state.name.lower(),
         "age_ms": max(now_ms - matches.ts, 0),
         "redelivered": run.returns > 0,

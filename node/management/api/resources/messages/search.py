@@ -7,6 +7,7 @@ resumes. It yields to the event loop as it goes.
 import json
 import math
 import time
+from bisect import bisect_left, bisect_right
 from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
@@ -18,6 +19,7 @@ from cluster.interfaces import LostEntry, ReadPending, RepairPending
 from cluster.types import Entry
 from node.broker.queues import commands
 from node.broker.queues.browse import START, BrowsedRun, MessageState, Position, cursor_after
+from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.limits import NAME_BYTES_MAX
 from node.management.api import errors
@@ -119,6 +121,7 @@ class Filters:
         offset, since_ms: where a search of retained messages begins.
         offsets: what `names` is for others, in ascending order.
         known_as: see `MessageIds.has`.
+        ids: the text of `names`, if any has a time. A message must have one of these, with its time or without.
     """
 
     states: tuple[MessageState, ...]
@@ -134,6 +137,7 @@ class Filters:
     since_ms: int = 0
     offsets: Sequence[int] | None = None
     known_as: str | None = None
+    ids: Sequence[str] | None = None
 
     @classmethod
     def of(cls, params: SearchParams) -> "Filters":
@@ -158,6 +162,7 @@ class Filters:
             params.since_ms,
             sorted([_read_id(text, 1)[0] for text in params.ids]) if has_ids and is_retained else None,
             checked_id("known_as", params.known_as) if params.known_as else None,
+            sorted(params.ids) if any(map(_has_time, params.ids)) else None,
         )
 
     @property
@@ -171,6 +176,13 @@ class Filters:
             return True
         first = run.position[5]
         return any(first <= at < first + run.messages for at in self.names.get(run.position[3:5], ()))
+
+    def matches_time(self, name: MessageName, ts: int) -> bool:
+        """False: the message has only taken the place of the wanted one, after a rollback."""
+        ids = self.ids
+        return ids is None or any(
+            bisect_left(ids, each) < bisect_right(ids, each) for each in (_id_of(*name), _id_of(*name, ts))
+        )
 
     def matches_age(self, age_ms: int) -> bool:
         return self.age_ms_min <= age_ms and (self.age_ms_max is None or age_ms <= self.age_ms_max)
@@ -196,12 +208,20 @@ def checked_id(name: str, text: str) -> str:
 
 
 def _read_ids(ids: list[str]) -> dict[tuple[int, int], frozenset[int]]:
-    """Parse what `FoundMessage.id` wrote."""
+    """Parse what `FoundMessage.id_in` wrote."""
     names: dict[tuple[int, int], list[int]] = {}
     for text in ids:
-        index, command_offset, record = _read_id(text, 3)
+        index, command_offset, record = _read_id(text, 4 if _has_time(text) else 3)[:3]
         names.setdefault((index, command_offset), []).append(record)
     return {command: frozenset(records) for command, records in names.items()}
+
+
+def _id_of(*numbers: int) -> str:
+    return "-".join(map(str, numbers))
+
+
+def _has_time(message_id: str) -> bool:
+    return message_id.count("-") == 3
 
 
 def _read_id(text: str, numbers: int) -> list[int]:
@@ -237,12 +257,16 @@ class FoundMessage(NamedTuple):
     record: Record
     size_bytes: int
 
-    @property
-    def id(self) -> str:
-        """Stable for as long as the message is in the queue. That of a retained message is its offset."""
+    def id_in(self, core: NodeCore) -> str:
+        """Valid for as long as the message is in the queue. That of a retained message is its offset.
+
+        A rollback gives a place in the log to another message, so the id has the time too. Release 1.0 cannot read it.
+        """
         if self.run.state == MessageState.RETAINED:
             return str(self.cursor.position[2])
-        return "-".join(map(str, self.cursor.position[3:]))
+        if core.metadata.version < Behaviour.RELEASE_1_1:
+            return _id_of(*self.cursor.position[3:])
+        return _id_of(*self.cursor.position[3:], self.ts)
 
 
 class Search:
@@ -350,6 +374,7 @@ class Search:
             yield (
                 FoundMessage(cursor, run, entry.ts, is_dead_letter, message, len(message.body))
                 if self.filters.matches(cursor.position[3:], message)
+                and self.filters.matches_time(cursor.position[3:], entry.ts)
                 else None
             )
         self._advance(run, number, run.messages)

@@ -39,7 +39,7 @@ def test_message_is_shown_and_stays_as_it_is(api: ApiDriver) -> None:
     for _ in range(2):
         answer = api("GET", JOBS).json
         (message,) = answer["messages"]
-        assert message.pop("id").count("-") == 2
+        assert message.pop("id").count("-") == 3
         assert message == {
             "state": "ready",
             "position": 1,

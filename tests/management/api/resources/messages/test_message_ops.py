@@ -59,6 +59,15 @@ def operate(
     return answer.json if answer.status == 200 else answer.status
 
 
+def test_id_of_a_lost_message_selects_none_that_took_its_place_in_the_log(api: ApiDriver) -> None:
+    publish(api, "a", "b", "c")
+    first, second, third = [each["id"] for each in browse(api)]
+    place, _, ts = first.rpartition("-")
+    of_lost, of_release_1_0 = f"{place}-{int(ts) - 1}", second.rpartition("-")[0]
+    assert operate(api, "delete", {"ids": [of_lost, of_release_1_0, third]})["deleted"] == 2
+    assert texts(api) == ["a"]
+
+
 def test_messages_are_deleted_by_their_ids(api: ApiDriver) -> None:
     """One of them is gone already."""
     publish(api, "a", "b", "c", "d")

@@ -151,14 +151,14 @@ async def _search_queue(
         search.left, search.left_bytes, search.ends_s = SEARCHED_MAX, SEARCHED_BYTES_MAX, ends_s
         async with aclosing(search.results()) as matches:
             async for each in matches:
-                found.append((ids_of(each.record), _place_of(each)))
+                found.append((ids_of(each.record), _place_of(core, each)))
                 if len(found) == FOUND_MAX:
                     return found, False
         is_whole = is_whole and search.cursor is None and not search.unreadable
     return found, is_whole
 
 
-def _place_of(found: FoundMessage) -> Row:
+def _place_of(core: NodeCore, found: FoundMessage) -> Row:
     state, position = found.run.state, found.cursor.position
     own: dict[MessageState, Row] = {
         MessageState.HELD: {"state": "unacked"},
@@ -169,7 +169,7 @@ def _place_of(found: FoundMessage) -> Row:
         MessageState.RETAINED: {"state": "retained", "offset": position[2]},
     }
     return own[state] | {
-        "browse_id": found.id,
+        "browse_id": found.id_in(core),
         "since_ms": found.ts or None,
         "redelivered": found.run.returns > 0,
     }
