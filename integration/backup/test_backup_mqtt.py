@@ -51,10 +51,11 @@ def test_sessions_and_retained_messages_are_restored(tmp_path: Path) -> None:
         assert away.ask().payload == b"waiting"
         again = [(each.kind, each.packet_id, each.payload) for each in (panel.ask(), panel.ask())]
         assert again == [("PUBREL", released, b""), ("PUBLISH", unacked, b"unacked")]
-        assert sensor.ask(wire.publish("doors/1", b"released", qos=2, packet_id=5, dup=True)).kind == "PUBREC"
+        assert sensor.ask(wire.publish("doors/1", b"new", qos=2, packet_id=5)).kind == "PUBREC"
         assert sensor.ask(wire.ack("PUBREL", 5)).kind == "PUBCOMP"
-        sensor.ask(wire.publish("doors/3", b"new", qos=1, packet_id=8))
-        new_message = panel.ask()
+        stale = panel.ask()
+        assert (stale.kind, stale.packet_id) == ("PUBREL", unacked + 1)
+        new_message = panel.ask(wire.ack("PUBCOMP", stale.packet_id))
         assert (new_message.payload, new_message.get("subscription_id")) == (b"new", 9)
         url = {"WARREN_URL": api_url(new.nodes[1])}
         assert succeed("mqtt", "retained", variables=url).split()[-5:] == [

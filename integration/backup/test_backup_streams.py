@@ -22,7 +22,7 @@ def read(channel: BlockingChannel, name: str, count: int) -> list[tuple[int, byt
 
 
 def test_merged_stream_is_restored_with_its_stored_offsets(tmp_path: Path) -> None:
-    target, expected = tmp_path / "backups", list(enumerate([*BODIES, b"new"]))
+    target, expected = tmp_path / "backups", list(enumerate(BODIES))
     with (
         Cluster(tmp_path / "old", nodes=1, settings=FEW_SHARDS) as old,
         channel_of(old.nodes[0].url) as channel,
@@ -44,6 +44,8 @@ def test_merged_stream_is_restored_with_its_stored_offsets(tmp_path: Path) -> No
     with restored(tmp_path / "new", target, 1) as new:
         with channel_of(new.nodes[0].url) as channel:
             channel.basic_publish("", "events", b"new")
-            assert read(channel, "billing", 371) == expected[30:]
+            *kept, (offset, body) = read(channel, "billing", 371)
+            assert (kept, body) == (expected[30:], b"new")
+            assert offset > 10**15, "the original may have given out the next ones"
         with channel_of(new.nodes[0].url) as channel:
-            assert read(channel, "audit", 401) == expected
+            assert read(channel, "audit", 401) == [*expected, (offset, body)]

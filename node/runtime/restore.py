@@ -134,10 +134,11 @@ def retirement_of(copy: DiskCopy) -> Retirement | None:
     return read_retirement(rows[0][1]) if rows else None
 
 
-def restore_copy(config: Config, copy: DiskCopy, *, pause_links: bool, change: Change) -> None:
+def restore_copy(config: Config, copy: DiskCopy, *, is_forced: bool, change: Change) -> None:
     """Close a standby's copy, and make it the restored store. It reads no message. Raises RestoreRefused.
 
     After a crash, open the copy and call this again, unless the restored store is there. `change` has its effect once.
+    `is_forced`: the primary may have gone on behind the copy, and may still run its links.
     """
     try:
         with closing(copy):
@@ -147,7 +148,7 @@ def restore_copy(config: Config, copy: DiskCopy, *, pause_links: bool, change: C
             copy.discard()
             if not copy.is_sealed:
                 founding = Founding("promoted", config.cluster_name, _describe_copy(instant))
-                _stage_first_rows(copy, instant, founding, pause_links=pause_links, change=change)
+                _stage_first_rows(copy, instant, founding, is_forced=is_forced, change=change)
                 copy.seal()
             copy.hand_over()
     except StoreError as error:
@@ -160,15 +161,15 @@ def _describe_copy(instant: Instant) -> str:
 
 
 def _stage_first_rows(
-    copy: DiskCopy, instant: Instant, founding: Founding, *, pause_links: bool, change: Change
+    copy: DiskCopy, instant: Instant, founding: Founding, *, is_forced: bool, change: Change
 ) -> None:
     for gid in range(len(instant.groups)):
         prefixes = (b"",) if gid == METADATA_GROUP else NODE_ROWS
         old = [row for prefix in prefixes for row in copy.rows(gid, prefix)]
-        new: Iterable[tuple[bytes, bytes]] = first_rows(old, is_rollback=pause_links)
+        new: Iterable[tuple[bytes, bytes]] = first_rows(old, is_rollback=is_forced)
         if gid == METADATA_GROUP:
             ancestors = (*instant.ancestors, (instant.lineage, instant.groups[gid].index))
-            new = founding_rows(new, ancestors, founding=founding, pause_links=pause_links, change=change)
+            new = founding_rows(new, ancestors, founding=founding, pause_links=is_forced, change=change)
         copy.stage_rows(gid, sorted((dict.fromkeys(dict(old)) | dict(new)).items()))
 
 

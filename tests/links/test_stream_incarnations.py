@@ -1,12 +1,13 @@
-"""A stream that goes back gives its offsets out again. A link from it loses no message in silence, and repeats none.
+"""A link from a stream that has gone back loses no message in silence, and repeats none.
 
-All bodies are equal, so that no checksum helps. A restore, a recovery and a rollback look the same to a link.
+All bodies are equal, so that no checksum helps. A stream that is not told of its rollback reuses its offsets.
 """
 
 import copy
 
 import pytest
 
+from cluster.backup.restore import first_rows
 from cluster.membership.upgrade import Upgrade
 from cluster.types import METADATA_GROUP
 from node.broker.queues.streams import stream
@@ -140,6 +141,21 @@ def test_link_goes_on_when_its_stream_went_back_no_further_than_its_checkpointer
     site.start_manager()
     site.wait(5)
     assert (ready(site.here), site.row["last_error"]) == (55, "")
+
+
+def test_link_goes_on_behind_the_gap_of_a_restored_stream_and_counts_no_loss():
+    site = Site()
+    publish(site.there, 10)
+    earlier = snapshot(site.there)
+    publish(site.there, 20)
+    shovel(site)
+    site.manager.abort()
+    earlier[SHARD].rows.update(first_rows(()))
+    restart(site.there, earlier)
+    publish(site.there, 5)
+    site.start_manager()
+    site.wait(5)
+    assert (ready(site.here), site.row["dropped"], site.row["last_error"]) == (35, 0, "")
 
 
 def test_federated_queue_fails_when_its_stream_went_back():

@@ -283,9 +283,9 @@ def test_copy_becomes_the_restored_store_without_leftovers(
     if is_interrupted:
         with monkeypatch.context() as patch, pytest.raises(RestoreRefused, match="is full"):  # noqa: PT012
             patch.setattr(restored_store, "adopt", lambda *_: _no_space())
-            restore_copy(config, copy, pause_links=True, change=changed.append)
+            restore_copy(config, copy, is_forced=True, change=changed.append)
         copy = open_copy(config.data)
-    restore_copy(config, copy, pause_links=True, change=changed.append)
+    restore_copy(config, copy, is_forced=True, change=changed.append)
     assert ([path.name for path in config.data.iterdir()], len(changed)) == ([restored_store.RESTORED], 1)
     store = LmdbStore(SmallEnvironment(config.data / restored_store.RESTORED, cluster="warren", node="a"))
     with closing(store.environment):

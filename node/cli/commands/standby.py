@@ -192,7 +192,7 @@ def _show_promotion(promotion: Item) -> None:
         )
         print_line("what it confirmed later is missing here, and what was acked later is delivered again")
     if promotion["streams"]:
-        print_line("streams give these offsets out again: set back readers that keep a later one elsewhere")
+        print_line("streams lack what they had from these offsets on, and go on at much higher ones")
         show_list(promotion["streams"], _STREAM_COLUMNS, of="streams")
     for note in promotion["notes"]:
         print_line(note)

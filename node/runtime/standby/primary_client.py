@@ -224,7 +224,7 @@ class PrimaryClient:
 
 
 def _take_unread(content: aiohttp.StreamReader) -> bytes:
-    """aiohttp reports a break ahead of the bytes that came before it. They may be all that a connection brings."""
+    """Aiohttp reports a break ahead of the bytes that came before it. They may be all that a connection brings."""
     content.set_exception(None)  # type: ignore[arg-type]  # it has no other way to clear one
     return content.read_nowait()
 

@@ -297,7 +297,9 @@ class Promotion:
                 await following.close_copy()
         logger.warning("the standby is promoted by a %s switch", "planned" if is_planned else "forced")
         for stream in streams:
-            logger.info("stream %(name)r in vhost %(vhost)r goes on at offset %(next_offset)d", stream)
+            logger.info(
+                "stream %(name)r in vhost %(vhost)r lacks what it had from offset %(next_offset)d on", stream
+            )
         return {
             "cluster_id": self.record.founding,
             "predecessor": predecessor._asdict() | {"is_planned": is_planned},
@@ -326,12 +328,11 @@ def _restore(config: Config, predecessor: Predecessor, copy: DiskCopy) -> None:
     def change(rows: dict[bytes, bytes]) -> None:
         rows.update([predecessor_row(predecessor)])
 
-    # After a forced switch, the links of the old primary may still run.
-    restore_copy(config, copy, pause_links=not predecessor.is_planned, change=change)
+    restore_copy(config, copy, is_forced=not predecessor.is_planned, change=change)
 
 
 def _stream_ends(metadata: MetadataMachine, copy: DiskCopy) -> list[Json]:
-    """The first offset of each stream that the old primary may have given to another message."""
+    """The first offset of each stream that the old primary may have given to a message that the copy lacks."""
     assert copy.instant is not None
     streams = [record for record in metadata.topology.queues() if record.type == "stream"]
     ends = {}

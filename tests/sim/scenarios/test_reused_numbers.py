@@ -1,0 +1,180 @@
+"""Clients come to a cluster that has gone back, with numbers from the time that it has lost."""
+
+import pytest
+
+from cluster.replication.envelope import Envelope
+from node.broker.queues.streams import merging, stream
+from node.limits import REQUEST_TIMEOUT_MS
+from node.management.stats.streams import read_readers
+from node.message.properties import BasicProperties
+from node.protocols.mqtt.session.delivery.stale_ids import ATTEMPTS_MAX
+from node.protocols.mqtt.session.service import MqttService
+from tests.amqp_client import ChannelGone, Received
+from tests.protocols.mqtt import client as packets
+from tests.sim.backups import RestoredCluster
+from tests.sim.cluster import SimCluster, SimMqttClient
+from tests.sim.recovery import recover
+from tests.sim.rollbacks.clients import KEPT
+from tests.sim.rollbacks.story import tell
+from tests.sim.scenarios.test_backups import begin, finish
+from tests.sim.scenarios.test_cluster import step
+from tests.sim.scenarios.test_partitions import client_of, declare, publish, started, wait
+from tests.sim.scenarios.test_recovery_of_shards import placed
+from tests.sim.streams.actors import offset_of
+from tests.sim.world import SimNode
+from tests.sweeps import sweep
+
+STREAM = {"x-queue-type": "stream"}
+
+
+def restored(cluster: SimCluster, *, is_rollback: bool = True) -> SimCluster:
+    successor = RestoredCluster(finish(cluster, 1, begin(cluster, 1)), is_rollback=is_rollback)
+    wait(successor, 1_000)
+    return successor
+
+
+def ask(client: SimMqttClient, *sent: bytes) -> list[tuple[str, int, bytes]]:
+    client.send(*sent)
+    wait(client.cluster, 300)
+    return [(each.kind, each.packet_id, each.payload) for each in client.take()]
+
+
+def connect(cluster: SimCluster, name: str, node: int = 1, *, is_clean: bool = False) -> SimMqttClient:
+    client = SimMqttClient(cluster, node)
+    client.send(packets.connect(name, clean=is_clean, properties={} if is_clean else KEPT))
+    wait(cluster, 300)
+    assert client.packets.pop(0).kind == "CONNACK"
+    return client
+
+
+def subscribed(qos: int) -> SimCluster:
+    cluster = started(1, 1)
+    ask(connect(cluster, "billing"), packets.subscribe(1, ("t", qos)))
+    return cluster
+
+
+def send(cluster: SimCluster, payload: bytes, *, qos: int = 2, is_dup: bool = False) -> None:
+    """Under the packet id 1, which stays open."""
+    assert ask(connect(cluster, "meter"), packets.publish("t", payload, qos=qos, dup=is_dup))
+
+
+def offsets(cluster: SimCluster, start: int) -> list[int]:
+    client = client_of(cluster, 1)
+    client.amqp.consume(1, "s", no_ack=True, arguments={"x-stream-offset": start})
+    step(cluster, client, 300)
+    return [offset_of(each) for each in client.events if isinstance(each, Received)]
+
+
+@pytest.mark.parametrize("seed", sweep(range(1, 31), sample=[1, 2, 3]))
+def test_clients_outlive_a_rollback(seed: int) -> None:
+    report = tell(seed)
+    assert not report.failure, f"{report.failure}\n{report.where}"
+
+
+@pytest.mark.parametrize(("is_rollback", "is_dup"), [(True, False), (True, True), (False, True)])
+def test_open_packet_id_names_a_new_message_unless_the_switch_was_planned(
+    is_rollback: bool, is_dup: bool
+) -> None:
+    send(cluster := subscribed(1), b"on")
+    send(cluster := restored(cluster, is_rollback=is_rollback), b"on", is_dup=is_dup)
+    assert [kind for kind, _, _ in ask(connect(cluster, "billing"))] == ["PUBLISH"] * (1 + is_rollback)
+
+
+def test_subscribers_packet_id_is_freed_once_before_it_is_used() -> None:
+    send(cluster := subscribed(2), b"old")
+    send(cluster := restored(cluster), b"new")
+    for _ in range(2):
+        assert ask(client := connect(cluster, "billing")) == [("PUBLISH", 1, b"old"), ("PUBREL", 2, b"")]
+    assert ask(client, packets.ack("PUBCOMP", 2, 0x92)) == [("PUBLISH", 2, b"new")]
+    assert ask(connect(cluster, "billing")) == [("PUBLISH", 1, b"old"), ("PUBLISH", 2, b"new")]
+
+
+def test_packet_id_that_went_at_qos_1_is_freed_too_after_its_ack() -> None:
+    send(cluster := restored(subscribed(2)), b"one", qos=1)
+    send(cluster, b"two")
+    assert ask(client := connect(cluster, "billing")) == [("PUBLISH", 1, b"one")]
+    assert ask(client, packets.ack("PUBACK", 1)) == [("PUBREL", 1, b""), ("PUBREL", 2, b"")]
+
+
+def test_subscriber_that_never_answers_an_unknown_pubrel_gets_its_messages() -> None:
+    send(cluster := restored(subscribed(2)), b"new")
+    for _ in range(ATTEMPTS_MAX):
+        assert ask(client := connect(cluster, "billing")) == [("PUBREL", 1, b"")]
+    wait(cluster, REQUEST_TIMEOUT_MS)
+    assert not client.is_open
+    assert ask(connect(cluster, "billing")) == [("PUBLISH", 1, b"new")]
+
+
+def test_inbox_of_a_survivor_takes_numbers_that_a_recovered_shard_gives_out_again() -> None:
+    cluster = placed(3, replicas=3)
+    ask(connect(cluster, "first"))
+    service = cluster.cores[1].service(MqttService)
+    home = service.shard_of("/", "meter")
+    name = next(each for each in "abcdefgh" if service.shard_of("/", each) != home)
+
+    def passes(node: int, payload: bytes) -> bool:
+        ask(watcher := connect(cluster, name, is_clean=True), packets.subscribe(1, ("t", 0x20)))
+        ask(meter := connect(cluster, "meter", node), packets.publish("t", payload, qos=2))
+        ask(meter, packets.ack("PUBREL", 1), packets.disconnect())
+        return ask(watcher) == [("PUBLISH", 0, payload)]
+
+    def starve(sim: SimNode, envelope: Envelope) -> None:
+        envelope.messages = [
+            each for each in envelope.messages if each[0] != home or 1 not in (sim.id, each[1].target)
+        ]
+
+    assert passes(2, b"kept")
+    cluster.world.on_send.append(starve)
+    wait(cluster, 3_000)
+    assert passes(2, b"lost")
+    for node in (2, 3):
+        cluster.retire(node)
+    wait(cluster, 3_000)
+    recover(cluster, 1, "n2", "n3")
+    assert passes(1, b"new")
+
+
+def test_reader_at_a_lost_offset_gets_each_new_message_even_a_delayed_one() -> None:
+    cluster = started(1, 1)
+    declare(cluster, client := client_of(cluster, 1), "s", STREAM, durable=True)
+    client.amqp.publish(1, "", "s", b"x", BasicProperties(headers={"x-delay": 30_000}))
+    publish(cluster, client, "s", 2)
+    assert offsets(restored(cluster, is_rollback=False), 0) == [0, 1, 2]
+    publish(cluster := restored(cluster), client_of(cluster, 1), "s")
+    delayed, new = offsets(cluster, 1_000_000)
+    assert offsets(cluster, 0) == [0, 1, delayed, new]
+
+
+def test_gaps_are_neither_lag_nor_merged_and_outlast_their_incarnations(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(stream, "INCARNATIONS_MAX", 2)
+    monkeypatch.setattr(merging, "COMMANDS_MIN", 2)
+    monkeypatch.setattr(merging, "WINDOW_WEIGHT", 5 * merging.EXTENT_WEIGHT)
+    cluster = started(1, 1)
+    declare(cluster, client := client_of(cluster, 1), "s", STREAM, durable=True)
+    client.amqp.consume(1, "s", arguments={"x-stream-consumer": "slow"})
+    for _ in range(4):
+        for _ in range(3):
+            publish(cluster, client, "s")
+        client = client_of(cluster := restored(cluster), 1)
+    shard, uid = cluster.cores[1].shards[1], cluster.cores[1].metadata.topology.queue("/", "s").uid
+    found = offsets(cluster, 0)
+    assert found == [shard.stream(uid).offset_after(count) for count in range(12)]
+    assert [shard.stream(uid).count_between(each, found[-1]) for each in reversed(found)] == list(range(12))
+    assert len({each.log_index for each in shard.history(uid).extents(0)}) < 12, "some are merged"
+    client.amqp.purge(1, "s")
+    step(cluster, client, 100)
+    assert [(each.lag + each.missed) for each in read_readers(shard, uid)] == [12]
+
+
+def test_delivery_tag_of_the_lost_cluster_settles_nothing() -> None:
+    cluster = started(1, 1)
+    declare(cluster, client := client_of(cluster, 1), "q", durable=True)
+    client.amqp.consume(1, "q")
+    publish(cluster, client, "q")
+    client = client_of(cluster := restored(cluster), 1)
+    client.amqp.ack(1, 1)
+    step(cluster, client, 100)
+    assert [each.reply_code for each in client.events if isinstance(each, ChannelGone)] == [406]
+    assert cluster.cores[1].shards[1].counts(cluster.cores[1].metadata.topology.queue("/", "q").uid)[0] == 1
