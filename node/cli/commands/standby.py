@@ -42,7 +42,7 @@ def add_standby(commands: Commands) -> None:
     promote.add_argument(
         "--force",
         action="store_true",
-        help="go on if the primary cannot be retired, and lose what it has confirmed since the copy",
+        help="go on if the primary has not handed over within 15 s, and lose what it has confirmed since the copy",
     )
     promote.add_argument(
         "--wait-for-replicas", action="store_true", help="wait until every queue has all its replicas"
@@ -184,7 +184,10 @@ def _showing_progress(api: ApiClient) -> Iterator[None]:
 def _show_promotion(promotion: Item) -> None:
     predecessor = promotion["predecessor"]
     if predecessor["is_planned"]:
-        print_line("planned switch: the primary was retired first, and nothing is lost")
+        print_line(
+            "planned switch: the primary was retired first, and nothing is lost "
+            "but the queues that end with their clients"
+        )
     else:
         age = f", {format_age(promotion['age_ms'])} ago" if promotion["age_ms"] else ""
         print_line(
