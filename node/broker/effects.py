@@ -23,6 +23,7 @@ class Rejection(Enum):
     TOO_MANY_NAMES = "too many names"  # attach_reader or store_offset: the stream stores no more offsets
     TOO_MANY_PUBLISHERS = "too many publishers"  # declare_publisher: the stream stores no more marks
     MIXED_GROUP = "mixed group"  # attach_reader: the readers of this name take turns by another rule
+    TAKEN_BACK = "taken back"  # prepare: a consumer no longer holds its delivery
 
 
 class Pending(IntEnum):

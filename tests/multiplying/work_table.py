@@ -27,6 +27,7 @@ from node.broker.queues.commands import (
 from node.broker.queues.commands.forgetting import Remembered, forget
 from node.broker.queues.commands.internal import query_pending
 from node.broker.queues.commands.publishing import PublishingIds
+from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
 from node.broker.queues.moves import commands as moves
 from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.replay import commands as replay
@@ -190,6 +191,8 @@ SHARD_ROWS = (
     Row(K.REQUEUE, lambda _: commands.requeue(FIRST, _ALL, failed=True), _RELEASE),
     Row(K.DROP, lambda _: commands.drop(FIRST, _ALL, is_expired=True), _RELEASE),
     Row(K.DISCARD, lambda _: commands.discard(FIRST, _ALL), _RELEASE),
+    Row(K.PREPARE, lambda _: prepare(1, [Delivery(Q, FIRST, 1)])),
+    Row(K.UNLESS_REFUSED, lambda _: unless_refused(())),
     Row(K.GET, lambda _: commands.get_one(1, NEW, NEW, Q)),
     Row(K.GET_SOME, lambda _: commands.get_some(1, NEW, NEW, Q, 5)),
     Row(K.CREATE_QUEUE, lambda _: commands.create_queue(1, 9, config())),

@@ -40,6 +40,7 @@ class Engine:
     Attributes:
         now: the time of the present entry.
         slices_left: of its `ASSIGN_SLICES_MAX`.
+        has_refused: messages were refused in it, since its last command `prepare`.
         expired: uids of queues that ended by themselves, and are still in the metadata. The values are not
             replicated: see `QueueMachine.messages_at_expiry`.
         ended: the outboxes of queues that have ended, each in an otherwise empty `Queue`. No client reaches them.
@@ -74,6 +75,7 @@ class Engine:
         self.version = self.incarnation = 0
         self.now = 0
         self.slices_left = 0
+        self.has_refused = False
         self.load({}, ())
 
     def load(self, stored: Mapping[int, Queue], expired: Iterable[int]) -> None:
@@ -115,7 +117,7 @@ class Engine:
         effects = self.effects
         effects.items, effects.deliveries, effects.dates, self.witness.marked = [], {}, {}, None
         self.now = effects.now = self.observers.now = now
-        self.version, self.incarnation = version, incarnation
+        self.version, self.incarnation, self.has_refused = version, incarnation, False
         self.slices_left = ASSIGN_SLICES_MAX
         if self.unfinished:
             for uid in sorted(self.unfinished):

@@ -34,6 +34,7 @@ from node.broker.queues.effect_buffer import EffectBuffer, new_counts
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import admin, gets, reconfigure
 from node.broker.queues.handlers.reconfigure import Backfill
+from node.broker.queues.handlers.transactions import ConditionFailed
 from node.broker.queues.hollowing.census import Census
 from node.broker.queues.moves.marks import MoveMarks
 from node.broker.queues.ordering.kind import order_of
@@ -141,7 +142,7 @@ class QueueMachine:
         Raises:
             UnknownCommand: a command is of a newer version. Nothing was changed.
         """
-        batch, engine = framing.frames(data, offset), self._engine
+        batch, engine = iter(framing.frames(data, offset)), self._engine
         engine.begin(meta.ts, self.version, meta.incarnation)
         if engine.upgraded_to < self.version:
             admin.upgrade_queues(engine, meta)
@@ -155,6 +156,8 @@ class QueueMachine:
                     handler(meta, data, body, end)
             except MalformedCommand:  # decoding comes first, so nothing has changed
                 continue
+            except ConditionFailed as failed:
+                failed.skip(batch)
         return self._end()
 
     def origin_gone(self, meta: Meta) -> list[QueueEffect]:

@@ -10,7 +10,16 @@ from node.broker.queues.checkpoint.layout import OVERFLOW_KEY
 from node.broker.queues.commands import CommandKind
 from node.broker.queues.commands.special_ids import AUDIT_UIDS
 from node.broker.queues.engine import Engine
-from node.broker.queues.handlers import acks, admin, consuming, gets, internal, link_consumers, publishing
+from node.broker.queues.handlers import (
+    acks,
+    admin,
+    consuming,
+    gets,
+    internal,
+    link_consumers,
+    publishing,
+    transactions,
+)
 from node.broker.queues.kinds import kind_for
 from node.broker.queues.part import Handler, ShardPart, StoredRows
 from node.broker.queues.replay import handlers as replay
@@ -40,6 +49,8 @@ HANDLERS: Mapping[int, Callable[[Engine, Meta, bytes, int, int], None]] = {
     CommandKind.REQUEUE: acks.requeue,
     CommandKind.DISCARD: acks.discard,
     CommandKind.DROP: acks.drop,
+    CommandKind.PREPARE: transactions.prepare,
+    CommandKind.UNLESS_REFUSED: transactions.unless_refused,
     CommandKind.GET: gets.get_one,
     CommandKind.GET_SOME: gets.get_some,
     CommandKind.CREATE_QUEUE: admin.create_queue,

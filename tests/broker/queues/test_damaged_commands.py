@@ -22,6 +22,7 @@ from node.broker.queues.commands import (
 from node.broker.queues.commands.forgetting import Remembered, forget
 from node.broker.queues.commands.internal import announce
 from node.broker.queues.commands.publishing import PublishingIds
+from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
 from node.broker.queues.moves import commands as moving
 from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.replay import commands as replay
@@ -54,6 +55,8 @@ VALID = [
     commands.get_one(REQUEST_ID, 1, 9, 7),
     commands.close_session(REQUEST_ID, 1),
     commands.tick(),
+    prepare(REQUEST_ID, [Delivery(7, 1, 1), Delivery(8, 2, 3)]),
+    unless_refused(()),
     enqueue([7, 8], 3, packed(3, 2)),
     enqueue_with(
         [7, 8], 2, packed(2, 2), priority=3, ttl_ms=5, delay_ms=9, source_uid=4, source_low=1, source_seq=3

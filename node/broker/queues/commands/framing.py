@@ -102,6 +102,8 @@ class CommandKind(IntEnum):
     DROP = 73
     FORGET = 74
     FREE_STALE_IDS = 75
+    PREPARE = 76
+    UNLESS_REFUSED = 77
 
 
 # Read for each command. A constant is faster than an attribute of an enum.
@@ -132,6 +134,7 @@ _WITHOUT_REPLY = frozenset(
         CommandKind.MERGE,
         CommandKind.TRACE,
         CommandKind.ANSWER_TURN,
+        CommandKind.UNLESS_REFUSED,
         CommandKind.PROBE,  # these two have a request id, but another group replies to it
         CommandKind.ANSWER,
     )

@@ -77,8 +77,10 @@ def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
         engine.effects.items += effects
         missing -= taken
     if missing and not engine.departed.isdisjoint(uids):
+        engine.has_refused = True
         _reject_moved(engine, meta, request_id, count, options)
     elif rejected or meta.origin in engine.effects.unreported_overflows:
+        engine.has_refused = True
         engine.effects.reply_overflowed(meta, request_id, Overflowed(tuple(merge_ranges(rejected))))
     elif request_id:
         engine.effects.reply(meta, request_id, missing)

@@ -1,0 +1,52 @@
+"""Applies the conditions of a commit; see node/session/channels/commit.py."""
+
+from collections.abc import Iterator
+
+from cluster.replication.state_machine import Meta
+from node.broker.effects import Rejection
+from node.broker.queues.commands.framing import MalformedCommand, decode_one
+from node.broker.queues.commands.transactions import decode_prepare
+from node.broker.queues.engine import Engine
+from node.broker.version import Behaviour
+
+
+class ConditionFailed(Exception):
+    """The commands in the next `size_bytes` must not run. As an exception, it costs other commands nothing."""
+
+    def __init__(self, size_bytes: int) -> None:
+        super().__init__()
+        self._size_bytes = size_bytes
+
+    def skip(self, frames: Iterator[tuple[int, int, int, int]]) -> None:
+        left_bytes = self._size_bytes
+        while left_bytes > 0 and (frame := next(frames, None)) is not None:
+            _, start, _, end = frame
+            left_bytes -= end - start
+
+
+def prepare(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    """A delivery of a deleted queue passes: nobody gets it again, so a failed commit would lose its work."""
+    request_id, size_bytes, deliveries = decode_prepare(data, body, end)
+    if engine.version < Behaviour.RELEASE_1_1:
+        raise MalformedCommand
+    held = []
+    for uid, number, delivery_id in deliveries:
+        found = engine.consumers.by_key.get((meta.origin, number))
+        if found is not None and 0 < found[0].first_held(delivery_id) == delivery_id:
+            held.append((*found, delivery_id))
+        elif uid in engine.queues or uid in engine.departed:
+            engine.effects.reply(meta, request_id, Rejection.TAKEN_BACK)
+            raise ConditionFailed(size_bytes)
+    for consumer, queue, delivery_id in held:
+        if consumer.timeout_ms:
+            consumer.prepared_id = delivery_id
+            queue.consumers.dirty[consumer.key] = None
+            engine.dirty.touch(queue.uid)
+    engine.has_refused = False
+    engine.effects.reply(meta, request_id)
+
+
+def unless_refused(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:
+    size_bytes = decode_one(data, body, end)
+    if engine.has_refused and engine.version >= Behaviour.RELEASE_1_1:
+        raise ConditionFailed(size_bytes)
