@@ -3,8 +3,11 @@
 import pytest
 
 from cluster.replication.envelope import Health
+from node.broker.queues import commands
+from node.broker.queues.browse import START, MessageState, cursor_after
 from node.protocols.amqp10.session import publishing
-from node.protocols.amqp10.wire.sections import Properties
+from node.protocols.amqp10.wire.sections import Header, Properties
+from node.protocols.amqp10.wire.types import Ubyte
 from node.session.flow_control import backpressure
 from tests.protocols.amqp10.session.simulated import Q, Site, numbered, numbers
 
@@ -120,3 +123,16 @@ def test_publisher_goes_on_consuming_during_an_alarm_within_a_bound(
     assert (len(sender.outcomes), len(receiver.deliveries)) == ((4, 4) if is_read else (3, 0))
     site.core.host.health.set_shortage(Health(0))
     site.until(lambda: (sender.credit, later.credit, numbers(receiver)) == (4, 4, [0, 1, 2, 3]))
+
+
+def test_bare_body_that_an_operator_moves_keeps_the_default_priority(site: Site) -> None:
+    site.declare({"x-max-priority": 9}, name="ranked")
+    others = [numbered(each, header=Header(priority=Ubyte(each))) for each in (3, 5)]
+    site.outcomes(site.sender("/queues/ranked"), *others)
+    site.fill(numbered(4))
+    source, target = [site.core.metadata.topology.queue("/", name).uid for name in ("q", "ranked")]
+    (run,) = [run for part in site.core.shards[1].browse(source, MessageState.READY, START) for run in part]
+    selection = [commands.MessageRange(*cursor_after(run, 0)[3:], 1, 0)]
+    site.core.submit(1, commands.message_op(0, source, commands.MessageAction.MOVE, target, selection))
+    site.until(lambda: site.ready("ranked") == 3)
+    assert numbers(site.receiver(3, "/queues/ranked")) == [5, 4, 3]
