@@ -94,7 +94,7 @@ def split(list pieces not None):
     return records
 
 
-def option_columns(list pieces not None, uint8_t priority_max, uint8_t default_priority=0, int64_t sampled_below=0):
+def option_columns(list pieces not None, uint8_t priority_max, int64_t sampled_below=0):
     """The priority and the time to live of each record, and those to trace; see reference.option_columns."""
     cdef list priorities = None, ttls_ms = None
     cdef dict traced = None
@@ -114,7 +114,7 @@ def option_columns(list pieces not None, uint8_t priority_max, uint8_t default_p
             exrk_bytes = exrk_size(raw + offset + 8, head_bytes)
             if exrk_bytes < 0 or header_kind(raw + offset + 8 + exrk_bytes, head_bytes - exrk_bytes) == MALFORMED:
                 raise ValueError("malformed content header")
-            priority = default_priority
+            priority = 0
             if priority_max and has_original(raw, offset):
                 priority = ORIGINAL_PRIORITY
             ttl_ms = priority_and_ttl(raw + offset + 8 + exrk_bytes, &priority)

@@ -88,11 +88,11 @@ def split(pieces: list[bytes]) -> list[bytes]:
 
 
 def option_columns(
-    pieces: list[bytes], priority_max: int, default_priority: int = 0, sampled_below: int = 0
+    pieces: list[bytes], priority_max: int, sampled_below: int = 0
 ) -> tuple[list[int], list[int], dict[int, bool]] | None:
     """The priority, up to `priority_max`, and the time to live of each record; see `priority_and_ttl`.
 
-    A record without a priority has `ORIGINAL_PRIORITY` if it has the header ORIGINAL, and else `default_priority`.
+    A record without a priority has `ORIGINAL_PRIORITY` if it has the header ORIGINAL, and else 0.
     A column is empty if no record has such a value.
 
     The third item has the numbers of the records to trace. False: it has the header x-trace. True: it has only a
@@ -107,7 +107,7 @@ def option_columns(
         if not is_valid_header(header):
             raise ValueError("malformed content header")
         priority, ttl_ms = priority_and_ttl(
-            header, ORIGINAL_PRIORITY if priority_max and find_header(header, ORIGINAL) else default_priority
+            header, ORIGINAL_PRIORITY if priority_max and find_header(header, ORIGINAL) else 0
         )
         priorities.append(min(priority, priority_max))
         ttls_ms.append(ttl_ms)

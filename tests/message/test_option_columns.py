@@ -37,14 +37,14 @@ def test_columns_agree_with_the_decoded_properties(
         assert module.split(pieces) == records
 
 
-@pytest.mark.parametrize(("default", "expected"), [(0, [0, 0, 4, 0, 0]), (4, [4, 4, 4, 0, 0])])
-def test_missing_priority_is_the_default_or_that_of_an_original(default: int, expected: list[int]) -> None:
-    original: Table = {"a": 1, "x-amqp10": b""}
+@pytest.mark.parametrize("value", [b"", True])
+def test_missing_priority_is_0_or_that_of_an_original(value: bytes | bool) -> None:
+    original: Table = {"a": 1, "x-amqp10": value}
     messages = [(None, None), ({"a": "x-amqp10"}, None), (original, None), (original, 0), (None, 0)]
     records = [pack_record("", "", BasicProperties(headers=h, priority=p), b"") for h, p in messages]
     for module in (codec, reference):
-        assert module.option_columns(records, 9, default) == (expected, [], {})
-        assert module.option_columns(records, 0, default) is None
+        assert module.option_columns(records, 9) == ([0, 0, 4, 0, 0], [], {})
+        assert module.option_columns(records, 0) is None
 
 
 @pytest.mark.parametrize(
@@ -78,7 +78,7 @@ def test_records_to_trace_are_found(headers: Table, expected: dict[int, bool] | 
     plain = pack_record("", "", BasicProperties(), b"x-trace")
     records = [plain + pack_record("", "", BasicProperties("text/plain", "gzip", headers), b""), plain]
     for module in (codec, reference):
-        assert module.option_columns(records, 0, 0, 1 << 31) == (expected and ([], [], expected))
+        assert module.option_columns(records, 0, 1 << 31) == (expected and ([], [], expected))
         assert (module.option_columns(records, 0) is None) == ("x-trace" not in headers)
 
 

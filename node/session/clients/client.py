@@ -70,8 +70,6 @@ class ClientSession(ClientConnection):
 
     keeps_original = False
     """The protocol itself writes `ORIGINAL_HEADER`, or the client is a link, which carries it between Warrens."""
-    default_priority = 0
-    """Selects the level of a message without a priority in a priority queue."""
     renews_tokens = False
     """Its clients can send a new token, also after the old one has expired."""
     writes_to_queues = False

@@ -123,7 +123,7 @@ class Bundler:
                 if bundle.count > 1 and bundle.packed_bytes < JOINED_PIECE_BYTES_MAX * len(bundle.packed):
                     bundle.packed = [b"".join(bundle.packed)]
                 columns = codec.option_columns(
-                    bundle.packed, bundle.plan.priority_max, session.default_priority, sampled_below
+                    bundle.packed, bundle.plan.priority_max, sampled_below=sampled_below
                 )
                 if (columns and columns[2]) or session.vhost in notes.rules:
                     bundle.marks = notes.choose(session, bundle.packed, bundle.plan)
@@ -155,7 +155,10 @@ class Bundler:
         if idle is None:
             return False
         vhost, notes = publisher.session.vhost, context.publish_notes
-        is_marked = codec.option_columns([packed], 0, 0, context.tracer.sampled_below) or vhost in notes.rules
+        is_marked = (
+            codec.option_columns([packed], 0, sampled_below=context.tracer.sampled_below)
+            or vhost in notes.rules
+        )
         if is_marked and notes.wants(vhost, packed):
             return False
         consumer_id, next_id = idle

@@ -105,7 +105,7 @@ class PublishNotes:
 
     def _candidates(self, vhost: str, packed: list[bytes]) -> dict[int, bool]:
         """By the number of a record, whether it is only sampled."""
-        columns = codec.option_columns(packed, 0, 0, self._tracer.sampled_below)
+        columns = codec.option_columns(packed, 0, sampled_below=self._tracer.sampled_below)
         found = columns[2] if columns else {}
         if rules := self._rules_of(vhost):
             matcher = matcher_of(tuple(rules))

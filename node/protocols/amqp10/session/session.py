@@ -9,7 +9,6 @@ from typing import Any, assert_never
 from node.connection.lifecycle import Login
 from node.errors import AmqpError, ResourceError
 from node.message.channel_events import ChannelEvent
-from node.message.content_header import ORIGINAL_PRIORITY
 from node.message.field_types import Table
 from node.protocols.amqp10.connection.connection import Connection
 from node.protocols.amqp10.connection.coordinator import CoordinatorLink
@@ -67,7 +66,6 @@ class Amqp10Session(SessionWithChannels[LinkChannel, OwnEvent]):
 
     core: Connection
     keeps_original = publishes_by_credit = renews_tokens = True
-    default_priority = ORIGINAL_PRIORITY
     protocol, protocol_label = "AMQP 1-0", "amqp10"
 
     def __init__(
