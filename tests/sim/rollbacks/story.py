@@ -99,11 +99,9 @@ class Story:
     def _step(self, *, is_calm: bool) -> None:
         nodes = [node for node in self.cluster.running() if node not in self._avoided]
         for each in self._clients:
-            if each.is_connected and (
-                each.socket.node not in nodes or (not is_calm and self._rng.random() < 0.02)
-            ):
-                each.socket.drop()
             each.act(self.cluster, self._rng.choice(nodes), is_calm=is_calm)
+            if each.socket.node not in nodes or (not is_calm and self._rng.random() < 0.03):
+                each.socket.drop()  # with what it has just sent
         wait(self.cluster, STEP_MS)
 
     def _play(self) -> None:

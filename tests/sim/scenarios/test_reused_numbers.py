@@ -3,6 +3,7 @@
 import pytest
 
 from cluster.replication.envelope import Envelope
+from node.broker.queues.mqtt.state import MqttState
 from node.broker.queues.streams import merging, stream
 from node.limits import REQUEST_TIMEOUT_MS
 from node.management.stats.streams import read_readers
@@ -103,6 +104,14 @@ def test_subscriber_that_never_answers_an_unknown_pubrel_gets_its_messages() -> 
     wait(cluster, REQUEST_TIMEOUT_MS)
     assert not client.is_open
     assert ask(connect(cluster, "billing")) == [("PUBLISH", 1, b"new")]
+
+
+def test_session_gets_no_uid_of_a_lost_one() -> None:
+    clusters = [cluster := subscribed(1), restored(cluster)]
+    for each in clusters:
+        connect(each, "late")
+    lost, new = [each.cores[1].shards[1].state_of(MqttState).last_session for each in clusters]
+    assert new > lost
 
 
 def test_inbox_of_a_survivor_takes_numbers_that_a_recovered_shard_gives_out_again() -> None:

@@ -107,7 +107,7 @@ class StreamKind(Kind[Queue, Engine]):
         if engine.version >= Behaviour.RELEASE_1_0 and (
             stream.overtaken_ts <= now
             if stream.overtaken_ts
-            else queue.unacked_count and history.end - history.count > stream.overtaken_end
+            else queue.unacked_count and history.start > stream.overtaken_end
         ):
             overtaking.advance(queue, stream, engine.effects)
             engine.retimed[uid] = None
