@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from node.limits import MQTT_BRIDGE_PACKET_IDS
 from node.links.budget import Budget
 from node.links.interfaces import State, Stop
 from tests.links import pair
@@ -64,6 +65,14 @@ def test_a_restart_while_the_remote_broker_does_not_answer():
     sites.stop(Stop.HANDED_OVER, 11)
     sites.start()
     assert (sites.near.payloads, sites.far.payloads) == ([b"in"], [b"out"])
+
+
+def test_the_packet_ids_at_the_remote_broker_are_few_enough_to_release():
+    sites, puppet, _ = with_puppet("out")
+    sites.near.publish("t", *numbers(MQTT_BRIDGE_PACKET_IDS), qos=0)
+    sites.near.publish("t", b"x", qos=2)
+    sites.wait(1)
+    assert puppet.take()[-1].packet_id == 1
 
 
 @pytest.mark.parametrize("has_died", [False, True])

@@ -43,8 +43,8 @@ class Stage(IntEnum):
     END_COMMITTED = 5
 
 
-def derived_ids(first_delivery_id: int, count: int) -> list[int]:
-    return [(each - 1) % DERIVED_IDS + 1 for each in range(first_delivery_id, first_delivery_id + count)]
+def derived_ids(first_delivery_id: int, count: int, id_max: int) -> list[int]:
+    return [(each - 1) % id_max + 1 for each in range(first_delivery_id, first_delivery_id + count)]
 
 
 class Outbound:

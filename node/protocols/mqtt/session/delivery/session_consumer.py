@@ -12,14 +12,17 @@ from collections.abc import Callable
 from cluster.interfaces import LostEntry, RepairPending
 from node.broker.effects import PartlyLost, Slice
 from node.broker.metadata.records import QueueRecord
+from node.broker.queues.mqtt.commands import DERIVED_IDS
 from node.broker.topics.filter_trie import FilterTrie
 from node.broker.topics.subscriptions import Subscription
+from node.limits import MQTT_BRIDGE_PACKET_IDS
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.options import Options, identifiers, merged
 from node.protocols.mqtt.session.delivery.outbound import WINDOW_MAX, Outbound, derived_ids
 from node.protocols.mqtt.session.delivery.stale_ids import StaleIdRelease
 from node.protocols.mqtt.session.retained import RetainedScan
+from node.session.interfaces import LINK
 from node.session.pending_requests import Script, Task
 
 
@@ -187,7 +190,7 @@ class SessionConsumer(QueueConsumer):
 
     def _check_ids(self, piece: Slice) -> None:
         stages = self._outbound.stages
-        if stages and not stages.keys().isdisjoint(derived_ids(piece.first_id, piece.count)):
+        if stages and not stages.keys().isdisjoint(self._packet_ids(piece.first_id, piece.count)):
             raise RepairPending
 
     def _check_stale_ids(
@@ -203,4 +206,4 @@ class SessionConsumer(QueueConsumer):
             raise RepairPending
 
     def _packet_ids(self, first: int, count: int) -> list[int]:
-        return derived_ids(first, count)
+        return derived_ids(first, count, MQTT_BRIDGE_PACKET_IDS if self.session.kind is LINK else DERIVED_IDS)

@@ -74,13 +74,13 @@ class StaleIdRelease:
             session.touch()
 
     def _exchange(self, task: Task, packet_ids: list[int]) -> Script:
-        """A client that has ever answered may take its time."""
+        """A client that has ever answered may take its time. So may a bridge, which asks its remote broker first."""
         outbound, session = self._outbound, self._outbound.session
         self._awaited, outbound.on_unknown_pubcomp = set(packet_ids), self._on_pubcomp
         session.mqtt.send_acks(PacketType.PUBREL, packet_ids)
         session.touch()
         try:
-            if self._end - self._first < DERIVED_IDS:
+            if self._end - self._first < DERIVED_IDS or session.is_internal:
                 yield from task.wait(self._answered)
             else:
                 session.node.submit(
