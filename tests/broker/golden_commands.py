@@ -138,7 +138,7 @@ def _single_active_handover(rng: random.Random) -> Parts:
 def _link_source(rng: random.Random) -> Parts:
     """A link's consumer of a new queue is succeeded, perhaps after its session has ended."""
     uid = rng.randrange(40_000, 50_000, 2)
-    made = commands.create_queue(1, uid, QueueConfig().encode())
+    made = commands.create_queue(1, uid, QueueConfig(auto_delete=uid % 4 == 0).encode())
     made += commands.enqueue(1, commands.targets([uid]), 6, [_records(rng, 6)])
     for number in (uid, uid + 1):
         made += links.attach_link(1, number, number, uid, prefetch=3, priority=0, link=7, sequence=number)
