@@ -117,9 +117,15 @@ def _derived(consumer: Item, queue: Item) -> Item:
 
 
 def _stuck_text(consumer: Item, queue: Item) -> str:
+    client = f"{consumer['client_name'] or 'the client'} at {consumer['client_address']}"
+    if beyond := consumer.get("beyond_end"):
+        return (
+            f"stuck: {client} waits for offset {beyond['offset']} of stream {consumer['queue']['name']}, whose next "
+            f"offset is {beyond['next_offset']}, and skips the messages between; restart it at a lower offset"
+        )
     reason = _REASONS.get(consumer["state_reason"], "has made no progress for {}")
     text = (
-        f"stuck: {consumer['client_name'] or 'the client'} at {consumer['client_address']} holds "
+        f"stuck: {client} holds "
         f"{counted(consumer['messages_unacknowledged'], 'message')} of queue {consumer['queue']['name']}, and "
         f"{reason.format(_duration(consumer['without_progress_ms']))}"
     )

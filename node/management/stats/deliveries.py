@@ -67,7 +67,13 @@ def scan(core: NodeCore, *, with_idle: bool) -> Iterator[list[Seen]]:
             for each in consumers[start : start + SCAN_BATCH]
             if each.writer is not None
             and not (session := each.writer.session).ended
-            and (with_idle or each.progress.marks or each.progress.returning_ms or session.unread_bytes)
+            and (
+                with_idle
+                or each.progress.marks
+                or each.progress.returning_ms
+                or session.unread_bytes
+                or each.reads_stream
+            )
         ]
 
 

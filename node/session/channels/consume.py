@@ -11,7 +11,7 @@ from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.metadata.records import OUTSIDE_METADATA, BindingRecord, QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.commands.links import attach_link, unpack_sequences
-from node.broker.queues.streams.commands import attach_reader
+from node.broker.queues.streams.commands import Whence, attach_reader
 from node.broker.version import Behaviour
 from node.errors import (
     AmqpError,
@@ -40,6 +40,7 @@ from node.session.delivery.filtered_reader import FilteredReader
 from node.session.delivery.getter import Getter
 from node.session.delivery.link_consumer import LinkConsumer
 from node.session.delivery.shared_prefetch import SharedPrefetch
+from node.session.delivery.start_check import StartCheck
 from node.session.delivery.stream_reader import StreamReader
 from node.session.flow_control import charges
 from node.session.interfaces import HTTP_API
@@ -140,6 +141,15 @@ def _start_consumer(
         channel.attaching = None
         revocation.watch(session)
     _register(channel, consumer, name, options, is_single_active=is_single_active)
+    _check_start(channel, consumer, reading)
+
+
+def _check_start(channel: ClientChannel, consumer: ClientConsumer, reading: Reading | None) -> None:
+    """Only a given or stored offset can lie beyond the end. A member of a group begins at the end at the latest."""
+    if isinstance(consumer, StreamReader) and reading is not None and reading.partition is None:
+        offset = reading.start.value if reading.start.whence is Whence.OFFSET else 0
+        if offset or reading.name:
+            consumer.start_check = StartCheck(channel.requests, consumer, offset, reading.name)
 
 
 def _reading(record: QueueRecord, options: ConsumerOptions, arguments: ConsumerArguments) -> Reading | None:

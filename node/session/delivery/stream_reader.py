@@ -7,6 +7,7 @@ from node.broker.queues.commands.consuming import ALL_IDS
 from node.broker.version import Behaviour
 from node.message import codec
 from node.session.delivery.consumer import ClientConsumer
+from node.session.delivery.start_check import BeyondEnd, StartCheck
 
 OFFSET_HEADER: Final = b"x-stream-offset"
 
@@ -35,7 +36,7 @@ class StreamReader(ClientConsumer):
         incarnations: the stream's, packed. Only a pinned reader gets them.
     """
 
-    __slots__ = ("_awaits_upgrade", "incarnations")
+    __slots__ = ("_awaits_upgrade", "incarnations", "start_check")
 
     reads_stream = True
 
@@ -43,6 +44,7 @@ class StreamReader(ClientConsumer):
         super().__init__(*args, **options)
         self.incarnations: bytes | None = None
         self._awaits_upgrade = False
+        self.start_check: StartCheck | None = None
 
     def pin(self, reply: object) -> None:
         """Take the group's reply to a reader that has asked to be pinned."""
@@ -51,17 +53,29 @@ class StreamReader(ClientConsumer):
 
     def deliver(self, slices: list[Slice], *, is_late: bool) -> None:
         """A group cannot pin a reader before its upgrade. So this node cancels it before the first incarnation."""
+        if self.start_check is not None:
+            self._stop_check()
         if not (self._awaits_upgrade and self._consumers.node.has_version(self.group, Behaviour.RELEASE_1_0)):
             super().deliver(slices, is_late=is_late)
         elif self.writer is not None:
             self._submit(self.detaching(0))
             self.writer.cancelled(self)
 
+    def _stop_check(self) -> None:
+        if self.start_check is not None:
+            self.start_check.stop()
+            self.start_check = None
+
     def end(self) -> None:
         super().end()
+        self._stop_check()
         if self.id in self._consumers.notes.by_holder:
             self._consumers.notes.end_reads(self.id, 1, ALL_IDS, "returned")
 
     def settled(self, count: int, *, is_returned: bool) -> None:  # noqa: ARG002 - an override
         """A returned message does not come again, so the read-ahead stays."""
         super().settled(count, is_returned=False)
+
+
+def beyond_end(consumer: ClientConsumer) -> BeyondEnd | None:
+    return consumer.start_check.found if isinstance(consumer, StreamReader) and consumer.start_check else None

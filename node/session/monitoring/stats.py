@@ -10,6 +10,7 @@ from node.session.channels.holder import ConsumerOptions
 from node.session.clients.client import ClientSession, Row
 from node.session.delivery.consumer import NO_CREDIT, ClientConsumer
 from node.session.delivery.progress import IDLE_MS, SENT_MS
+from node.session.delivery.stream_reader import beyond_end
 
 STATES: Final = ("stuck", "slow", "healthy", "idle")
 """The worst first."""
@@ -25,8 +26,11 @@ def state_of(consumer: ClientConsumer, session: ClientSession, now_ms: int) -> t
     """Its state, and for how long it has had work and has made no progress.
 
     To ack or to reject a message is progress, and to requeue one is not. A consumer that holds nothing, perhaps because
-    it uses no acks, has work while its connection has output to read.
+    it uses no acks, has work while its connection has output to read. A reader beyond the end of its stream is stuck
+    at once, because it skips each message that comes.
     """
+    if consumer.reads_stream and (beyond := beyond_end(consumer)):
+        return STUCK if _stuck_after_ms(consumer, session) else IDLE, now_ms - beyond.since_ms
     progress = consumer.progress
     marks, is_active = progress.marks, now_ms - progress.active_ms < IDLE_MS
     if marks or (progress.returning_ms and is_active):
@@ -80,6 +84,7 @@ def consumer_row(
 def _progress_row(session: ClientSession, consumer: ClientConsumer) -> Row:
     progress, now_ms = consumer.progress, session.context.stopwatch.now_ms()
     (state, quiet_ms), held_since_ms = state_of(consumer, session, now_ms), progress.held_since_ms
+    beyond = beyond_end(consumer)
     return {
         "client_name": client_name_of(session),
         "state": state,
@@ -87,6 +92,7 @@ def _progress_row(session: ClientSession, consumer: ClientConsumer) -> Row:
         "ack_rate": round(progress.rate(now_ms), 3),
         "oldest_unacked_ms": None if held_since_ms is None else max(now_ms - held_since_ms, 0),
         "without_progress_ms": max(quiet_ms, 0),
+        **({"beyond_end": {"offset": beyond.offset, "next_offset": beyond.next_offset}} if beyond else {}),
     }
 
 
@@ -97,6 +103,8 @@ def client_name_of(session: ClientSession) -> str | None:
 
 
 def _reason_for(state: str, session: ClientSession, consumer: ClientConsumer, now_ms: int) -> str | None:
+    if beyond_end(consumer):
+        return "beyond_end"
     if state == HEALTHY:
         return None
     if state == IDLE:

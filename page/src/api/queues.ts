@@ -90,6 +90,7 @@ export interface Consumer {
   /** These are absent if its node runs an older release. */
   state?: "stuck" | "slow" | "healthy" | "idle";
   state_reason?: string | null;
+  beyond_end?: { offset: number; next_offset: number };
   without_progress_ms?: number | null;
   oldest_unacked_ms?: number | null;
   ack_rate?: number;

@@ -1,7 +1,7 @@
 /** Whether a consumer makes progress. Only one that does not has a colour, and says why. */
 import type { Consumer } from "../api/queues";
 import { t } from "../i18n";
-import { duration } from "../i18n/format";
+import { count, duration } from "../i18n/format";
 
 const TONES = { stuck: "bad", slow: "warn", healthy: "", idle: "" };
 
@@ -11,7 +11,8 @@ export function ConsumerState({ consumer }: { consumer: Consumer }) {
   return <><span class={`badge ${TONES[state]}`}>{t.value.consumers.states[state]}</span> <small class="hint">{reasonOf(consumer)}</small></>;
 }
 
-export function reasonOf({ state_reason: reason, without_progress_ms: ms }: Consumer): string {
+export function reasonOf({ state_reason: reason, without_progress_ms: ms, beyond_end: beyond }: Consumer): string {
+  if (beyond) return t.value.streams.beyondEnd(count(beyond.offset), count(beyond.next_offset));
   return reason ? t.value.consumers.reasons[reason]?.(duration(ms ?? 0)) ?? reason : "";
 }
 

@@ -22,6 +22,7 @@ from node.broker.queues.streams.commands import (
     SEEK_VALUE_MAX,
     Seek,
     StreamFacts,
+    Whence,
     decode_seek,
     decode_start,
 )
@@ -71,7 +72,8 @@ def facts_of(engine: Engine, uid: int, name: bytes, place: Seek) -> bytes | Reje
     stored, mark = stream.offsets.get(name), stream.marks.get(name)
     last_offset = stored.offset - 1 if stored and stored.offset else None
     last_id = mark.last_id if mark and mark.last_id >= 0 else None
-    offset = readers.offset_of(stream.history, place, engine.now)
+    is_next = place.whence is Whence.NEXT  # it lies beyond the end while a gap is about to open
+    offset = stream.next_offset if is_next else readers.offset_of(stream.history, place, engine.now)
     numbers = (stream.history.start, stream.history.end, last_offset, last_id, offset)
     return StreamFacts(*numbers, has_reader=stored is not None, has_publisher=mark is not None).pack()
 

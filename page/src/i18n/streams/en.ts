@@ -14,6 +14,7 @@ export const streams = {
   state: "stored",
   came: (when: string) => `stored ${when}`,
   start: { offset: "From offset", time: "Since", oldest: "Oldest", newest: "Newest" },
+  beyondEnd: (offset: string, next: string) => `waits for offset ${offset}, but the stream is only at ${next}`,
   readers: {
     title: "Named readers",
     about: "Each goes on at its stored offset, which can be changed while it is detached.",

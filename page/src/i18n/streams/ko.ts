@@ -16,6 +16,7 @@ export const streams: typeof en.streams = {
   state: "저장됨",
   came: (when) => `${when} 저장됨`,
   start: { offset: "시작 오프셋", time: "시작 시각", oldest: "처음으로", newest: "최신으로" },
+  beyondEnd: (offset, next) => `스트림의 끝(${next})을 넘는 오프셋 ${offset}에서 대기 중`,
   readers: {
     title: "이름 있는 소비자",
     about: "각자 저장된 오프셋부터 이어서 읽습니다. 오프셋은 연결되어 있지 않을 때만 바꿀 수 있습니다.",
