@@ -29,7 +29,7 @@ from node.session.channels.consumer_arguments import Reading, filter_by
 from node.session.channels.holder import ConsumerOptions
 from node.session.clients.client import ClientSession
 from node.session.clients.sequencer import Sequencer
-from node.session.delivery.chunk_reader import ChunkReader
+from node.session.delivery.chunk_reader import ChunkReader, trimming
 from node.session.flow_control.accounting import EVENT_BYTES
 from node.session.pending_requests import NoReply, Script, Task
 from node.session.publishing.named import NamedPublisher
@@ -114,6 +114,7 @@ def read_chunks(
     *,
     values: Collection[bytes] = (),
     match_unfiltered: bool = False,
+    takes_misses: bool = False,
     group: bytes = b"",
     partition: int = -1,
     arguments: Table | None = None,
@@ -122,6 +123,7 @@ def read_chunks(
 
     Args:
         values: of a filter; see `filter_by`. Empty: there is none.
+        takes_misses: a chunk may have messages that do not match; see `trimming`.
         group: the name of its group of single active consumers. Empty: it reads by itself.
         partition: the index of the stream in the super stream that the group reads; -1: there is none.
         arguments: are only shown.
@@ -133,6 +135,8 @@ def read_chunks(
     yield from require_access(channel, "read", "queue", name)
     yield from find_stream(channel, name)
     record_filter = filter_by(values, match_unfiltered=match_unfiltered) if values else None
+    if record_filter and takes_misses:
+        record_filter = trimming(record_filter)
     reading = Reading(start, group, record_filter, partition if group else None, in_chunks=True)
     yield from consume(channel, name, tag, ConsumerOptions(arguments or {}, no_ack=True, reading=reading))
     reader = channel.consumers[tag]

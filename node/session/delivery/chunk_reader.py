@@ -2,8 +2,6 @@
 
 A group counts messages. So the window is what the client's credit would take in chunks of the present size, and the
 messages without credit wait here, as slices. The window never shrinks; flow_control/windows.py caps it.
-
-Each miss of a filter cuts a chunk. Clients filter again, but Rust's numbers the messages of a chunk only after that.
 """
 
 from collections import deque
@@ -33,6 +31,17 @@ class ChunkWriter(Protocol):
 
     def ask_turn(self, reader: "ChunkReader", *, is_active: bool) -> None:
         """Tell the client to begin or to stop, and pass its answer to `ChunkReader.answer_turn`."""
+
+
+def trimming(record_filter: RecordFilter) -> RecordFilter:
+    """A filter that skips only the misses before the first match and behind the last. Any other would cut a chunk."""
+
+    def test(data: bytes, offset: int, count: int) -> bytes:
+        verdicts = record_filter(data, offset, count)
+        start, stop = verdicts.find(1), verdicts.rfind(1) + 1
+        return verdicts[:start] + b"\1" * (stop - start) + verdicts[stop:] if stop else verdicts
+
+    return test
 
 
 class ChunkReader(FilteredReader):

@@ -25,6 +25,11 @@ from node.session.interfaces import OversizedDelivery
 from node.session.pending_requests import Script
 
 FILTER_PREFIX: Final = "filter."
+TAKE_MISSES: Final = (("RabbitMQ Stream", "Java"), ("RabbitMQ Stream", "Golang"), ("RabbitMQ Stream", ".NET"))
+"""The product and platform of clients that are known to number the messages of a chunk before they filter them.
+
+Rust's does so afterwards, and gets wrong offsets from a chunk with misses. So for any other client each miss cuts the
+chunk, although mixed values then cost a chunk and a credit for each message."""
 
 
 class SubscriptionChannel(StreamChannel):
@@ -50,7 +55,7 @@ class SubscriptionChannel(StreamChannel):
     def begin(self) -> Script:
         """A `name` means something only in a group: any other client stores its offsets by itself."""
         wire, properties = self.wire, self.wire.request.properties
-        group, partition = "", -1
+        group, partition, client = "", -1, self.core.client_properties
         if self._is_member:
             if not (group := properties.get("name", "")):
                 raise PreconditionFailed(f"a single active consumer of stream '{wire.stream}' needs a name")
@@ -63,6 +68,7 @@ class SubscriptionChannel(StreamChannel):
             seek_of(wire.request.start),
             values=[value.encode() for key, value in properties.items() if key.startswith(FILTER_PREFIX)],
             match_unfiltered=properties.get("match-unfiltered") == "true",
+            takes_misses=(client.get("product"), client.get("platform")) in TAKE_MISSES,
             group=group.encode(),
             partition=partition,
             arguments=dict(properties),

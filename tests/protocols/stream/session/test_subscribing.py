@@ -175,3 +175,12 @@ def test_member_that_does_not_answer_loses_its_subscription(peer: Peer) -> None:
     assert [each.code(f.subscribe, 0, "s", properties=MEMBER) for each in (peer, other)] == [OK, OK]
     peer.broker.wait(62_000)
     assert (peer.lost_streams(), take_turn(other)) == (["s"], [True])
+
+
+@pytest.mark.parametrize(("platform", "offsets"), [("Rust", [1, 3]), ("", [1, 3]), ("Java", [1, 2, 3])])
+def test_only_a_client_that_numbers_misses_gets_any(peer: Peer, platform: str, offsets: list[int]) -> None:
+    peer.fill()
+    peer.send(f.publish(0, [(at, f.data_message(b"m"), value) for at, value in enumerate("babab")]))
+    reader = Peer(peer.broker, properties={"product": "RabbitMQ Stream", "platform": platform})
+    reader.code(f.subscribe, 0, "s", properties={"filter.0": "a"})
+    assert reader.offsets() == offsets
