@@ -91,6 +91,7 @@ MUTANTS = {
     "moved-dead": moves.DEAD_LETTER_MUTANTS,
     "unbound": links.UNBOUND_MUTANTS,
     "reused-id": mqtt.REUSED_ID_MUTANTS,
+    "late-values": mqtt.LATE_VALUE_MUTANTS,
     "late-copies": mqtt.LATE_COPY_MUTANTS,
     "wills": mqtt.WILL_MUTANTS,
     "pulls": released.PULL_MUTANTS,

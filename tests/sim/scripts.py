@@ -443,6 +443,24 @@ class LateCopies(MqttStory):
         run.wait(4 * GRACE_MS)
 
 
+class LateValues(MqttStory):
+    """Sessions subscribe again and again, while a node whose links are slow changes the retained values."""
+
+    def play(self) -> None:
+        run, mqtt = self.run, self.run.parts[0]
+        run.faults.stop()
+        retainer = Retainer(mqtt)
+        retainer.nodes = (1,)
+        readers = [
+            Subscriber(mqtt, f"early{each}", ("r/#",), expiry_s=expiry_s, is_fickle=True, nodes=(2,))
+            for each, expiry_s in enumerate((0, 0, KEPT_S))
+        ]
+        for client in (retainer, *readers):
+            client.restlessness = 0
+        run.world.rules[1, 2] = run.world.rules[1, 3] = LinkRules((100, 100))
+        run.wait(6 * GRACE_MS)
+
+
 class Wills(MqttStory):
     """The leaders change while devices come and go. Then the only node that the devices know dies."""
 
@@ -471,6 +489,7 @@ SCRIPTS = {
     "moved-dead": MovingDeadLetters.staged,
     "unbound": unbound_destination,
     "reused-id": ReusedPacketId.staged,
+    "late-values": LateValues.staged,
     "late-copies": LateCopies.staged,
     "wills": Wills.staged,
     "pulls": Pulls.staged,

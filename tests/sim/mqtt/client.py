@@ -121,6 +121,7 @@ class MqttClient:
         assert self.socket is not None
         self.note("publishes", message, packet_id)
         self.history.send(message)
+        message.sendings.append((self.socket.node, self.run.world.now_ms))
         self.links[-1].sent.append(message)
         packet = packets.publish(
             message.topic, message.payload, version=self.version, qos=message.qos, packet_id=packet_id,

@@ -8,7 +8,11 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from cluster.types import METADATA_GROUP
 from node.broker.topics.names import matches, split_share
+from node.broker.version import Behaviour
+from node.protocols.mqtt.session.routing_barrier import WAIT_MS_MAX
+from node.session.clients.timers import BUCKET_MS
 from tests.sim.checks.history import Violation, require
 
 if TYPE_CHECKING:
@@ -26,6 +30,7 @@ class Message:
     connection: of a will or a birth: counts the connections of its device.
     copies: how often it may arrive, because its publisher has sent it so often.
     is_stray: it was not acknowledged when its node failed. Or it is the will of a connection without CONNACK.
+    sendings: the node and the time of each PUBLISH.
     owed: the subscriptions that must get it, if it is acknowledged.
     """
 
@@ -40,6 +45,7 @@ class Message:
     copies: int = 0
     is_acked: bool = False
     is_stray: bool = False
+    sendings: list[tuple[int, int]] = field(default_factory=list)
     owed: "list[Span]" = field(default_factory=list)
 
     @property
@@ -73,6 +79,7 @@ class Receiver:
     arrivals: Counter[Message] = field(default_factory=Counter)
     last: dict[str, Message] = field(default_factory=dict)
     newest: dict[str, int] = field(default_factory=dict)  # by topic: the highest number of a live message
+    stored: dict[str, Message] = field(default_factory=dict)  # by topic: the last value from the store
     births: dict[str, int] = field(default_factory=dict)  # by topic: the newest connection
 
 
@@ -97,6 +104,7 @@ class MqttHistory:
         self.seen = seen
         self.messages: dict[bytes, Message] = {}
         self.spans: list[Span] = []
+        self._unawaited_ms: dict[int, int] = {}  # by node: when some other would last not have waited for it
         self._streams: dict[object, list[Message]] = {}
 
     # -- subscriptions ---------------------------------------------------------------------------------
@@ -122,6 +130,12 @@ class MqttHistory:
         """Of the node's streams, by group."""
         host = self._cluster.cores[node].host
         return {gid: host.directory[gid].pipeline.epoch for gid in (*host.handles, *host.transients.proxies)}
+
+    def note_reach(self, node: int) -> None:
+        core, world = self._cluster.cores[node], self._cluster.world
+        is_asking = core.has_version(METADATA_GROUP, Behaviour.RELEASE_1_1)
+        for other in world.machines.keys() - ({node, *core.reachable_peers()} if is_asking else set()):
+            self._unawaited_ms[other] = world.now_ms
 
     # -- publishers ------------------------------------------------------------------------------------
 
@@ -177,6 +191,17 @@ class MqttHistory:
             if earlier.is_acked and earlier not in receiver.arrivals and _is_owed(earlier, receiver):
                 raise Violation("gap", f"{where} comes without {earlier}")
         self._check_order(receiver, message)
+        self._check_after_stored(receiver, message)
+
+    def _check_after_stored(self, receiver: Receiver, message: Message) -> None:
+        """No older value follows a stored one, unless it is repeated, or its node was stalled or out of reach."""
+        stored = receiver.stored.get(message.topic)
+        if stored is None or stored.stream != message.stream or stored.number <= message.number:
+            return
+        (node, sent_ms), *repeats = message.sendings
+        is_late = self._cluster.world.now_ms - sent_ms >= WAIT_MS_MAX - BUCKET_MS
+        is_excused = bool(repeats) or is_late or self._unawaited_ms.get(node, 0) >= sent_ms
+        require(is_excused, "older value", f"{message} at {receiver.name} follows the stored {stored}")
 
     def _check_order(self, receiver: Receiver, message: Message) -> None:
         """At QoS 0 nothing is owed, but a connection sends each message once."""
@@ -197,6 +222,7 @@ class MqttHistory:
         receiver.last[message.topic] = message
         if message.is_stray or message.connection:
             return
+        receiver.stored[message.topic] = message
         is_stale = message.number < receiver.newest.get(message.topic, 0)
         require(not is_stale, "stale retained value", f"{message} at {receiver.name} follows a newer one")
         if span is not None and span in self.spans and receiver.qos:

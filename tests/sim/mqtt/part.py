@@ -34,6 +34,7 @@ from tests.sim.mqtt.history import MqttHistory, Receiver
 from tests.sim.part import Part
 from tests.sim.run import CONVERGE_MS, Run
 from tests.sim.sockets import SimSocket
+from tests.sim.world import SimNode
 
 CASTS = ("sessions", "retained", "shares", "wills")
 AMQP_QUEUE = "a0"
@@ -128,6 +129,10 @@ class Mqtt(Part):
         self._sensors.append(Sensor(self))
         Subscriber(self, "watcher", ("w/#",), expiry_s=0).restlessness = 0
         Subscriber(self, "brief", ("w/+",), expiry_s=1, qos=2)
+
+    def check_node(self, sim: SimNode) -> None:
+        if self.clients:
+            self.history.note_reach(sim.id)
 
     def on_packet(self, node: int) -> None:
         """A node has told a client something. It may crash right then, with all that it has not committed."""

@@ -16,6 +16,7 @@ from node.protocols.mqtt.session.delivery.session_consumer import SessionConsume
 from node.protocols.mqtt.session.publishing import wills
 from node.protocols.mqtt.session.publishing.publisher import Publishing
 from node.protocols.mqtt.session.retained import store_command
+from node.protocols.mqtt.session.routing_barrier import RoutingBarrier
 from node.protocols.mqtt.session.service import MqttService, QueueExpiry
 from node.protocols.mqtt.session.session import MqttSession
 from node.protocols.mqtt.wire.packets import PacketType
@@ -164,6 +165,11 @@ def a_copy_follows_a_newer_value(patch: Patch) -> None:
     patch.setattr(SessionConsumer, "expect_copies", lambda _consumer, _count, _read_after: None)
 
 
+@found_as("older value")
+def a_stored_value_does_not_wait_for_its_predecessors(patch: Patch) -> None:
+    patch.setattr(RoutingBarrier, "await_arrival", lambda *_: ())
+
+
 def an_old_connection_may_still_change_its_session(patch: Patch) -> None:
     """It ends the connection of the new owner, which then shows in many ways."""
 
@@ -247,7 +253,9 @@ SUCCESSION_MUTANTS = [(a_connection_ends_before_its_messages_are_stored, 1)]
 
 REUSED_ID_MUTANTS = [(pubcomp_comes_before_the_number_is_forgotten, 1)]
 
-LATE_COPY_MUTANTS = [(a_copy_follows_a_newer_value, 2)]
+LATE_COPY_MUTANTS = [(a_copy_follows_a_newer_value, 3)]
+
+LATE_VALUE_MUTANTS = [(a_stored_value_does_not_wait_for_its_predecessors, 5)]
 
 WILL_MUTANTS = [(a_will_is_sent_without_its_number, 3), (the_death_of_a_node_sends_no_wills, 1)]
 

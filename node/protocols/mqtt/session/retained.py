@@ -1,12 +1,14 @@
 """Writes and reads the retained messages of a vhost, which are rows of one shard.
 
 A retained message is stored before it is routed, and a subscription is known everywhere before its retained messages
-are read. So a new subscriber gets the newest value of each topic in one of these two ways.
+are read. So a new subscriber gets the newest value of each topic in one of these two ways. routing_barrier.py
+keeps older values from following it.
 """
 
 from collections.abc import Generator, Iterator, Sequence
 from typing import Any
 
+from cluster.types import owner_of
 from node.broker.queues.commands import Parts
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.pages import decode_retained_page
@@ -74,7 +76,10 @@ class RetainedScan:
     def is_done(self) -> bool:
         return self._position is None
 
-    def read_page(self, script: Task) -> Generator[None, Any, Iterator[tuple[Header, list[bytes], Options]]]:
+    def read_page(
+        self, script: Task, *, live_group: int | None = None
+    ) -> Generator[None, Any, Iterator[tuple[Header, list[bytes], Options]]]:
+        """`live_group` gets the subscriber's live messages. On return it has those that are older than the page."""
         position = self._position
         assert position is not None, "it is not done"
         page = yield from self._service.retained_reads.read(
@@ -83,7 +88,14 @@ class RetainedScan:
             lambda request_id: mqtt_commands.read_retained(request_id, self._vhost, self._filters, position),
         )
         assert isinstance(page, bytes), page
-        runs, self._position = decode_retained_page(page)
+        runs, following = decode_retained_page(page)
+        service = self._service
+        vhost = service.node.metadata.vhosts.name_of(self._vhost)
+        if runs and live_group is not None and vhost is not None:
+            yield from service.routing_barrier.await_arrival(script, vhost, live_group)
+            if owner_of(live_group):
+                yield from service.fan_out.await_pending(script)
+        self._position = following
         return (
             (header, payloads, self._options[index])
             for index, count, records in runs

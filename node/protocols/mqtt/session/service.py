@@ -15,6 +15,7 @@ from node.protocols.mqtt.options import MqttOptions
 from node.protocols.mqtt.session.counters import MqttCounters
 from node.protocols.mqtt.session.delivery.fan_out import FanOut
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
+from node.protocols.mqtt.session.routing_barrier import PAYLOAD_PREFIX, RoutingBarrier
 from node.protocols.mqtt.session.subscribing.interest import Interest
 from node.protocols.mqtt.session.system_metrics import SystemMetrics
 from node.protocols.mqtt.wire.reasons import Reason
@@ -135,9 +136,10 @@ class MqttService(Service):
         self.system_metrics = SystemMetrics(context, self.sessions.values())
         self.queue_arguments = {"x-max-length": options.session_messages_max}
         self.metadata_changed, self.next_turn = Signal(), Signal()
+        self.routing_barrier = RoutingBarrier(context, self.next_turn)
         self._unready: defaultdict[int, Signal] = defaultdict(Signal)  # by group
         frontend.effect_handlers |= {
-            Announced: self.interest.receive,
+            Announced: self._on_announced,
             AskedToLeave: self._on_asked_to_leave,
             Inbound: self.fan_out.receive,
             TakenOver: self._on_taken_over,
@@ -188,6 +190,7 @@ class MqttService(Service):
 
     def on_contacts(self) -> None:
         self.interest.follow_peers()
+        self.routing_barrier.follow_peers()
 
     def on_group_reset(self, group: int) -> None:
         """The end of this node's epoch in the metadata has ended its join."""
@@ -196,6 +199,9 @@ class MqttService(Service):
 
     def on_proxy_restarted(self, group: int) -> None:
         self.interest.forget(owner_of(group))
+
+    def _on_announced(self, effect: Announced) -> None:
+        (self.routing_barrier if effect.payload.startswith(PAYLOAD_PREFIX) else self.interest).receive(effect)
 
     def _on_asked_to_leave(self, effect: AskedToLeave) -> None:
         """If the connection is not here, its end is on the way to the shard."""

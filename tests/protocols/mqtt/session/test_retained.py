@@ -1,8 +1,12 @@
 """Retained messages."""
 
+from functools import partial
+
 import pytest
 
-from node.protocols.mqtt.session import service
+from node.broker.effects import Announced
+from node.protocols.mqtt.session import routing_barrier, service
+from node.protocols.mqtt.session.delivery import fan_out
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
 from tests.sweeps import sweep
@@ -49,6 +53,34 @@ def test_subscriber_ends_with_the_newest_value(fleet: Fleet, device: Device, del
     fleet.world.after(delay_ms, lambda: publisher.socket.send(wire.publish("t", b"new", retain=True)))
     fleet.wait(300)
     assert device.messages()[-1] == ("t", b"new")
+
+
+@pytest.mark.parametrize("burst", [1, 3])
+@pytest.mark.parametrize("node", [1, 2, 3])
+def test_no_older_value_follows_the_stored_one(
+    fleet: Fleet, device: Device, node: int, burst: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(fan_out, "TURN_RUNS_MAX", 1)
+    publisher = fleet.connect(node=node)
+    for ends, rules in fleet.world.rules.items():
+        if node in ends:
+            rules.delay_ms = (40, 50)
+    for topic, delay_ms in zip("abc", (100, 135, 170), strict=True):
+        for step in range(60):
+            values = [wire.publish(topic, b"%03d" % (step * burst + at), retain=True) for at in range(burst)]
+            fleet.world.after(12 * step, partial(publisher.socket.send, *values))
+        fleet.world.after(delay_ms, partial(device.socket.send, wire.subscribe(1, (topic, 0))))
+        fleet.wait(1_800)
+        got = [int(value) for _, value in device.messages()]
+        assert got == sorted(got) and set(got) == set(range(got[0], 60 * burst))
+
+
+def test_a_node_that_does_not_answer_only_delays_them(fleet: Fleet, device: Device) -> None:
+    fleet.connect().publish("t", retain=True)
+    fleet.cores[3].frontend.effect_handlers[Announced] = lambda _: None
+    device.socket.send(wire.subscribe(1, ("t", 0)))
+    fleet.wait(routing_barrier.WAIT_MS_MAX + 500)
+    assert device.messages() == [("t", b"x")]
 
 
 def test_kept_session_gets_them_after_a_failover(fleet: Fleet) -> None:

@@ -9,6 +9,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
+from cluster.types import transient_group_of
 from node.broker.topics.subscriptions import Subscription
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.delivery.options import Options, size_of
@@ -127,7 +128,7 @@ class Backlog:
 
     def _read_page(self, task: Task, scan: RetainedScan) -> Script:
         scan.is_waiting = True
-        page = yield from scan.read_page(task)
+        page = yield from scan.read_page(task, live_group=transient_group_of(self.session.node.node_id))
         scan.is_waiting = False
         if not self.session.ended:
             self._prepend(list(self._retained_in(page)))

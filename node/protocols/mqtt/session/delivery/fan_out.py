@@ -18,6 +18,7 @@ from node.protocols.mqtt.session.delivery.options import Options, merged, size_o
 from node.session.clients.client import ClientSession
 from node.session.context import SessionContext
 from node.session.flow_control.budget import Budget, Tenant
+from node.session.pending_requests import Script, Signal, Task
 
 TURN_RUNS_MAX: Final = 16_000
 """Runs that are handed to subscribers in one turn."""
@@ -56,7 +57,16 @@ class _Pending(NamedTuple):
 class FanOut:
     """Attributes: sent: runs in this turn. pending: what the next turns go on with."""
 
-    __slots__ = ("_budget", "_context", "_counters", "_lease", "pending", "sent")
+    __slots__ = (
+        "_budget",
+        "_context",
+        "_counters",
+        "_finished",
+        "_finished_count",
+        "_lease",
+        "pending",
+        "sent",
+    )
 
     def __init__(self, context: SessionContext, counters: MqttCounters) -> None:
         self._context = context
@@ -64,7 +74,8 @@ class FanOut:
         self._lease = context.node.lease
         self.pending: deque[_Pending] = deque()
         self._budget: Budget[str] = Budget(PENDING_BYTES_MAX, ())  # by vhost
-        self.sent = 0
+        self.sent = self._finished_count = 0
+        self._finished: dict[int, Signal] = {}  # by the count at which each fires
 
     def receive(self, effect: Inbound) -> None:
         """Deliver what has come to this node's inbox."""
@@ -114,6 +125,13 @@ class FanOut:
         for at in range(0, len(subscribers), STEP_SUBSCRIBERS):
             yield subscribers[at : at + STEP_SUBSCRIBERS]
 
+    def await_pending(self, script: Task) -> Script:
+        """Wait until the subscribers have all that is pending now."""
+        if self.pending:
+            yield from script.wait(
+                self._finished.setdefault(self._finished_count + len(self.pending), Signal())
+            )
+
     def step(self) -> None:
         """Go on as far as this turn allows, and begin the next turn."""
         while self.pending and self._has_time():
@@ -123,10 +141,13 @@ class FanOut:
                 _send(subscribers, header, payloads, size_bytes, sender)
                 continue
             self.pending.popleft()
+            self._finished_count += 1
             if sender is None:
                 self._budget.add(vhost, Tenant(vhost), -size_bytes)
             else:
                 sender.release(size_bytes)
+            if finished := self._finished.pop(self._finished_count, None):
+                finished.fire()
         self.sent = 0
 
     def _has_time(self) -> bool:

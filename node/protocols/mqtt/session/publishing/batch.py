@@ -72,6 +72,10 @@ class Batch:
     def is_full(self) -> bool:
         return len(self.runs) >= BATCH_RUNS_MAX
 
+    @property
+    def repeats_topic(self) -> bool:
+        return len({run.header.topic for run in self.runs}) < sum([len(run.payloads) for run in self.runs])
+
     def extend(self, other: "Batch") -> None:
         self.runs += other.runs
         self.count += other.count

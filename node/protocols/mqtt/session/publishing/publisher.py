@@ -161,12 +161,9 @@ class Publishing:
                 if self.session.mqtt.has_reason_codes and len(self._received) > MQTT_RECEIVE_MAX:
                     text = f"more than {MQTT_RECEIVE_MAX} messages at QoS 2 wait for PUBREL"
                     raise Refusal(Reason.RECEIVE_MAXIMUM_EXCEEDED, text)
-            for number, stage in enumerate(self._stages(batch) if batch.has_retained else (batch.runs,)):
-                batch.runs = stage
-                if number:
-                    yield from self._end_repeats(batch)
-                if batch.has_retained:
-                    yield from self._store_retained(batch.runs)
+            if batch.has_retained:
+                yield from self._store_and_route(batch)
+            else:
                 if batch.has_qos2 and self._kept is not None:
                     yield from self._commit_numbers(batch.runs, self._kept)
                 yield from self._route(batch)
@@ -241,6 +238,18 @@ class Publishing:
             )
         if start < len(run.payloads):
             yield run.part(start, len(run.payloads)) if start else run
+
+    def _store_and_route(self, batch: Batch) -> Script:
+        session = self.session
+        for number, stage in enumerate(self._stages(batch)):
+            batch.runs = stage
+            if number:
+                yield from self._end_repeats(batch)
+            with session.service.routing_barrier.routing(session.vhost, repeats_topic=batch.repeats_topic):
+                yield from self._store_retained(batch.runs)
+                if batch.has_qos2 and self._kept is not None:
+                    yield from self._commit_numbers(batch.runs, self._kept)
+                yield from self._route(batch)
 
     def _stages(self, batch: Batch) -> Iterable[list[Run]]:
         """A node of an older release would take `ROUTED` for a number, and route the repeat."""

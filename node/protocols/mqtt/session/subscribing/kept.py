@@ -252,8 +252,10 @@ class KeptSubscriptions(Subscriptions):
                 if session.ended:
                     return
                 yield from self._await_copies(self._consumer)
+            self._consumer.is_held = True  # a live value must not pass before its copy is expected
             packed, count = list[bytes](), 0
-            for header, payloads, options in (yield from scan.read_page(session.script)):
+            page = yield from scan.read_page(session.script, live_group=session.home)
+            for header, payloads, options in page:
                 if not self.outbound.readable.allows(header.topic):
                     continue
                 assert isinstance(options.identifier, int), "of one subscription"
