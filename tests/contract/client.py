@@ -69,6 +69,10 @@ class Client:
         self.driver.begin()
         return self._request(1)
 
+    def forward(self, topic: str = "t") -> Outcome:
+        self.driver.forward(Message(topic, b"x"))
+        return self._request(0)
+
     def commit(self) -> Outcome:
         self.driver.commit()
         return self._request(1)

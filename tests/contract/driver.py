@@ -64,6 +64,10 @@ class Driver(ABC):
         """Begin a transaction, which takes the unconfirmed messages. Only for a dialect that `has_transactions`."""
         raise NotImplementedError
 
+    def forward(self, message: Message) -> None:
+        """Publish a message and acknowledge all messages so far, both in the transaction."""
+        raise NotImplementedError
+
     def commit(self) -> None:
         raise NotImplementedError
 

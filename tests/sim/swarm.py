@@ -11,6 +11,7 @@ from itertools import combinations
 from tests.sim import features
 from tests.sim.backups import Backups, Relay
 from tests.sim.features.key_order import KeyOrder
+from tests.sim.features.late_commits import LateCommits
 from tests.sim.features.replay import Replays
 from tests.sim.links.hops import (
     Bridge,
@@ -73,6 +74,7 @@ QUEUE_FEATURES: dict[str, tuple[type[features.Feature], str]] = {
     "ending queues": (features.EndingQueues, "ending: rejected"),
     "order by key": (KeyOrder, "deliveries by key"),
     "replay": (Replays, "replayed"),
+    "late commits": (LateCommits, "late: rolled back"),
 }
 CLIENTS: dict[str, type[Part]] = {"AMQP 0-9-1": Amqp091, "AMQP 1.0": Amqp10, "STOMP": Stomp}
 """They share `Queues`."""
@@ -142,8 +144,8 @@ def drawn(seed: int) -> set[str]:
     names = {
         name for name, each in FEATURES.items() if random.Random(f"{name} in {seed}").random() < each.chance
     }
-    if "upgrade" in names:  # no older release has it
-        names.discard("stream protocol")
+    if "upgrade" in names:  # no older release has them
+        names -= {"stream protocol", "late commits"}
     return names if "links" in names else names - CHAINS.keys()
 
 

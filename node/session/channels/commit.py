@@ -1,35 +1,63 @@
-"""The commit of a transaction. See docs/concepts/transactions.md.
+"""The commit of a transaction, in every protocol. See docs/concepts/transactions.md.
 
-A message is routed when it is published, and then buffered until the commit. So are settlements. What a round of the
-commit sends to a group, the messages first, is part of one log entry. A transaction within one group is one round.
+A message is routed when it is published, and then buffered until the commit. So are settlements. Invariants:
 
-Groups commit apart. Invariant: no settlement is committed before all messages are. So a commit that is cut short can
-make the client repeat its work, but cannot lose it. That takes up to three rounds:
+- No message is committed if a queue has taken back a delivery that the transaction acknowledges or rejects.
+- No settlement is committed before queues have accepted all messages. So a commit that is cut short can make the client
+  repeat its work, but cannot lose it.
 
-1. the messages for all groups but the pivot;
-2. the messages and the settlements of the pivot, which is a group that has both, and so stays atomic;
-3. the other settlements.
+What a round sends to a group is part of one log entry, and the group checks both conditions there. A transaction within
+one group is one round. Groups commit apart, so any other takes up to four:
+
+1. the groups of the settlements check the deliveries, and suspend the timeouts of their consumers;
+2. the messages for all groups but the pivot;
+3. the messages and the settlements of the pivot, which is a group that has both, and so stays atomic;
+4. the other settlements.
 """
 
-from collections.abc import Container
+from collections.abc import Container, Mapping
+from typing import NamedTuple
 
-from node.broker.effects import Overflowed
+from node.broker.effects import Overflowed, Rejection
 from node.broker.queues import commands
+from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
+from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 from node.message.channel_events import Deliveries, Settle
 from node.session.channels.channel import ClientChannel
-from node.session.channels.settle import Settler, by_consumer, command, release, resume_deliveries
+from node.session.channels.settle import RETURNS, Settler, by_consumer, command, release, resume_deliveries
 from node.session.channels.transaction import Transaction
+from node.session.interfaces import NodeInterface
 from node.session.pending_requests import Script
 from node.session.publishing.bundle import Bundle
 
 Settled = dict[Settler, list[Settle]]
 
 
+class TakenBack(PreconditionFailed):
+    """A commit has lost a delivery. `is_partial`: only after its first round, as when a receiver is ended by force."""
+
+    def __init__(self, *, is_partial: bool) -> None:
+        outcome = "partial tx completion" if is_partial else "the transaction is rolled back"
+        super().__init__(
+            f"{outcome}: a queue has taken back one of its deliveries; commit within the consumer timeout"
+        )
+        self.is_partial = is_partial
+
+
+class _Settlements(NamedTuple):
+    """The commands for one group. `required` has, by consumer, a delivery that must not have been taken back."""
+
+    required: dict[int, Delivery]
+    parts: list[bytes]
+    holders: set[int]
+
+
 def commit(channel: ClientChannel, transaction: Transaction) -> Script:
     """It ends when every group has its part on a majority of disks.
 
-    Raises 406 if full queues have refused messages; see `Transaction.SETTLES_AFTER_REFUSAL`.
+    Raises `TakenBack`, or another 406 if full queues have refused messages. The caller must then end the channel, or
+    return the deliveries that are left in `transaction.settled`: their timeouts may be suspended.
     """
     transaction.check()
     replies = _Replies(channel, transaction)
@@ -37,55 +65,87 @@ def commit(channel: ClientChannel, transaction: Transaction) -> Script:
     transaction.clear()
     for count, packed in returned:
         channel.send_returned(count, packed)
-    if bundles and settled:
-        transaction.settled = settled  # until its round, so that the end of a channel still finds it
-        yield from _commit_in_rounds(replies, transaction, bundles)
-    elif submit(replies, bundles, settled):
+    if settled and (settlements := _by_group(settled)):
+        transaction.settled = settled  # until they are committed, so that the end of a channel finds them
+        yield from _commit_in_rounds(replies, transaction, bundles, settlements)
+    elif submit(replies, bundles, {}):
         yield
     else:
         return
     if not channel.session.node.lease.is_valid:  # like a confirm; see `Receipt`
         yield from channel.session.context.metadata_sync.await_current(channel)
-    if replies.is_partial:
+    if replies.is_taken_back:
+        raise TakenBack(is_partial=replies.is_prepared)
+    if replies.has_failed:
         raise PreconditionFailed("partial tx completion")
 
 
-def _commit_in_rounds(replies: "_Replies", transaction: Transaction, bundles: list[Bundle]) -> Script:
-    groups = dict.fromkeys([group for bundle in bundles for group in bundle.plan.groups])
-    pivot = _pivot(transaction, bundles, groups)
-    unmovable = replies.session.context.moves.transactions
-    unmovable[replies], replies.is_last = bundles, pivot is None
+def _by_group(settled: Settled) -> dict[int, _Settlements]:
+    """A delivery that the transaction returns is not required: if it was taken back, that is done already."""
+    groups: dict[int, _Settlements] = {}
+    for channel, events in settled.items():
+        for event in events:
+            for consumer, ranges in by_consumer(event.deliveries).items():
+                if (holder := channel.holders.get(consumer)) is not None:
+                    required, parts, holders = groups.setdefault(holder.group, _Settlements({}, [], set()))
+                    holders.add(consumer)
+                    parts += command(event.outcome, consumer, ranges)
+                    if event.outcome not in RETURNS:
+                        required[consumer] = Delivery(holder.uid, consumer, ranges[0][0])
+    return groups
+
+
+def _commit_in_rounds(
+    replies: "_Replies", transaction: Transaction, bundles: list[Bundle], settlements: dict[int, _Settlements]
+) -> Script:
+    node, unmovable = replies.session.node, replies.session.context.moves.transactions
+    if _has_any_moved(node, settlements):
+        replies.is_taken_back = replies.has_failed = True
+        replies.end_marks()
+        return
+    groups = {group for bundle in bundles for group in bundle.plan.groups}
+    pivot = next((each for each in settlements if each in groups and _can_pivot(node, each, bundles)), None)
+    unmovable[replies], replies.is_last = bundles, False
     try:
-        if submit(replies, bundles, {}, groups.keys() - {pivot}):
+        if len(groups.union(settlements)) > 1:
+            checks = {group: each._replace(parts=[]) for group, each in settlements.items() if each.required}
+            if submit(replies, [], checks):
+                yield
+            replies.is_prepared = not replies.has_failed
+        replies.is_last = pivot is None
+        if not replies.has_failed and submit(replies, bundles, {}, groups - {pivot}):
             yield
     finally:
         del unmovable[replies]
-    if replies.is_partial and not transaction.SETTLES_AFTER_REFUSAL:
-        return
     replies.is_last = True
-    if pivot is not None and submit(replies, bundles, _take(transaction, pivot), (pivot,)):
-        yield
-    settled, transaction.settled = transaction.settled, {}
-    if submit(replies, [], settled):
-        yield
+    of_pivot = {} if pivot is None else {pivot: settlements.pop(pivot)}
+    for messages, part in ((bundles, of_pivot), ([], settlements)):
+        if part and not replies.has_failed:
+            submit(replies, messages, part, part)
+            yield
+            if not replies.has_failed:
+                _release(_take(transaction, {holder for each in part.values() for holder in each.holders}))
 
 
-def _pivot(transaction: Transaction, bundles: list[Bundle], groups: Container[int]) -> int | None:
-    """A group of the messages that also has settlements, unless those must wait for what its queues say."""
-    refusing: set[int] = set()
-    if not transaction.SETTLES_AFTER_REFUSAL:
-        refusing = {group for bundle in bundles if bundle.plan.may_refuse for group in bundle.plan.groups}
-    for channel, events in transaction.settled.items():
-        for event in events:
-            for consumer, _, _ in event.deliveries:
-                holder = channel.holders.get(consumer)
-                if holder is not None and holder.group in groups and holder.group not in refusing:
-                    return holder.group
-    return None
+def _has_any_moved(node: NodeInterface, settlements: Mapping[int, _Settlements]) -> bool:
+    """A queue moves only when no delivery is held. Later, its old shard cannot tell it from a deleted one."""
+    for group, each in settlements.items():
+        for delivery in each.required.values():
+            record = node.metadata.topology.queue_by_uid(delivery.uid)
+            if record is not None and record.group != group:
+                return True
+    return False
 
 
-def _take(transaction: Transaction, group: int) -> Settled:
-    """Remove the settlements for a group from a transaction, and return them."""
+def _can_pivot(node: NodeInterface, group: int, bundles: list[Bundle]) -> bool:
+    """Before `RELEASE_1_1`, a group checks no conditions, so settlements must wait for what its queues say."""
+    return node.has_version(group, Behaviour.RELEASE_1_1) or not any(
+        bundle.plan.may_refuse and group in bundle.plan.groups for bundle in bundles
+    )
+
+
+def _take(transaction: Transaction, holders: Container[int]) -> Settled:
+    """Remove the settlements of some holders from a transaction, and return them."""
     taken: Settled = {}
     kept: Settled = {}
     for channel, events in transaction.settled.items():
@@ -93,13 +153,20 @@ def _take(transaction: Transaction, group: int) -> Settled:
             inside: Deliveries = []
             outside: Deliveries = []
             for run in event.deliveries:
-                holder = channel.holders.get(run[0])
-                (inside if holder is not None and holder.group == group else outside).append(run)
+                (inside if run[0] in holders else outside).append(run)
             for part, deliveries in ((taken, inside), (kept, outside)):
                 if deliveries:
                     part.setdefault(channel, []).append(event._replace(deliveries=deliveries))
     transaction.settled = kept
     return taken
+
+
+def _release(settled: Settled) -> None:
+    for settler, events in settled.items():
+        for event in events:
+            release(settler, event.deliveries, event.outcome)
+        for event in events:
+            resume_deliveries(settler, event.deliveries)
 
 
 class _Replies:
@@ -108,19 +175,24 @@ class _Replies:
     The channel does not wait for them itself, because the bytes stay charged until then, even if it ends.
 
     Attributes:
-        is_partial: queues have refused messages.
+        dependent: the requests of this round that get no reply if a delivery was taken back.
+        has_failed: queues have refused messages, or `is_taken_back`.
+        is_prepared: the first of several rounds has succeeded.
         is_last: no later round has messages.
     """
 
-    __slots__ = ("_channel", "_marks", "_stops", "awaited", "is_last", "is_partial", "session", "size_bytes")
+    __slots__ = (
+        "_channel", "_marks", "awaited", "dependent", "has_failed", "is_last", "is_prepared", "is_taken_back",
+        "session", "size_bytes",
+    )  # fmt: skip
 
     def __init__(self, channel: ClientChannel, transaction: Transaction) -> None:
         self._channel = channel
         self.session = channel.session
         self.size_bytes = transaction.size_bytes
         self.awaited = 0
-        self.is_partial = False
-        self._stops = not transaction.SETTLES_AFTER_REFUSAL
+        self.dependent: list[int] = []
+        self.has_failed = self.is_taken_back = self.is_prepared = False
         self.is_last = True
         self._marks: list[commands.Mark] = []
         for bundle in transaction.bundles:
@@ -128,22 +200,30 @@ class _Replies:
                 self._marks += bundle.marks.values()
 
     def request(self, group: int, mark: int = 0) -> int:
-        """Where a refusal stops the commit, the pivot must not refuse by a policy that is newer than the routes."""
         self.awaited += 1
-        return self.session.requests.issue(self, group, has_deadline=False, mark=mark if self._stops else 0)
+        return self.session.requests.issue(self, group, has_deadline=False, mark=mark)
 
     def answered(self, value: object) -> None:
-        self.is_partial |= isinstance(value, Overflowed)
+        self.has_failed |= isinstance(value, Overflowed)
         self.awaited -= 1
+        if value is Rejection.TAKEN_BACK:
+            self.has_failed = self.is_taken_back = True
+            while self.dependent:
+                self.session.requests.drop(self.dependent.pop())
+                self.awaited -= 1
         if self.awaited == 0:
-            session = self.session
-            session.release(self.size_bytes)
-            if self._marks and (self.is_last or (self.is_partial and self._stops)):
-                for mark in self._marks:
-                    session.context.publish_notes.answered(session, mark, ok=not self.is_partial)
-                self._marks = []
+            self.dependent = []
+            self.session.release(self.size_bytes)
+            if self._marks and (self.is_last or self.has_failed):
+                self.end_marks()
             if self._channel.is_busy:
                 self._channel.answered(None)
+
+    def end_marks(self) -> None:
+        """Tell the traces of the followed messages how the commit has ended for them."""
+        marks, self._marks = self._marks, []
+        for mark in marks:
+            self.session.context.publish_notes.answered(self.session, mark, ok=not self.has_failed)
 
     def expired(self) -> None:
         """There is no deadline: a late commit is still a commit."""
@@ -157,39 +237,32 @@ class _Replies:
 
 
 def submit(
-    replies: _Replies, bundles: list[Bundle], settled: Settled, groups: Container[int] | None = None
+    replies: _Replies,
+    bundles: list[Bundle],
+    settlements: Mapping[int, _Settlements],
+    groups: Container[int] | None = None,
 ) -> bool:
     """Submit one round, with the messages for `groups`, or for all. Returns whether replies will come."""
-    session = replies.session
+    session, node = replies.session, replies.session.node
     by_group: dict[int, list[bytes]] = {}
     for bundle in bundles:
         for position, group in enumerate(bundle.plan.groups):
             if groups is None or group in groups:
-                request_id = replies.request(group, bundle.plan.mark)
+                # A pivot without conditions must not refuse by a policy that is newer than the routes.
+                is_unchecked = group in settlements and not node.has_version(group, Behaviour.RELEASE_1_1)
+                request_id = replies.request(group, bundle.plan.mark if is_unchecked else 0)
                 by_group.setdefault(group, []).extend(bundle.command(request_id, position))
-    settled_in = _add_settled(settled, by_group) if settled else ()
+                if group in settlements:
+                    replies.dependent.append(request_id)
+    for group, (required, parts, _) in settlements.items():
+        messages = by_group.get(group, [])
+        if node.has_version(group, Behaviour.RELEASE_1_1):
+            dependent = (*messages, *(unless_refused(tuple(parts)) if messages else parts))
+            by_group[group] = [*prepare(replies.request(group), required.values(), dependent)]
+        elif parts:
+            by_group[group] = [*messages, *parts, *commands.sync_point(replies.request(group))]
     for group, parts in by_group.items():
-        if group in settled_in:
-            parts.extend(commands.sync_point(replies.request(group)))
-        session.node.submit(group, tuple(parts))
-    for settler, events in settled.items():
-        for event in events:
-            release(settler, event.deliveries, event.outcome)
-        for event in events:
-            resume_deliveries(settler, event.deliveries)
+        node.submit(group, tuple(parts))
     if by_group:
         session.charge(replies.size_bytes)
     return bool(by_group)
-
-
-def _add_settled(settled: Settled, by_group: dict[int, list[bytes]]) -> dict[int, None]:
-    """Add commands for what was settled to `by_group`. Returns the groups that have such commands."""
-    groups: dict[int, None] = {}
-    for channel, events in settled.items():
-        for event in events:
-            for consumer, ranges in by_consumer(event.deliveries).items():
-                holder = channel.holders.get(consumer)
-                if holder is not None:
-                    groups[holder.group] = None
-                    by_group.setdefault(holder.group, []).extend(command(event.outcome, consumer, ranges))
-    return groups

@@ -5,7 +5,6 @@ then never read their commits. So when the node's budget is used up, the largest
 """
 
 from collections.abc import Callable
-from typing import ClassVar
 
 from node.errors import AmqpError, ContentTooLarge
 from node.message.channel_events import Settle
@@ -26,9 +25,6 @@ class Transaction:
     """
 
     __slots__ = ("_on_abort", "_refusal", "bundles", "returned", "session", "settled", "size_bytes")
-
-    SETTLES_AFTER_REFUSAL: ClassVar[bool] = True
-    """As in RabbitMQ, a commit does all else when a full queue refuses messages. False: it leaves `settled` undone."""
 
     def __init__(self, session: ClientSession, on_abort: Callable[[AmqpError], None]) -> None:
         self.session = session

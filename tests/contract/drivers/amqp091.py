@@ -31,6 +31,7 @@ class AmqpDriver(Driver):
         self._amqp = AmqpClient(login.user, login.password, login.vhost, properties=properties)
         self._name = login.name
         self._last_tag = 0
+        self._transacted = UNCONFIRMED
         self._amqp.open()
 
     def publish(self, message: Message, *, is_confirmed: bool) -> None:
@@ -50,10 +51,15 @@ class AmqpDriver(Driver):
             self._last_tag = 0
 
     def begin(self) -> None:
-        self._amqp.send(UNCONFIRMED, m.TxSelect())
+        self._transacted = CONSUMING if self._last_tag else UNCONFIRMED
+        self._amqp.send(self._transacted, m.TxSelect())
+
+    def forward(self, message: Message) -> None:
+        self._amqp.publish(self._transacted, "amq.topic", message.topic, message.body)
+        self.ack()
 
     def commit(self) -> None:
-        self._amqp.send(UNCONFIRMED, m.TxCommit())
+        self._amqp.send(self._transacted, m.TxCommit())
 
     def receive(self, data: bytes) -> Iterator[Event]:
         for event in self._amqp.receive_data(data):

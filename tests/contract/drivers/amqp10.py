@@ -56,6 +56,12 @@ class Amqp10Driver(Driver):
         self._coordinator = self._session.sender(p.Coordinator())
         self._controls.append(p.Declare())
 
+    def forward(self, message: Message) -> None:
+        self.publish(message, is_confirmed=False)
+        self._session.settle(
+            0, self._session.expected_id - 1, p.TransactionalState(self._state.txn_id, p.ACCEPTED)
+        )
+
     def commit(self) -> None:
         self._controls.append(p.Discharge(self._state.txn_id, False))
 

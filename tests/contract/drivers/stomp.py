@@ -35,12 +35,16 @@ class StompDriver(Driver):
 
     def ack(self) -> None:
         for each in self._unacked:
-            self._send("ACK", {"id" if self._version == "1.2" else "message-id": each})
+            self._send("ACK", {"id" if self._version == "1.2" else "message-id": each, **self._transaction})
         self._unacked.clear()
 
     def begin(self) -> None:
         self._transaction = {"transaction": "tx"}
         self._send("BEGIN", {**self._transaction, "receipt": "r"})
+
+    def forward(self, message: Message) -> None:
+        self.publish(message, is_confirmed=False)
+        self.ack()
 
     def commit(self) -> None:
         self._send("COMMIT", {**self._transaction, "receipt": "r"})

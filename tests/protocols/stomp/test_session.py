@@ -61,6 +61,19 @@ def test_consumer_timeout_ends_the_connection(broker: Broker) -> None:
     assert [each.headers["message"] for each in client.say()] == ["Server cancelled subscription"]
 
 
+def test_commit_fails_after_the_timeout_of_a_subscription_that_has_ended(broker: Broker) -> None:
+    """No cancellation tells the node of this timeout."""
+    client = Client(broker).log_in()
+    (order,) = client.say(
+        "SUBSCRIBE id:1 destination:q ack:client x-consumer-timeout:1000", "SEND destination:q | order"
+    )
+    client.say("UNSUBSCRIBE id:1", "BEGIN transaction:t", f"ACK id:{order.headers['ack']} transaction:t")
+    broker.wait(1_000)
+    (error,) = client.say("SEND destination:q transaction:t | invoice", "COMMIT transaction:t receipt:r")
+    assert error.headers["message"] == "precondition_failed"
+    assert [each.body for each in Client(broker).log_in().say("SUBSCRIBE destination:q")] == [b"order"]
+
+
 @pytest.mark.parametrize(("user", "answer"), [(USER, "CONNECTED"), ("", "ERROR")])
 def test_client_without_headers_gets_the_defaults(start, user: str, answer: str) -> None:
     broker = start(stomp_anonymous_user=user, stomp_anonymous_password=PASSWORD, stomp_vhost=VHOST)

@@ -34,6 +34,8 @@ def _check_queue(run: "Run", name: str, books: BooksSummary) -> None:
     run.changes["books checked from the first message" if is_whole else "books checked in part"] += 1
 
     plain = sum([offer.messages for offer in offers if not offer.source])
+    if name in history.conditional:  # it has been drained
+        plain = sum([queue == name for queue, _ in history.delivered])
     numbers = [
         (each.source, each.number + at) for each in offers if each.source for at in range(each.messages)
     ]

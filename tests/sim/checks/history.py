@@ -42,6 +42,7 @@ class History:
         self.dead_letters_of: dict[str, str] = {}  # and back
         self.unordered: dict[str, None] = {}  # queues that hand out messages in an order of their own
         self.takes_back: dict[str, None] = {}  # queues that take messages from slow consumers: checked there
+        self.conditional: dict[str, None] = {}  # queues for which the log has messages of failed commits
         self.refused: dict[Message, None] = {}
         self.rejected: dict[tuple[str, Message], None] = {}  # without requeue, known to be applied
         self.returns: dict[tuple[str, Message], int] = {}  # rejects with requeue that are known to be applied

@@ -8,6 +8,7 @@ from node.message.channel_events import ACKED
 from node.protocols.amqp10.connection import session
 from node.protocols.amqp10.session.consuming import ConsumingLink
 from node.protocols.stomp.connection.receipts import Receipts
+from node.session.channels import commit as tx
 from tests.sim.mutants.general import windows_are_passed_by_one
 from tests.sim.mutants.queues import needs
 
@@ -50,7 +51,15 @@ def link_credit_is_passed_by_one(patch: Patch) -> None:
     windows_are_passed_by_one(patch)
 
 
+@needs({"late commits"})
+def commits_do_not_check_their_deliveries(patch: Patch) -> None:
+    """A commit succeeds although a timeout has given its delivery to another consumer."""
+    prepare = tx.prepare
+    patch.setattr(tx, "prepare", lambda request_id, _, dependent: prepare(request_id, (), dependent))
+
+
 MUTANTS = [
+    (commits_do_not_check_their_deliveries, 36),
     (amqp10_drain_does_not_ask_the_group, 7),
     (amqp10_released_counts_as_accepted, 7),
     (stomp_receipt_vouches_for_all_earlier_frames, 17),

@@ -48,8 +48,6 @@ class Work(Transaction):
 
     __slots__ = ("_absent", "_ended", "_gathered", "_is_over", "_links", "_receivers", "_wakeups", "txn")
 
-    SETTLES_AFTER_REFUSAL = False
-
     def __init__(self, session: ClientSession, txn: Txn, wakeups: Wakeups) -> None:
         super().__init__(session, partial(_roll_back, txn))
         self.txn = txn

@@ -8,6 +8,7 @@ import pytest
 
 from node.broker.effects import Overflowed, Reply
 from node.broker.queues import commands
+from node.broker.version import Behaviour
 from node.protocols.amqp091.wire import methods as m
 from node.session.channels.transaction import SETTLEMENT_BYTES
 from tests.session.client import Client
@@ -155,7 +156,7 @@ def test_commit_is_one_piece_in_each_group() -> None:
     client.send(1, m.BasicAck(1))
     before = broker.submitted
     client.call(m.TxCommit(), m.TxCommitOk)
-    assert broker.submitted - before == 2
+    assert broker.submitted - before == 3, "the first only checks the delivery"
     assert (_count(broker, one), _count(broker, two)) == ((2, 0), (1, 0))
 
 
@@ -191,6 +192,13 @@ def test_no_ack_is_committed_before_all_messages(
     groups = [_group(broker, "q"), _group(broker, "qq")]
     broker.held |= dict.fromkeys(groups)
     client.send(1, m.TxCommit())
+    if len({*sources, *targets}) > 1:  # the deliveries are checked first
+        before = [_count(broker, "q"), _count(broker, "qq")]
+        for source in sorted(sources, reverse=True):
+            del broker.held[_group(broker, source)]
+            broker.run()
+            broker.held[_group(broker, source)] = None
+        assert [_count(broker, "q"), _count(broker, "qq")] == before
     for counts in rounds:
         (group,) = [each for each in groups if broker.waiting(each)]
         assert client.take() == []
@@ -215,16 +223,23 @@ def test_commit_goes_through_its_rounds_when_the_client_is_gone() -> None:
     assert (broker.frontend.pending_bytes, broker.frontend.context.moves.transactions) == (0, {})
 
 
-def test_acks_are_committed_though_a_full_queue_of_another_shard_refuses() -> None:
-    """As in RabbitMQ."""
+@pytest.mark.parametrize("version", [Behaviour.RELEASE_1_0, Behaviour.RELEASE_1_1])
+@pytest.mark.parametrize("source", ["q", "qq"])
+@pytest.mark.parametrize("room", [0, 1])
+def test_acks_are_committed_only_if_a_limited_queue_takes_the_message(
+    version: int, source: str, room: int
+) -> None:
+    """One source is in the shard of that queue."""
     broker = Loopback()
-    client = _forwarding(broker, ["q"], [])
-    full = {"x-max-length": 0, "x-overflow": "reject-publish"}
+    for machine in (broker.metadata, *broker.machines.values()):
+        machine.version = version
+    client = _forwarding(broker, [source], [])
+    full = {"x-max-length": room, "x-overflow": "reject-publish"}
     client.call(m.QueueDeclare(queue="full", durable=True, arguments=full), m.QueueDeclareOk)
-    assert _group(broker, "full") != _group(broker, "q")
     client.publish("full", b"new")
     client.send(1, m.TxCommit())
-    assert (client.take_methods()[-1].reply_code, _count(broker, "q")) == (406, (0, 0))
+    assert type(client.take_methods()[-1]) is (m.TxCommitOk if room else m.ChannelClose)
+    assert (_count(broker, source), _count(broker, "full")) == ((1 - room, 0), (room, 0))
 
 
 @pytest.mark.parametrize("held", range(1, SHARDS + 1))

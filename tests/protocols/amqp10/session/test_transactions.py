@@ -474,3 +474,26 @@ def test_chain_of_discharges_does_not_nest() -> None:
         link.discharge(link.outcomes[each].txn_id, fail=True)
     client.site.until(lambda: not session.unsettled)
     assert (session.client.closed, client.left()) == (None, [])
+
+
+def test_commit_that_races_with_a_consumer_timeout_does_all_or_nothing() -> None:
+    """The delivery of another receiver shares the fate of the commit."""
+    site, outcomes = Site(3), set()
+    for wait_ms in range(84, 104, 2):
+        late, other, out = names = [f"{name}{wait_ms}" for name in ("late", "other", "out")]
+        for name in names:
+            site.declare({"x-consumer-timeout": 100} if name == late else {}, name=name)
+        client = Controller(site=site)
+        txn = client.declare()
+        client.post(client.sender(f"/queues/{out}"), txn, numbered(0))
+        for name in (other, late):
+            link = client.receiver(1, f"/queues/{name}")
+            client.sender(f"/queues/{name}").send(numbered(0))
+            site.until(lambda link=link: link.deliveries)
+        accept(client.session, txn, 0, 1)
+        site.wait(wait_ms)
+        outcomes.add(outcome := client.discharge(txn))
+        assert [len(client.left(name)) for name in names] == (
+            [0, 0, 1] if outcome == "accepted" else [1, 1, 0]
+        )
+    assert outcomes == {"accepted", ROLLBACK}
