@@ -30,6 +30,7 @@ def checked_public(text: str) -> str:
     """
     kind, encoded = text.split()
     rest = blob = base64.b64decode(encoded, validate=True)
+    field = b""
     for _ in range(3 if kind == "ssh-rsa" else 2):
         end = 4 + int.from_bytes(rest[:4])
         field, rest = rest[4:end], rest[end:]
