@@ -135,8 +135,9 @@ class MqttDestination:
 
     @property
     def needs_releases(self) -> bool:
-        """Whether its link is held up until the source's PUBREL is read."""
-        return bool(self._parked and (self._waiting or next(iter(self._parked.values())).message))
+        """Whether its link, or the bridge's stop, is held up until the source's PUBREL is read."""
+        oldest = next(iter(self._parked.values()), None)
+        return oldest is not None and bool(oldest.message or self._waiting or not self._source.is_consuming)
 
     @property
     def is_in_step(self) -> bool:

@@ -67,6 +67,14 @@ def test_a_restart_while_the_remote_broker_does_not_answer():
     assert (sites.near.payloads, sites.far.payloads) == ([b"in"], [b"out"])
 
 
+def test_a_bridge_that_stops_reads_the_releases_behind_new_messages():
+    sites, puppet, _ = with_puppet("in")
+    said(sites, puppet, wire.publish("t", qos=2))
+    sites.tickers[0].stop(Stop.HANDED_OVER)
+    said(sites, puppet, wire.publish("t", qos=2, packet_id=2))
+    assert said(sites, puppet, wire.ack("PUBREL", 1)) == [("PUBCOMP", 1)]
+
+
 def test_the_packet_ids_at_the_remote_broker_are_few_enough_to_release():
     sites, puppet, _ = with_puppet("out")
     sites.near.publish("t", *numbers(MQTT_BRIDGE_PACKET_IDS), qos=0)
