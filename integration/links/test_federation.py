@@ -29,8 +29,8 @@ WITH_RABBITMQ = [pytest.mark.long, pytest.mark.timeout(300)]
 class Site:
     """A new vhost of either kind of broker, with the topic exchange `shared.x`."""
 
-    def __init__(self, node, stack):
-        self.node, self.vhost, self._stack = node, uuid4().hex[:8], stack
+    def __init__(self, node, stack, vhost=None):
+        self.node, self.vhost, self._stack = node, vhost or uuid4().hex[:8], stack
         self.uri = f"amqp://guest:guest@{HOST}:{node.amqp}/{self.vhost}"
         self.api("PUT", "vhosts/{}", {})
         self.api("PUT", "permissions/{}/guest", ALL)
@@ -114,7 +114,7 @@ def broker():
 @pytest.fixture
 def site(broker):
     with ExitStack() as stack:
-        yield lambda where: Site(broker(where) if isinstance(where, str) else where, stack)
+        yield lambda where, vhost=None: Site(broker(where) if isinstance(where, str) else where, stack, vhost)
 
 
 def _pairs(*more):
@@ -194,9 +194,10 @@ def test_a_ring_has_no_loop(site, names):
     for at, each in enumerate(sites):
         each.bind("#")
         each.pull_from(sites[at - 1], max_hops=9)
-    for each in sites:
+    for at, each in enumerate(sites):
         each.wait_running()
-        expect(each.copies, ["#"] * (len(sites) - 1))
+        gets_own_copy = at == 0 and "rabbitmq" in names  # RabbitMQ pulls from it, and does not know its alias
+        expect(each.copies, ["#"] * (len(sites) - 1 + gets_own_copy))
     received, sent = [each.consume() for each in sites], []
     for each in sites * 2:  # a message that looped would come before the next ones
         sent.append(str(len(sent)))
@@ -205,6 +206,27 @@ def test_a_ring_has_no_loop(site, names):
     for each in sites:
         each.channel.queue_unbind("got", "shared.x", "#")
     expect(lambda: [each.copies() for each in sites], [[]] * len(sites))
+
+
+@pytest.mark.long
+@pytest.mark.timeout(300)
+def test_warrens_of_one_name_reach_each_other_through_rabbitmq(site):
+    sites = one, hub, other = [site(name, "same") for name in ("warren1", "rabbitmq", "warren2")]
+    for each, name in ((one, "one"), (other, "other")):
+        each.bind("#")
+        each.pull_from(hub, max_hops=2)
+        hub.api(
+            "PUT", f"parameters/federation-upstream/{{}}/{name}", {"value": {"uri": each.uri, "max-hops": 2}}
+        )
+    hub.api("PUT", "policies/{}/p", {"pattern": "shared", "definition": {"federation-upstream-set": "all"}})
+    for each, count in zip(sites, (1, 2, 1), strict=True):
+        each.wait_running(count)
+    expect(lambda: [each.copies() for each in sites], [["#"] * 2] * 3)
+    received, sent = [one.consume(), other.consume()], []
+    for each in sites * 2:
+        sent.append(str(len(sent)))
+        each.publish("k", sent[-1])
+        expect(received.copy, [sent] * 2)
 
 
 def test_a_new_name_of_the_cluster_reaches_the_path_after_a_restart(site):

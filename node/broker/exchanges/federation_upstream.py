@@ -1,8 +1,13 @@
 """x-federation-upstream: a fanout that a federation link declares at its upstream, in front of its queue there.
 
 It drops what the link would drop after the transfer: messages that have come too far, or from the link's own side.
+
+RabbitMQ knows clusters by name only, and most of Warren's have the same. So a cluster that nobody has named gives
+RabbitMQ an alias when it pulls. When RabbitMQ pulls, it takes the name that all clients see. So those messages carry
+`ORIGIN`, which the next link of a Warren moves into the hop that RabbitMQ has written.
 """
 
+import hashlib
 from collections.abc import Collection, Sequence
 from typing import Any, Final, NamedTuple
 
@@ -14,6 +19,9 @@ from node.errors import PreconditionFailed
 
 RECEIVED_FROM: Final = "x-received-from"
 """The header with the path of a message: a table for each hop, the newest first."""
+ORIGIN: Final = "x-warren-origin"
+PURPOSE: Final = "x-internal-purpose"
+"""What has this argument is never federated itself, in Warren and in RabbitMQ."""
 MAX_HOPS: Final = "x-max-hops"
 DOWNSTREAM: Final = ("x-downstream-name", "x-downstream-id", "x-downstream-vhost")
 """The arguments that hold the link's `Site`."""
@@ -29,16 +37,26 @@ class Site(NamedTuple):
     def as_hop(self) -> dict[str, Any]:
         return {"cluster-name": self.cluster_name, "cluster-id": self.cluster_id, "vhost": self.vhost}
 
+    def aliased(self) -> "Site":
+        return self._replace(cluster_name=f"{self.cluster_name} {self.cluster_id}")
+
     def is_on(self, path: list[Any]) -> bool:
         return any(self._is_named_by(hop) for hop in path if isinstance(hop, dict))
 
     def _is_named_by(self, hop: Arguments) -> bool:
         if hop.get("vhost") != self.vhost:
             return False
+        if ORIGIN in hop:
+            return bool(hop[ORIGIN] == origin_of(self.cluster_id))
         cluster_id = hop.get("cluster-id")  # None: RabbitMQ wrote the hop
         if cluster_id is not None and (cluster_id or self.cluster_id):
             return bool(cluster_id == self.cluster_id)
         return hop.get("cluster-name") == self.cluster_name
+
+
+def origin_of(cluster_id: str) -> int:
+    """The value of `ORIGIN`."""
+    return int.from_bytes(hashlib.sha256(cluster_id.encode(errors="replace")).digest()[:6])
 
 
 def path_in(table: Arguments, name: str = RECEIVED_FROM) -> list[Any]:

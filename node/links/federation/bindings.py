@@ -46,7 +46,7 @@ class BindingCopies:
         self._topology = metadata.topology
         self._federated = federated
         self.target = target
-        self._upstream = upstream
+        self._own, self._upstream = own, upstream
         # RabbitMQ passes each unbind on, so copies for different targets must differ.
         self._hop = {**own.as_hop(), "exchange": target, "nonce": nonce}
         self._copies: dict[Copy, None] = {}
@@ -89,7 +89,8 @@ class BindingCopies:
         if path:
             newest: Arguments = path[0] if isinstance(path[0], dict) else {}
             hops = min(hops, newest["hops"] - 1) if type_class(newest.get("hops")) == "int" else 0
-        if hops < 1 or self._upstream.is_on(path):
+        is_back = self._own.is_on(path[1:]) and not self._own.is_on(path[:1])  # RabbitMQ knows no alias
+        if hops < 1 or is_back or self._upstream.is_on(path):
             return b""
         if arguments.get("x-match") == "all-with-x":  # it would require the header x-bound-from
             arguments["x-match"] = "all"

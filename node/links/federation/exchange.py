@@ -67,6 +67,7 @@ class ExchangeLink:
         self._metadata = start.node.metadata
         self._now_ms, self._random_bytes = context.now_ms, context.random_bytes
         self._site = federated.own_site(start)
+        self._announced = federated.announced_site(start)
         self._buffer = _buffer_name(federated)
         self._hop: Table = {}
         self._client: AmqpClient | None = None  # the latest
@@ -177,7 +178,12 @@ class ExchangeLink:
 
     def _copies(self, suffix: str, site: Site, nonce: str) -> BindingCopies:
         return BindingCopies(
-            self._metadata, self._federated, self._buffer + suffix, own=self._site, upstream=site, nonce=nonce
+            self._metadata,
+            self._federated,
+            self._buffer + suffix,
+            own=self._announced,
+            upstream=site,
+            nonce=nonce,
         )
 
     def _declare_exchange(self) -> Script:
@@ -218,7 +224,7 @@ class ExchangeLink:
         )
         arguments: Table = {
             MAX_HOPS: Long(self._federated.upstream.hops_max),
-            **dict(zip(DOWNSTREAM, self._site, strict=True)),
+            **dict(zip(DOWNSTREAM, self._announced, strict=True)),
             **INTERNAL,
         }
         has_type, self._upstream_has_type = self._upstream_has_type, False

@@ -3,14 +3,12 @@
 from dataclasses import dataclass
 from typing import Final
 
-from node.broker.exchanges.federation_upstream import Site
+from node.broker.exchanges.federation_upstream import PURPOSE, Site
 from node.links.amqp.client import AmqpClient
 from node.links.federation.upstreams import Upstream
 from node.links.spec import LinkStart
 from node.message.field_types import Table
 
-PURPOSE: Final = "x-internal-purpose"
-"""What has this argument is never federated itself, in Warren and in RabbitMQ."""
 INTERNAL: Final[Table] = {PURPOSE: "federation"}
 
 
@@ -27,6 +25,12 @@ class Federated:
 
     def own_site(self, start: LinkStart) -> Site:
         return Site(start.context.cluster_name, start.node.cluster_id, self.vhost)
+
+    def announced_site(self, start: LinkStart) -> Site:
+        """Under an alias, RabbitMQ also sends back this site's own messages, which the link then drops."""
+        own = self.own_site(start)
+        is_named = bool(start.node.metadata.parameters.cluster_name())
+        return own if is_named or self.upstream.hops_max == 1 else own.aliased()
 
     def upstream_site(self, client: AmqpClient, own: Site) -> Site:
         """Raises ValueError if the link would pull from itself."""

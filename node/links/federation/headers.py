@@ -1,9 +1,10 @@
 """How a message changes on a federation link."""
 
-from typing import Final
+from itertools import takewhile
+from typing import Any, Final
 
 from node.broker.argument_tables import type_class
-from node.broker.exchanges.federation_upstream import RECEIVED_FROM, Site, may_forward, path_in
+from node.broker.exchanges.federation_upstream import ORIGIN, RECEIVED_FROM, Site, may_forward, path_in
 from node.links.ends import Message
 from node.links.federation.upstreams import Upstream
 from node.message.field_types import Long, LongstrBytes, Table
@@ -16,6 +17,8 @@ def for_exchange(message: Message, upstream: Upstream, hop: Table, own: Site) ->
     """False: it has come too far, or has been here."""
     properties, headers = _decode(message, upstream)
     path = path_in(headers)
+    if ORIGIN in headers:
+        _complete_hop(path, headers.pop(ORIGIN))
     if not may_forward(path, own, upstream.hops_max):
         return False
     headers[RECEIVED_FROM] = [{**hop, "redelivered": message.is_redelivered}, *path]
@@ -46,6 +49,13 @@ def for_queue(message: Message, upstream: Upstream, hop: Table) -> bool:
     headers[RECEIVED_FROM] = [visit, *others]
     message.header = encode_header(len(message.body), properties)
     return has_moved
+
+
+def _complete_hop(path: list[Any], origin: object) -> None:
+    """Of the hops that RabbitMQ has written since the message was in a Warren, the oldest names that Warren."""
+    hops = [each for each in path if isinstance(each, dict) and "cluster-name" in each]
+    if foreign := list(takewhile(lambda each: "cluster-id" not in each, hops)):
+        foreign[-1][ORIGIN] = origin
 
 
 def _decode(message: Message, upstream: Upstream) -> tuple[BasicProperties, Table]:

@@ -6,11 +6,12 @@ from itertools import chain
 from typing import Final
 
 from node.broker.argument_tables import decode_table
+from node.broker.exchanges.federation_upstream import PURPOSE
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import ExchangeRecord, QueueRecord
 from node.limits import NAME_BYTES_MAX
 from node.links.federation.exchange import ExchangeLink
-from node.links.federation.federated import PURPOSE, Federated
+from node.links.federation.federated import Federated
 from node.links.federation.queue import QueueLink
 from node.links.federation.rights import authors_of
 from node.links.federation.upstreams import (

@@ -40,7 +40,7 @@ from node.session.clients.sequencer import Sequencer
 from node.session.delivery.client_credit import ClientCredit
 from node.session.delivery.consumer import ClientConsumer
 from node.session.delivery.getter import Getter
-from node.session.delivery.link_consumer import LinkConsumer
+from node.session.delivery.link_consumer import ForeignLinkConsumer, LinkConsumer, with_origin
 from node.session.delivery.progress import SENT_MS
 from node.session.delivery.shared_prefetch import SharedPrefetch
 from node.session.delivery.stream_reader import with_offsets
@@ -303,10 +303,8 @@ class ClientChannel(Sequencer[ChannelEvent]):
         except InternalError as error:
             self.fail_to_write(piece, error)
             return
-        if type(consumer) is LinkConsumer:
-            self.write_numbers(consumer, piece)
-        elif consumer.reads_stream and not consumer.reads_chunks:
-            data, offset = with_offsets(data, offset, piece, self.header_bytes_max), 0
+        if type(consumer) is not ClientConsumer:
+            data, offset = self._adapt(consumer, piece, data, offset)
         self.write_records(data, offset, piece, consumer.head, 0 if consumer.no_ack else consumer.id)
         count = piece.count
         holder = self.holders[consumer.id]
@@ -322,6 +320,17 @@ class ClientChannel(Sequencer[ChannelEvent]):
         if piece.redelivered:
             for traffic in counters:
                 traffic.redeliver += count
+
+    def _adapt(self, consumer: ClientConsumer, piece: Slice, data: bytes, offset: int) -> tuple[bytes, int]:
+        """Add what links and readers of streams get with their messages."""
+        if type(consumer) is LinkConsumer:
+            self.write_numbers(consumer, piece)
+        elif type(consumer) is ForeignLinkConsumer:
+            cluster_id = self.session.context.options.cluster_id
+            return with_origin(data, offset, piece, cluster_id, self.header_bytes_max), 0
+        elif consumer.reads_stream and not consumer.reads_chunks:
+            return with_offsets(data, offset, piece, self.header_bytes_max), 0
+        return data, offset
 
     def copy_delivered(self, queue: str, data: bytes, offset: int, piece: Slice) -> None:
         """Show the messages of a slice to the firehose."""

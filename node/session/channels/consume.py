@@ -7,6 +7,7 @@ from typing import Any
 from cluster.interfaces import LostEntry, RepairPending
 from cluster.types import transient_group_of
 from node.broker.effects import GetResult, Rejection
+from node.broker.exchanges.federation_upstream import PURPOSE
 from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.metadata.records import OUTSIDE_METADATA, BindingRecord, QueueRecord
 from node.broker.queues import commands
@@ -38,7 +39,7 @@ from node.session.delivery.client_credit import ClientCredit
 from node.session.delivery.consumer import ENDED, ClientConsumer, window_of
 from node.session.delivery.filtered_reader import FilteredReader
 from node.session.delivery.getter import Getter
-from node.session.delivery.link_consumer import LinkConsumer
+from node.session.delivery.link_consumer import ForeignLinkConsumer, LinkConsumer
 from node.session.delivery.shared_prefetch import SharedPrefetch
 from node.session.delivery.start_check import StartCheck
 from node.session.delivery.stream_reader import StreamReader
@@ -108,7 +109,7 @@ def _start_consumer(
             yield from session.context.stream_names.admit(channel, record, reading.name)
     limit = channel.limit.prefetch if channel.limit is not None else 0
     no_ack = options.no_ack and not isinstance(channel.limit, ClientCredit)
-    consumer = _consumer_class(channel, options, reading)(
+    consumer = _consumer_class(channel, name, options, reading)(
         session.context.consumers,
         session.node.next_id(),
         group,
@@ -192,10 +193,15 @@ def _check_again(session: ClientSession, name: str, bound: BindingRecord | None 
 
 
 def _consumer_class(
-    channel: ClientChannel, options: ConsumerOptions, reading: Reading | None
+    channel: ClientChannel, name: str, options: ConsumerOptions, reading: Reading | None
 ) -> Callable[..., ClientConsumer]:
     if reading is None:
-        return LinkConsumer if options.link else ClientConsumer
+        if options.link:
+            return LinkConsumer
+        metadata = channel.session.node.metadata
+        record = metadata.topology.queue(channel.session.vhost, name)
+        is_buffer = record is not None and PURPOSE in record.arguments
+        return ForeignLinkConsumer if is_buffer and not metadata.parameters.cluster_name() else ClientConsumer
     if reading.in_chunks:
         is_member = reading.partition is not None
         return partial(ChunkReader, channel.session, reading.filter, reading.start, is_member=is_member)

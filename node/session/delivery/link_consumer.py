@@ -1,12 +1,25 @@
 """The consumer of a link, on the node of its client; see node/broker/queues/handlers/link_consumers.py."""
 
 from node.broker.effects import Slice
+from node.broker.exchanges.federation_upstream import ORIGIN, origin_of
 from node.broker.queues import commands
 from node.broker.queues.commands.links import FIRST_ID_MAX, Sequences
+from node.message import codec
 from node.session.delivery.consumer import UNLIMITED, ClientConsumer
 
 ID_GAP = 1 << 24
 """Far more ids than a group can have assigned to a consumer with a prefetch without its node seeing them."""
+
+
+class ForeignLinkConsumer(ClientConsumer):
+    """Of a federated exchange of RabbitMQ. See node/broker/exchanges/federation_upstream.py for what it is told."""
+
+    __slots__ = ()
+
+
+def with_origin(data: bytes, offset: int, piece: Slice, cluster_id: str, header_bytes_max: int) -> bytes:
+    name, value = ORIGIN.encode(), origin_of(cluster_id)
+    return codec.with_header(data, offset, piece.count, name, value, header_bytes_max=header_bytes_max)
 
 
 class LinkConsumer(ClientConsumer):

@@ -232,6 +232,27 @@ def test_two_downstreams_of_one_name_each_get_everything(net, pair):
     assert down.got() == other.got() == ["eu.1", "eu.2"]
 
 
+def test_a_hop_of_rabbitmq_tells_clusters_of_one_name_apart(net):
+    """The test does what a link of RabbitMQ does: it pulls from `a`, and names that cluster only."""
+    a, hub, b = net.site("a").exchange("#"), net.site("hub"), net.site("b").exchange("#")
+    for site in (a, b):
+        site.pull_from(hub, max_hops=2)
+    net.wait(2)
+    names = {each.arguments.get("x-downstream-name") for each in hub.topology.exchanges("/")}
+    assert names == {None, "warren a", "warren b"}
+    a.queue("buffer", arguments={"x-internal-purpose": "federation"}).do(
+        methods.QueueBind(0, "buffer", "x", "#")
+    )
+    link = a.client()
+    link.call(methods.BasicConsume(queue="buffer"), methods.BasicConsumeOk)
+    a.publish("m")
+    (got,) = link.take()
+    path = {"x-received-from": [{"cluster-name": "warren", "vhost": "/"}]}
+    hub.publish("m", properties=BasicProperties(headers=got.properties.headers | path))
+    net.wait(1)
+    assert a.got() == b.got() == ["m"]
+
+
 def test_an_upstream_without_the_exchange_type_makes_no_loop(net, monkeypatch):
     monkeypatch.delitem(FederationUpstream.by_name, FederationUpstream.name)
     a, b = net.site("a").exchange("#"), net.site("b").exchange("#")
