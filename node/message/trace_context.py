@@ -1,4 +1,4 @@
-"""Where a message has its W3C `traceparent`. `tracing_of` in _codec.pyx looks in the same places."""
+"""Where a message has its W3C `traceparent`. The compiled codec looks in the same places."""
 
 import re
 from typing import Final
