@@ -172,7 +172,7 @@ def _read_session(state: MqttState, key: FieldReader, value: FieldReader) -> Non
         session.released = dict.fromkeys(value.numbers("H")) or None
         session.pinned_qos = dict(zip(value.numbers("Q"), value.numbers("B"), strict=True)) or None
     if value.has_more:
-        (session.is_external,) = value.fixed(_IS_EXTERNAL)
+        session.is_external = bool(*value.fixed(_IS_EXTERNAL))
     if value.has_more:
         session.stale_ids = StaleIds(*value.fixed(_STALE_IDS))
     state.sessions.add(session)
