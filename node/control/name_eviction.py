@@ -15,13 +15,14 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.version import Behaviour
 from node.control.auditor import Auditor
 from node.session.context import SessionContext
+from node.session.flow_control.memory_guard import HEADROOM_RESERVES
 from node.session.pending_requests import NoReply, Script, Task
 from node.session.worker import Worker
 
 DAY_MS: Final = 86_400_000
 UNUSED_MS = 7 * DAY_MS
-SHARE_RESERVES: Final = 4
-"""Names may take so many times `Room.reserve_bytes`, a tenth of the memory, even if something else has filled it."""
+SHARE_RESERVES: Final = 2
+"""Names may take so many times `Room.reserve_bytes`, 5 % of the memory, even if something else has filled it."""
 PAUSE_MS: Final = 60_000
 """Between two searches."""
 NOUNS: Final = {Remembered.STORED_OFFSETS: "stored offsets", Remembered.PUBLISHER_NAMES: "publishers' names"}
@@ -106,9 +107,10 @@ class NameEviction:
             self._auditor.note_eventually(Actor(self._node.node_name), detail)
 
     def _is_short(self) -> bool:
-        """Whether names take more than their share, and more than is free. That begins before they cause an alarm."""
+        """Whether names take more than their share, and more than is spare. That begins before they cause an alarm."""
         room, size_bytes = self._guard.own_room, sum([size for _, size in self._tables()])
-        return size_bytes > max(SHARE_RESERVES * room.reserve_bytes, room.free_bytes)
+        spare_bytes = room.free_bytes - HEADROOM_RESERVES * room.reserve_bytes
+        return size_bytes > max(SHARE_RESERVES * room.reserve_bytes, spare_bytes)
 
     def _tables(self) -> Iterator[tuple[_Table, int]]:
         """The large ones, each with its bytes."""

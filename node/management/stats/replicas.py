@@ -128,6 +128,7 @@ class ShardPublishers(ShardQuery, about="publisher_ids"):
     """The name and the highest id of each named publisher of a stream. -1: it has stored nothing."""
 
     uid: int
+    first: int | None = None
 
 
 class ShardCursors(ShardQuery, about="cursors"):
@@ -181,7 +182,7 @@ class _Replicas:
 
     def publishers(self, query: ShardPublishers) -> Iterator[Any]:
         for machine in self.machines.values():
-            yield from read_publishers(machine, query.uid)
+            yield from islice(read_publishers(machine, query.uid), query.first)
 
     def cursors(self, query: ShardCursors) -> Iterator[Any]:
         for machine in self.machines.values():

@@ -1,6 +1,7 @@
 """`.../readers`, `.../tracking`, `.../truncate`: what only a stream has. Changes need the right to read, as a purge."""
 
 from collections.abc import Callable
+from functools import partial
 from typing import Annotated, Any, Final
 
 from pydantic import Field, PlainValidator, WithJsonSchema
@@ -26,6 +27,9 @@ from node.management.stats.streams import ReaderStats, StreamStats
 from node.message.field_types import shown_text
 from node.system.cooperative import yield_if_due
 
+LISTED_MIN = 10_000
+"""So many names can always be listed, and more if the node has `ROW_BYTES` free for each."""
+ROW_BYTES: Final = 1_024
 PLACES: Final = {"first": Whence.FIRST, "last": Whence.LAST, "next": Whence.NEXT}
 
 
@@ -117,13 +121,17 @@ class StreamTracking(Resource, path="stream/{vhost}/{queue}/tracking"):
         """Get, by name, the last offset that readers have stored (`offsets`), and the highest id of `writers`."""
         record, kind = _stream(find_queue(request)), request.params(TrackingParams).type
         await request.node.changes.queue_barrier(record)
-        ask, shown = request.node.stats.query_shard, {}
+        shown = {}
         if kind != "writer":
-            rows = await ask(ShardReaders([record.group], record.uid, None))
+            rows = await _names(request, partial(ShardReaders, [record.group], record.uid, None))
             shown["offsets"] = await _by_name(rows, shift=-1)
         if kind != "offset":
             is_known = request.node.core.has_version(record.group, Behaviour.RELEASE_1_0)
-            rows = await ask(ShardPublishers([record.group], record.uid)) if is_known else []
+            rows = (
+                await _names(request, partial(ShardPublishers, [record.group], record.uid))
+                if is_known
+                else []
+            )
             shown["writers"] = await _by_name(rows)
         return shown
 
@@ -158,7 +166,23 @@ def _stream(record: QueueRecord) -> QueueRecord:
 async def _readers(request: ApiRequest, name: str | None = None, first: int | None = None) -> list[Any]:
     record = _stream(find_queue(request))
     await request.node.changes.queue_barrier(record)
-    return await request.node.stats.query_shard(ShardReaders([record.group], record.uid, name, first))
+    return await _names(request, partial(ShardReaders, [record.group], record.uid, name), first)
+
+
+async def _names(
+    request: ApiRequest, query: Callable[[int], ShardReaders | ShardPublishers], first: int | None = None
+) -> list[Any]:
+    """The rows of the `first` names, or of all. They take more memory than the names, which may have filled it."""
+    count_max = max(request.node.core.frontend.context.memory.own_room.free_bytes // ROW_BYTES, LISTED_MIN)
+    if first and first <= count_max:
+        return await request.node.stats.query_shard(query(first))
+    rows = await request.node.stats.query_shard(query(count_max + 1))
+    if len(rows) > count_max:
+        raise errors.bad_request(
+            f"the node has no memory to list more than {count_max} names: ask for one reader or an unsorted page, "
+            "or drop unused names with `warren streams forget-offsets` or `forget-publishers`"
+        )
+    return rows
 
 
 async def _by_name(rows: list[Any], shift: int = 0) -> dict[str, int]:

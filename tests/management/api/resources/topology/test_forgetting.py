@@ -5,6 +5,7 @@ import pytest
 from node.broker.queues.streams import commands as streams
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods
+from node.session.flow_control.memory_guard import Room
 from tests.management.api.client import ApiDriver
 
 QUEUES = (("/", "a"), ("/", "b"), ("v", "a"))
@@ -90,6 +91,10 @@ def test_many_offsets_are_listed_and_forgotten_in_parts(
     monkeypatch.setattr("node.broker.queues.streams.forgetting.SCAN_NAMES", 2)
     for name in "ebdca":
         api("PUT", f"queues/%2F/log/readers/{name}", {"offset": 0})
+    monkeypatch.setattr("node.management.api.resources.topology.streams.LISTED_MIN", 4)
+    api.core.frontend.set_rooms(Room(0, 1 << 20), [])
+    for path in ("queues/%2F/log/readers", "stream/%2F/log/tracking"):
+        assert "no memory to list more than 4 names" in api("GET", path).json["reason"]
     page = api("GET", "queues/%2F/log/readers?page=2&page_size=2").json
     assert ([each["name"] for each in page["items"]], page["total_count"]) == (["c", "d"], 5)
     assert api("DELETE", f"stored-offsets?before_ms={1 << 50}").json == {"forgotten": 5}
