@@ -244,7 +244,7 @@ class AmqpClient(Client):
 
 
 class QueuePublisher(AmqpClient):
-    """Its messages have deduplication ids, and become dead letters at once."""
+    """Its messages have deduplication ids."""
 
     def begin(self) -> None:
         self.socket.amqp.confirm_select(1)
@@ -257,11 +257,18 @@ class QueuePublisher(AmqpClient):
 
     def _send(self, number: int) -> int:
         properties = BasicProperties(headers={"x-dedup-id": str(number)})
-        return self.socket.amqp.publish(1, "", "dying", b"%d" % number, properties)
+        return self.socket.amqp.publish(1, "", "work", b"%d" % number, properties)
 
     def take(self, event: Confirmed) -> None:
         numbers = [self.unconfirmed.pop(seq) for seq in event.seqs]
         self.flow.owed.update(numbers if event.ok else ())
+
+
+class DeadLetterPublisher(QueuePublisher):
+    """It has no deduplication ids: a queue rightly confirms a repeat whose dead letter another shard has lost."""
+
+    def _send(self, number: int) -> int:
+        return self.socket.amqp.publish(1, "", "dying", b"%d" % number)
 
 
 class QueueConsumer(AmqpClient):
@@ -269,13 +276,18 @@ class QueueConsumer(AmqpClient):
 
     is_receiver = True
     is_exactly_once = False
+    queue = "work"
 
     def begin(self) -> None:
-        self.socket.amqp.consume(1, "graveyard", "c")
+        self.socket.amqp.consume(1, self.queue, "c")
 
     def take(self, event: Any) -> None:
         self.got[int(event.body)] += 1
         self.socket.amqp.ack(1, event.method.delivery_tag)
+
+
+class DeadLetterConsumer(QueueConsumer):
+    queue = "graveyard"
 
 
 class OffsetReader(AmqpClient):

@@ -30,6 +30,7 @@ CASTS = (
     (clients.MqttPublisher, clients.MqttSubscriber, clients.MqttSubscriber),
     (clients.StreamPublisher, clients.StreamReader, clients.OffsetReader),
     (clients.QueuePublisher, clients.QueueConsumer),
+    (clients.DeadLetterPublisher, clients.DeadLetterConsumer),
 )
 
 Owed = list[set[int]]
@@ -68,6 +69,7 @@ class Story:
         wait(cluster, 2_500)
         for name, arguments in (
             (clients.STREAM, {"x-queue-type": "stream"}),
+            ("work", {}),
             ("graveyard", {}),
             ("dying", recovery.TO_GRAVEYARD),
         ):
