@@ -448,7 +448,7 @@ class ClientConsumer:
             self._consumers.faults.contain(session, error)
             return False
         clock = self._consumers.stopwatch.clock
-        self.progress.sent(self.uid, (0, 0, 0, count, 0, False, 0), 0, clock.ts, clock.now_ms)  # type: ignore[arg-type]  # a plain tuple is faster
+        self.progress.sent(self.uid, (0, 0, 0, count, 0, False, 0, 0), 0, clock.ts, clock.now_ms)  # type: ignore[arg-type]  # a plain tuple is faster
         return True
 
     # From the client to the group
