@@ -1,4 +1,4 @@
-"""Qpid JMS with `maxRedeliveries` discards the poison messages, and no others. `pytest -s` prints the figures."""
+"""Qpid JMS with maxRedeliveries discards the poison messages, and no others. `pytest -s` prints the figures."""
 
 import json
 

@@ -163,7 +163,7 @@ class ConsumingLink(LinkChannel):
     def _holds_only_prefetch(self) -> bool:
         """Before Qpid JMS closes in order, it settles what the application has seen, and leaves the rest unsettled.
 
-        Its default outcome would count a failure for up to 1,000 unseen messages, which `maxRedeliveries` discards.
+        Its default outcome would count a failure for up to 1,000 unseen messages, which maxRedeliveries discards.
         """
         is_qpid_jms = self.session.handshake.client_properties.get("product") == "QpidJMS"
         return is_qpid_jms and not (self.transactions or self.wire.windows.shared.has_peer_failed)
