@@ -8,11 +8,13 @@ from typing import NamedTuple
 
 from cluster.backup.stream import Position
 from cluster.replication import origin, rollback
-from cluster.replication.checkpoint import ORIGIN_ROWS, ROSTER_ROW
+from cluster.replication.checkpoint import MACHINE_ROWS, ORIGIN_ROWS, ROSTER_ROW
+from cluster.replication.state_machine import SITE_ROW
 from cluster.types import Configuration, Entry, SnapshotMeta
 
 FOUNDER = 1
-NODE_ROWS = (ORIGIN_ROWS, ROSTER_ROW)
+_DROPPED_ROWS = (ROSTER_ROW, MACHINE_ROWS + SITE_ROW)
+NODE_ROWS = (ORIGIN_ROWS, *_DROPPED_ROWS)
 """How the keys of the rows begin that `first_rows` changes."""
 _ROLLBACK_ROW = ORIGIN_ROWS + rollback.ORIGIN.to_bytes(2, "big")
 
@@ -34,7 +36,7 @@ def first_snapshot(position: Position) -> SnapshotMeta:
 def first_rows(
     rows: Iterable[tuple[bytes, bytes]], *, is_rollback: bool = True
 ) -> Iterator[tuple[bytes, bytes]]:
-    """The rows without the roster. The origins that were alive get `RESTORED_EPOCH`, so the first leader ends them.
+    """All but `_DROPPED_ROWS`. The origins that were alive get `RESTORED_EPOCH`, so the first leader ends them.
 
     `is_rollback`: the old cluster may have gone on behind these rows. Only a planned switch rules that out.
     """
@@ -44,5 +46,5 @@ def first_rows(
         if key.startswith(ORIGIN_ROWS):
             if (restored := origin.restored_row(value)) is not None:
                 yield key, restored
-        elif key != ROSTER_ROW:
+        elif key not in _DROPPED_ROWS:
             yield key, value

@@ -8,6 +8,9 @@ something done outside of itself, it returns an effect.
 from collections.abc import Container, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple, Protocol
 
+SITE_ROW = b"~"
+"""The key of a machine's row that describes only this cluster. A restore or a promotion leaves it out."""
+
 
 class Meta(NamedTuple):
     """The place of a batch in the log. `apply` takes ids and time from here and from nowhere else.

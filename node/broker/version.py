@@ -44,6 +44,7 @@ class Behaviour(IntEnum):
     An auto-delete queue waits for a link that has consumed from it, until the link is deleted.
     A stream takes any number of names, and an attach counts as a use of a stored offset.
     The commands of a commit depend on its deliveries, and its acks on its messages. It suspends consumer timeouts.
+    The clock of a shard stands still while the cluster is retired.
     Each user has its own sections of the audit trail, which knows who has made each queue, exchange and binding.
     After a rollback, streams skip offsets, and stored sessions do not trust their packet ids."""
 

@@ -5,13 +5,17 @@ links hand over, and then closes all clients as it does when it stops.
 
 The final step ends whatever is left at once. Its reply waits for the metadata lease, and a node confirms nothing
 without that lease. So from then on no node confirms, delivers or takes an ack, even if it has missed both steps.
+It also stops the clocks of the shards, so that nothing expires (node/broker/queues/clock.py).
 """
 
 from collections.abc import Callable, Mapping
 from typing import Final
 
 from cluster.replication.group import Handle
+from cluster.types import METADATA_GROUP
 from node.broker.metadata.sites import Retirement
+from node.broker.queues.clock import note_retirement
+from node.broker.version import Behaviour
 from node.session.frontend import Frontend
 from node.session.interfaces import LINK
 from node.session.pending_requests import Script, Task
@@ -23,6 +27,8 @@ ACKS_MS_MAX: Final = 2_000
 """A consumer that needs longer gets its messages again from the successor."""
 CHECK_MS: Final = 50
 """Between two looks at the clients. A signal would cost every ack a call, for something that happens once."""
+UPGRADE_CHECK_MS: Final = 1_000
+"""Between two looks at a shard whose version has no clock to stop."""
 
 
 class Retiring:
@@ -33,6 +39,7 @@ class Retiring:
         self._context = frontend.context
         self._handles = handles
         self._followed: Retirement | None = None
+        self._told = (0, True)  # the shards: the id of a retirement, and whether it is cleared
         self.on_change: Callable[[], None] = lambda: None
         self.follow()
 
@@ -48,6 +55,7 @@ class Retiring:
 
     def follow(self) -> None:
         """Call this when the metadata has changed, before any effect of the same turn reaches a client."""
+        self._tell_shards()
         retirement = self._context.node.metadata.standbys.retirement
         if retirement == self._followed:
             return
@@ -60,6 +68,22 @@ class Retiring:
             else:
                 Worker(self._context.requests).run(self._close_clients, retirement, text)
         self.on_change()
+
+    def _tell_shards(self) -> None:
+        """Each process repeats it, because the last one may have ended too early."""
+        standbys = self._context.node.metadata.standbys
+        fence = standbys.retirement if standbys.is_fenced else None
+        news = (standbys.cleared_id, True) if fence is None else (fence.id, False)
+        if news != self._told:
+            self._told = news
+            for shard in [group for group in self._handles if group != METADATA_GROUP]:
+                Worker(self._context.requests).run(self._tell_shard, shard)
+
+    def _tell_shard(self, task: Task, shard: int) -> Script:
+        while not self._context.node.has_version(shard, Behaviour.RELEASE_1_1):
+            yield from task.sleep(UPGRADE_CHECK_MS)
+        retirement_id, is_cleared = self._told
+        yield from task.ask(shard, note_retirement, retirement_id, is_cleared=is_cleared)
 
     def _close_clients(self, task: Task, retirement: Retirement, text: str) -> Script:
         node = self._context.node

@@ -23,6 +23,7 @@ from node.broker.metadata.records import (
 from node.broker.queue_arguments import NEVER_REACHED_BYTES
 from node.broker.queues import commands
 from node.broker.queues.checkpoint.export import export_queue
+from node.broker.queues.clock import note_retirement
 from node.broker.queues.commands import (
     EntryTraits,
     MessageAction,
@@ -308,6 +309,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
         4,
         lambda rng: pause_queue(1, rng.choice(list(QUEUES)), is_paused=rng.random() < 0.4, by="ann"),
     ),
+    (4, lambda rng: note_retirement(1, rng.randint(1, 3), is_cleared=rng.random() < 0.5)),
     (2, lambda _: commands.tick()),
     (1, lambda _: commands.sync_point(1)),
     (2, lambda rng: query_pending(1, rng.randint(1, CONSUMERS))),

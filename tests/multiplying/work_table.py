@@ -13,6 +13,7 @@ from node.broker.metadata.mqtt import changes as mqtt_changes
 from node.broker.metadata.records import LinkAction, LinkProgress, LinkRecord, Scope, VhostMetadata
 from node.broker.queues import commands
 from node.broker.queues.checkpoint.export import export_queue
+from node.broker.queues.clock import note_retirement
 from node.broker.queues.commands import (
     ALL_IDS,
     CommandKind,
@@ -229,6 +230,7 @@ SHARD_ROWS = (
     Row(K.DROP_OUTBOX, lambda _: _DELETE + internal.drop_outbox(Q), {**_DROP, "consumers": EACH}),
     Row(K.DROP_SOURCE, lambda _: commands.drop_source(SOURCE), {"queues": SCAN}),
     Row(K.DROP_ALL_SOURCES, lambda _: commands.drop_all_sources(), {"queues": SCAN}),
+    Row(K.NOTE_RETIREMENT, lambda _: note_retirement(1, 1, is_cleared=False)),
     Row(K.PROBE, lambda _: commands.probe(1, Q)),
     Row(K.ANSWER, lambda _: commands.answer(1, 1)),
     Row(K.ANNOUNCE, lambda _: internal.announce(1, b"")),

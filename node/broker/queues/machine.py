@@ -26,6 +26,7 @@ from node.broker.queues.browse import (
     first_waiting,
 )
 from node.broker.queues.checkpoint.export import import_queue
+from node.broker.queues.clock import ShardClock, is_restarted_by
 from node.broker.queues.commands import CommandKind, MalformedCommand, Marks, framing
 from node.broker.queues.commands.forgetting import Remembered
 from node.broker.queues.commands.special_ids import AUDIT_UIDS
@@ -107,6 +108,7 @@ class QueueMachine:
     def _on_loaded(self) -> None:
         self._queues = self._engine.queues
         self._states = {type(part.state): part.state for part in self._parts}
+        self._clock = self.state_of(ShardClock)
         self.backfill_pending = self._engine.backfill_pending
         self.with_dead_letters, self.to_merge = self._engine.with_dead_letters, self._engine.to_merge
         self.with_many_names = self._engine.with_many_names
@@ -143,6 +145,8 @@ class QueueMachine:
             UnknownCommand: a command is of a newer version. Nothing was changed.
         """
         batch, engine = iter(framing.frames(data, offset)), self._engine
+        if self._clock.stopped_ts and not is_restarted_by(self._clock, data, offset):
+            meta = meta._replace(ts=self._clock.stopped_ts)
         engine.begin(meta.ts, self.version, meta.incarnation)
         if engine.upgraded_to < self.version:
             admin.upgrade_queues(engine, meta)
@@ -162,6 +166,7 @@ class QueueMachine:
 
     def origin_gone(self, meta: Meta) -> list[QueueEffect]:
         """End all sessions of the node `meta.origin`, because its process has ended."""
+        meta = meta._replace(ts=self._clock.stopped_ts or meta.ts)
         self._engine.begin(meta.ts, self.version, meta.incarnation)
         for part in reversed(self._parts):
             part.origin_gone(meta.origin, meta.ts)
@@ -455,7 +460,7 @@ class QueueMachine:
         for part in self._parts:
             if part.due_ts < due_ts:  # noqa: PLR1730 - each tick asks each busy shard, and `min` is a call
                 due_ts = part.due_ts
-        return due_ts if due_ts < TIME_MAX else 0
+        return due_ts if due_ts < TIME_MAX and not self._clock.stopped_ts else 0
 
     def dead_letters(self, uid: int) -> Iterable[tuple[int, DeadLetter]]:
         """The dead letters of a queue that wait to be forwarded, each with the number of its first message."""

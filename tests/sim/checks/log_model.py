@@ -22,6 +22,8 @@ _HEADER = struct.Struct(">HQQ")
 _GONE = struct.Struct(">HQ")
 _COMMAND = struct.Struct(">BI")
 _ENQUEUE, _ENQUEUE_WITH, _ENQUEUE_COLUMNS, _ENQUEUE_NAMED = 13, 14, 55, 68
+_DROP_ALL_SOURCES, _NOTE_RETIREMENT = 27, 78
+_RETIREMENT = struct.Struct(">8xQ?")
 _QUEUES = struct.Struct(">8xIH")  # after the request id: the counts of messages and of queues
 _OPTIONS = struct.Struct(
     ">BqqqQQQH"
@@ -82,7 +84,9 @@ class GroupModel:
     )  # by index: a term in which it was committed already
     origins: dict[int, tuple[int, int]] = field(default_factory=dict)
     streams: list[Streams] = field(default_factory=lambda: [()])  # by index: after that entry
-    ts: int = 0  # of the newest entry
+    ts: int = 0  # of the newest entry, unless a retirement has stopped the clock
+    retirement: tuple[int, bool] = (0, True)  # the newest id, and whether it is cleared
+    stopped_ts: dict[int, int] = field(default_factory=dict)  # by index, where `ts` is not that of the entry
     messages: dict[Message, list[Place]] = field(default_factory=dict)  # the newest place is the last one
     arrivals: dict[Message, Arrival] = field(default_factory=dict)
     enqueued: dict[int, list[Message]] = field(default_factory=dict)  # by uid, in the order of the log
@@ -119,13 +123,15 @@ class GroupModel:
         """The next entry is committed, as a node in `term` knows."""
         self.terms.append(entry.term)
         self.known_in.append(max(term, self.known_in[-1]))
-        self.ts = entry.ts
+        if self.retirement[1]:
+            self.ts = entry.ts
         if entry.kind == EntryKind.BATCH:
             node, epoch, seq = _HEADER.unpack_from(entry.data)
             known, expected = self.origins.get(node, (0, 0))
             if (epoch == known and seq == expected) or (epoch > known and seq == 1):
                 self.origins[node] = (epoch, seq + 1)
                 if group:  # group 0 has commands of its own, and no messages
+                    self._follow_retirement(entry)
                     self._hold(group, entry)
         elif entry.kind == EntryKind.ORIGIN_GONE:
             node, epoch = _GONE.unpack(entry.data)
@@ -137,16 +143,32 @@ class GroupModel:
             self.revision = max(self.revision, *_REVISION.unpack_from(entry.data))
         self.streams.append(tuple(sorted((node, *stream) for node, stream in self.origins.items())))
 
+    def _follow_retirement(self, entry: Entry) -> None:
+        offset = _HEADER.size
+        while offset < len(entry.data):
+            kind, size = _COMMAND.unpack_from(entry.data, offset)
+            if kind == _NOTE_RETIREMENT:
+                self.retirement = max(
+                    self.retirement, _RETIREMENT.unpack_from(entry.data, offset + _COMMAND.size)
+                )
+            elif kind == _DROP_ALL_SOURCES:
+                self.retirement = (self.retirement[0], True)
+            if self.retirement[1]:
+                self.ts = entry.ts
+            offset += _COMMAND.size + size
+        if self.ts != entry.ts:
+            self.stopped_ts[entry.index] = self.ts
+
     def _hold(self, group: int, entry: Entry) -> None:
         for offset, uids, options, records in _enqueued(entry.data):
             for uid in set(uids):
-                self.offers.setdefault(uid, []).append(Offer(entry.ts, *options[-3:]))
+                self.offers.setdefault(uid, []).append(Offer(self.ts, *options[-3:]))
             for record, found in enumerate(_BODY.findall(records)):
                 message = channel, number = int(found[0]), int(found[1])
                 self.messages.setdefault(message, []).append((entry.index, offset, record))
                 if options.is_dead_letter:
                     continue
-                self.arrivals.setdefault(message, Arrival(entry.ts, len(self.arrivals), group))
+                self.arrivals.setdefault(message, Arrival(self.ts, len(self.arrivals), group))
                 if options.has_dedup_ids:
                     continue
                 for uid in uids:

@@ -114,10 +114,15 @@ class Administrator(Actor):
                 entry = core.host.repair.entry(record.group, run[0])
             except Exception:  # its row is damaged, and comes from another node
                 continue
-            said = commands.read_traits(entry.data, run[0], run[1], entry.ts, has_sizes=queue.counts_bytes)
-            judged = reconfigure.with_current_traits(queue, run, said)
-            expected = [(part[6][1], part[6][2] if queue.counts_bytes else 0) for part in judged]
-            if expected != [(run[6][1], run[6][2] if queue.counts_bytes else 0)]:
+            # Behind a retirement, a message arrives at the stopped time, while a review reads that of its entry.
+            stopped_ts = self.run.model.groups[record.group].stopped_ts.get(entry.index, entry.ts)
+            for ts in (stopped_ts, entry.ts):
+                said = commands.read_traits(entry.data, run[0], run[1], ts, has_sizes=queue.counts_bytes)
+                judged = reconfigure.with_current_traits(queue, run, said)
+                expected = [(part[6][1], part[6][2] if queue.counts_bytes else 0) for part in judged]
+                if expected == [(run[6][1], run[6][2] if queue.counts_bytes else 0)]:
+                    break
+            else:
                 self.run.violate("not reviewed", f"n{core.node_id} {run}, by its entry {judged}")
 
     def _change(self, task: Task, core: NodeCore, group: int, command: Command) -> Script:

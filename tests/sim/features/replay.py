@@ -9,6 +9,7 @@ from typing import Any
 from cluster.replication.state_machine import Meta
 from cluster.types import METADATA_GROUP, Entry
 from node.broker.effects import Rejection, Reply
+from node.broker.queues.clock import is_restarted_by
 from node.broker.queues.commands import CommandKind, framing
 from node.broker.queues.engine import Engine
 from node.broker.queues.machine import QueueMachine
@@ -122,6 +123,10 @@ class Ledger(Reference):
 
     def _apply_each(self, meta: Meta, data: bytes, offset: int) -> list[Any]:
         self._observe()
+        clock = self._machine._clock
+        if is_restarted_by(clock, data, offset):  # that counts for the whole entry
+            clock.stopped_ts = 0
+        meta = meta._replace(ts=clock.stopped_ts or meta.ts)
         for kind, start, body, end in framing.frames(data, offset):
             effects: Any = QueueMachine.apply(self._machine, meta, data[:end], start)
             if kind == CommandKind.START_REPLAY:

@@ -41,6 +41,11 @@ class Standbys(MetadataPart):
         """Whether a retirement is final."""
         return self.retirement is not None and self.retirement.is_final
 
+    @property
+    def cleared_id(self) -> int:
+        """Of the last retirement that was cleared; 0: none."""
+        return self._cleared_id
+
     def records(self) -> list[Standby]:
         return list(self._standbys.values())
 

@@ -104,6 +104,7 @@ class CommandKind(IntEnum):
     FREE_STALE_IDS = 75
     PREPARE = 76
     UNLESS_REFUSED = 77
+    NOTE_RETIREMENT = 78
 
 
 # Read for each command. A constant is faster than an attribute of an enum.
