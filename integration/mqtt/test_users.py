@@ -4,9 +4,11 @@ import ssl
 import time
 from urllib.error import HTTPError
 
+import pika
 import pytest
 
-from integration.harness import ANSWER_S_MAX, Node, wait_for
+from integration.clients.blocking import Client
+from integration.harness import ANSWER_S_MAX, HOST, Node, wait_for
 from integration.mqtt.cluster import MqttCluster, port
 from integration.mqtt.device import V3, Closed, Device, Refused
 from tests.auth.oauth.signer import Signer
@@ -190,3 +192,21 @@ def test_connection_ends_with_its_token(node: Node, signer: Signer) -> None:
     token = signer.token("rabbitmq.read:*/*/*", exp=int(time.time()) + 5)
     with Device(node, login=("anna", token)) as device:
         assert device.end() == "Maximum connect time"
+
+
+def test_a_confined_device_finds_no_way_over_amqp(node: Node) -> None:
+    bob, _ = tenant(node, "phones", "bob"), tenant(node, "phones", "eve")
+    node.api(
+        "PUT", "topic-permissions/phones/eve", {"exchange": "amq.topic", "write": "^eve[.]", "read": ".*"}
+    )
+    with Device(node, "bob", is_kept=True, login=bob) as device:
+        device.subscribe("#")
+        parameters = pika.URLParameters(f"amqp://{HOST}:{node.amqp}/phones")
+        parameters.credentials = pika.PlainCredentials("eve", PASSWORD)
+        with Client(parameters) as eve:
+            with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="topic permission"):
+                eve.channel().exchange_bind("amq.topic", "amq.fanout")
+            with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="topic permission"):
+                eve.channel().queue_delete("mqtt-subscription-bobqos1")
+            eve.channel().basic_publish("amq.topic", "eve.x", b"own")
+        assert device.message().payload == b"own"
