@@ -66,7 +66,9 @@ def a_repeated_delivery_gets_a_new_packet_id(patch: Patch) -> None:
     def write_with_new_ids(self, *arguments):
         with pytest.MonkeyPatch.context() as inner:
             inner.setattr(
-                session_consumer, "derived_ids", lambda _first, count: self.session.outbound.new_ids(count)
+                session_consumer,
+                "derived_ids",
+                lambda _first, count, _max: self.session.outbound.new_ids(count),
             )
             write(self, *arguments)
 
