@@ -218,7 +218,9 @@ class MqttDestination:
             elif self._waiting and not self._refused and self._may_publish(client, self._waiting[0]):
                 self._publish(client, self._waiting.popleft(), now_ms)
             else:
-                return
+                break
+        if len(self._parked) >= self._limits.in_flight_max and self._waiting and not self._confirmed:
+            self._break_deadlock(client)
 
     def watch(self, client: MqttClient, now_ms: int) -> None:
         """A packet may be repeated only on a new connection (4.4). This node forgets none, but it may have an alarm."""
@@ -275,6 +277,14 @@ class MqttDestination:
                 self._release(client, packet_id, self._parked.pop(packet_id))
             elif self._unclaimed >> packet_id & 1 and packet_id not in self._exchanges:
                 self._release(client, packet_id, _Exchange(None, PacketType.PUBREL))
+
+    def _break_deadlock(self, client: MqttClient) -> None:
+        """After a reconnect, a repeat at QoS 1 is the first to be answered, but the last in the link.
+
+        If open ids leave it no room, one is released early. Only memory then knows that its message has arrived.
+        """
+        if self._source.withholds(self._parked):
+            self._release(client, *self._parked.popitem())
 
     def _release_unclaimed(self, client: MqttClient) -> None:
         """An id that a message at QoS 1 is using has its turn later."""

@@ -11,7 +11,7 @@ next connection.
 
 import zlib
 from collections import OrderedDict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final, cast
 
 from node.links.budget import BEGUN_BYTES, Budget
@@ -109,6 +109,13 @@ class MqttSource:
         if self._unanswered.get(packet_id) is receipt:
             del self._unanswered[packet_id]
             self._overtaking.append(packet_id)
+
+    def withholds(self, packet_ids: Iterable[int]) -> bool:
+        """Whether PUBREC for each of them waits behind a message that the link has yet to forward."""
+        oldest = next(iter(self._unanswered.values()), None)
+        if oldest is None or oldest.is_forwarded:
+            return False
+        return all(each in self._unanswered or each in self._unrepeated for each in packet_ids)
 
     # -- for its session
 

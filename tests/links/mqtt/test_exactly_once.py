@@ -1,14 +1,21 @@
 """QoS 2 across a change of the bridge's owner, and brokers that lose their state."""
 
+import copy
 import json
+from functools import partial
 
 import pytest
 
+from node.broker.version import NEWEST
 from node.limits import MQTT_BRIDGE_PACKET_IDS
 from node.links.budget import Budget
 from node.links.interfaces import State, Stop
+from node.links.mqtt import settings
+from node.protocols.mqtt.session.delivery.stale_ids import ATTEMPTS_MAX
+from node.protocols.mqtt.session.service import MqttService
+from node.protocols.mqtt.session.session import MqttSession
 from tests.links import pair
-from tests.links.mqtt.sites import Puppet, Sites, numbers, topic
+from tests.links.mqtt.sites import Device, Puppet, Sites, numbers, topic
 from tests.protocols.mqtt import client as wire
 
 
@@ -145,6 +152,45 @@ def test_without_a_kept_remote_session_a_message_stays_here_until_it_is_complete
     puppet.connections = 0
     start()
     assert said(sites, puppet) == [("PUBLISH", 1)]
+
+
+def test_open_ids_leave_room_for_a_repeat_at_qos_1_that_holds_up_their_release(monkeypatch):
+    """Mosquitto sends more than its limit, but after its restart it repeats only the first few."""
+    monkeypatch.setitem(settings.IN_FLIGHT, settings.V5, 3)
+    sites, puppet, _ = with_puppet("in")
+    said(
+        sites,
+        puppet,
+        wire.publish("1", qos=1),
+        *[wire.publish("2", qos=2, packet_id=at) for at in range(2, 7)],
+    )
+    sites.wire_to("puppet").cut()
+    sites.wait(3)
+    assert ("PUBACK", 1) in said(sites, puppet, wire.publish("1", qos=1, dup=True))
+    said(sites, puppet, *[wire.publish("2", qos=2, packet_id=at, dup=True) for at in range(2, 7)])
+    assert sites.near.topics.count("2") == 5
+
+
+def test_after_a_restore_no_id_that_is_open_at_the_remote_broker_swallows_a_message():
+    sites = Sites()
+    here = sites.a
+    sites.start()
+    backup = copy.deepcopy(here.disk)
+    sites.wire_to("b").is_deaf = True
+    sites.near.publish("t", b"old", qos=2)
+    sites.wait(1)
+    sites.build()
+    sites.settle()
+    here.disk, sites.b.is_down = backup, True
+    here.start(NEWEST)
+    here.core.queues[1].rolled_back(here.now_ms)
+    here.sessions["mqtt"] = partial(MqttSession, service=here.core.service(MqttService))
+    Device(here).publish("t", b"new", qos=2)
+    for _ in range(ATTEMPTS_MAX + 2):
+        sites.start()
+    sites.b.is_down = False
+    sites.start()
+    assert sites.far.payloads == [b"old", b"new"]
 
 
 def test_a_message_behind_a_refused_one_is_completed():
