@@ -77,7 +77,6 @@ def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
         engine.effects.items += effects
         missing -= taken
     if missing and not engine.departed.isdisjoint(uids):
-        engine.has_refused = True
         _reject_moved(engine, meta, request_id, count, options)
     elif rejected or meta.origin in engine.effects.unreported_overflows:
         engine.has_refused = True
@@ -111,6 +110,7 @@ def _reject_moved(
     engine: Engine, meta: Meta, request_id: int, count: int, options: MessageOptions | None
 ) -> None:
     """One of the queues has moved away, so all messages of the command count as rejected."""
+    engine.has_refused = True
     if options is not None and options.source_uid:  # a dead letter that is merely rejected may be dropped
         engine.effects.reply(meta, request_id, Rejection.MOVED)
     else:
