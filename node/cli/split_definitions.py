@@ -42,7 +42,9 @@ def split_definitions(definitions: dict[str, Any]) -> Iterator[dict[str, Any]]:
         for name, value in definitions.items()
         if name not in ORDER
     }
-    source = {name: definitions[name] for name in ("product_name", "rabbitmq_version") if name in definitions}
+    source: dict[str, Any] = {
+        name: definitions[name] for name in ("product_name", "rabbitmq_version") if name in definitions
+    }
     part_bytes = part_values = 0
     for name in [name for name in ORDER if name not in LOGINS]:
         for entity in sections[name]:
