@@ -60,8 +60,8 @@ def commits_do_not_check_their_deliveries(patch: Patch) -> None:
 
 MUTANTS = [
     (commits_do_not_check_their_deliveries, 36),
-    (amqp10_drain_does_not_ask_the_group, 7),
-    (amqp10_released_counts_as_accepted, 7),
+    (amqp10_drain_does_not_ask_the_group, 11),
+    (amqp10_released_counts_as_accepted, 11),
     (stomp_receipt_vouches_for_all_earlier_frames, 17),
     (link_credit_is_passed_by_one, 7),
 ]

@@ -124,6 +124,16 @@ def test_commit_that_races_with_a_consumer_timeout_does_all_or_nothing(targets: 
     assert cluster.cores[3].frontend.pending_bytes == 0
 
 
+def test_timeout_waits_for_a_commit_whose_other_shard_loses_its_leader() -> None:
+    cluster = with_queues()
+    reader, client = client_of(cluster, 1), forwarding(cluster, "a-in", ["b-out"])
+    cluster.world.crash(2)
+    client.amqp.send(1, methods.TxCommit())
+    step(cluster, client, 5_000)
+    assert client.events[-1] == Replied(1, methods.TxCommitOk())
+    assert [take_all(cluster, reader, queue) for queue in ("a-in", "b-out")] == [[], [b"invoice"]]
+
+
 def test_commit_fails_if_the_queue_has_moved_since_the_timeout() -> None:
     cluster = with_queues()
     client, reader = forwarding(cluster, "q", ["a-out"]), client_of(cluster, 2)
