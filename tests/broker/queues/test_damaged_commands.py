@@ -10,6 +10,7 @@ from node.broker.argument_tables import encode_table
 from node.broker.errors import UnknownCommand
 from node.broker.queues import commands
 from node.broker.queues.checkpoint.export import export_queue
+from node.broker.queues.clock import note_retirement
 from node.broker.queues.commands import (
     CommandKind,
     EntryTraits,
@@ -55,8 +56,6 @@ VALID = [
     commands.get_one(REQUEST_ID, 1, 9, 7),
     commands.close_session(REQUEST_ID, 1),
     commands.tick(),
-    prepare(REQUEST_ID, [Delivery(7, 1, 1), Delivery(8, 2, 3)]),
-    unless_refused(()),
     enqueue([7, 8], 3, packed(3, 2)),
     enqueue_with(
         [7, 8], 2, packed(2, 2), priority=3, ttl_ms=5, delay_ms=9, source_uid=4, source_low=1, source_seq=3
@@ -100,7 +99,6 @@ VALID = [
     mqtt.forget_received(REQUEST_ID, 1, 1, [4]),
     mqtt.release_qos2(REQUEST_ID, 1, 1, 5, [(1, 1), (2, 2)]),
     mqtt.forget_released(1, 1, [1]),
-    mqtt.free_stale_ids(1, 1, 1, 2),
     mqtt.pin_qos(1, 1, 1, {1: 2}, 1),
     mqtt.await_will(REQUEST_ID, 5, "c"),
     mqtt.wills_done(1),
@@ -135,6 +133,10 @@ VALID = [
     streams.query_stream(REQUEST_ID, 2, b"a"),
     streams.answer_turn(3, streams.Seek(streams.Whence.FIRST)),
     forget(REQUEST_ID, 2, Remembered.STORED_OFFSETS, 5),
+    mqtt.free_stale_ids(1, 1, 1, 2),
+    prepare(REQUEST_ID, [Delivery(7, 1, 1), Delivery(8, 2, 3)]),
+    unless_refused(()),
+    note_retirement(REQUEST_ID, 1, is_cleared=False),
 ]
 INTEGERS = [0, 1, 2, 7, 8, 9, 0xFFFF, 1 << 31, (1 << 32) - 1, 1 << 63, (1 << 64) - 1]
 
