@@ -334,9 +334,9 @@ def test_retained_value_is_not_newer_than_the_messages_that_wait_behind_it(
 ) -> None:
     device, resumed, read_page = fleet.connect(), Signal(), RetainedScan.read_page
 
-    def read_late(scan, script):
+    def read_late(scan, script, **options):
         yield from script.wait(resumed)
-        return (yield from read_page(scan, script))
+        return (yield from read_page(scan, script, **options))
 
     device.publish("t", b"0", retain=True)
     with monkeypatch.context() as patch:
