@@ -48,7 +48,8 @@ class Behaviour(IntEnum):
     An MQTT session knows whether its user is external, and a policy or a set that selects upstreams knows its author.
     Nodes tell a new subscriber's node when their retained messages are routed.
     Each user has its own sections of the audit trail, which knows who has made each queue, exchange and binding.
-    After a rollback, streams skip offsets, and stored sessions do not trust their packet ids."""
+    After a rollback, streams skip offsets, and stored sessions do not trust their packet ids.
+    Messages that return from a dead node or after a consumer timeout are flagged as possible duplicates."""
 
 
 NEWEST = max(Behaviour)
