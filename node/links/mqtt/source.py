@@ -48,7 +48,7 @@ class MqttSource:
         self._inbox_bytes = 0
         self._has_room = True
         self._is_finished = self._has_ignored = False
-        self._receipts: dict[int, Receipt] = {}  # by packet id, until PUBACK or PUBREL
+        self._receipts: dict[int, Receipt] = {}  # by packet id, until PUBACK or PUBCOMP
         self._unanswered: OrderedDict[int, Receipt] = OrderedDict()  # on this connection
         self._overtaking: list[int] = []  # their PUBREC is due
         self._unrepeated: dict[int, Receipt] = {}  # of earlier connections
@@ -168,7 +168,7 @@ class MqttSource:
         if packet_id in self._unanswered:
             client.write(acks(PacketType.PUBCOMP, [packet_id], 0))
             return
-        receipt = self.releases[packet_id] = self._receipts.pop(packet_id, None)
+        receipt = self.releases[packet_id] = self._receipts.get(packet_id)
         if receipt is not None:
             receipt.is_released = True
         self._unrepeated.pop(packet_id, None)
@@ -189,6 +189,9 @@ class MqttSource:
             if not (is_free(packet_id) and (receipt is None or receipt.is_forwarded)):
                 break
             del self.releases[packet_id]
+            # Not sooner: after its restart, Mosquitto repeats messages that it has released.
+            if receipt is not None and self._receipts.get(packet_id) is receipt:
+                del self._receipts[packet_id]
             client.write(acks(PacketType.PUBCOMP, [packet_id], 0))
 
     def report(self) -> bool:

@@ -171,6 +171,18 @@ def test_open_ids_leave_room_for_a_repeat_at_qos_1_that_holds_up_their_release(m
     assert sites.near.topics.count("2") == 5
 
 
+def test_a_message_that_comes_again_while_its_release_is_passed_on_is_a_repeat():
+    sites, puppet, _ = with_puppet("in")
+    said(sites, puppet, wire.publish("t", b"x", qos=2))
+    puppet.say(wire.ack("PUBREL", 1))
+    sites.wire_to("puppet").carry()
+    sites.wire_to("puppet").cut()
+    sites.wire_to("puppet").carry()
+    sites.wait(3)
+    assert said(sites, puppet, wire.publish("t", b"x", qos=2, dup=True)) == [("PUBREC", 1)]
+    assert sites.near.payloads == [b"x"]
+
+
 def test_after_a_restore_no_id_that_is_open_at_the_remote_broker_swallows_a_message():
     sites = Sites()
     here = sites.a
