@@ -314,6 +314,24 @@ class Backups(Part):
             self.run.changes["restores"] += 1
 
 
+def begin(cluster: SimCluster, node: int) -> Backup:
+    return cluster.cores[node].host.backups.begin(cluster_id="c", cluster_name="c")
+
+
+def finish(cluster: SimCluster, node: int, backup: Backup, taken: Taken | None = None) -> Taken:
+    taken, backups_ = taken or Taken(), cluster.cores[node].host.backups
+    try:
+        while (record := backups_.read(backup)) is not None:
+            cluster.world.wake(cluster.world.nodes[node])
+            if record is Pause.WAIT:
+                wait(cluster, 10)
+            elif record is not Pause.YIELD:
+                taken.add(record)
+    finally:
+        backups_.end(backup)
+    return taken
+
+
 def holds_nothing(cluster: SimCluster) -> bool:
     compactors = [group.compactor for core in cluster.cores.values() for group in core.host.groups.values()]
     return not any(each.checkpoint_pins or each._pinned_indexes or each._pinned_trims for each in compactors)

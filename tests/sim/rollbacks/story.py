@@ -14,12 +14,11 @@ from cluster.replication.envelope import Envelope
 from node.broker.version import Behaviour
 from tests.cluster.standby.following import follow, standby
 from tests.sim import recovery
-from tests.sim.backups import RestoredCluster
+from tests.sim.backups import RestoredCluster, begin, finish
 from tests.sim.checks.history import Violation, require
 from tests.sim.cluster import SimCluster
 from tests.sim.rollbacks import clients
 from tests.sim.run import Report
-from tests.sim.scenarios.test_backups import begin, finish
 from tests.sim.scenarios.test_partitions import client_of, declare, wait
 from tests.sim.standby.site import promoted, taken_of
 from tests.sim.world import SimNode

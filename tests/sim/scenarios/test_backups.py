@@ -8,12 +8,11 @@ import pytest
 from cluster.backup import pin_set
 from cluster.backup.cut import SEARCH_MS_MAX
 from cluster.backup.export import Pause
-from cluster.backup.manager import Backup
 from cluster.backup.stream import BackupFailed
 from cluster.replication.envelope import Health
 from tests.amqp_client import Confirmed, Received
 from tests.sim import workloads
-from tests.sim.backups import RestoredCluster, Taken
+from tests.sim.backups import RestoredCluster, Taken, begin, finish
 from tests.sim.cluster import SimCluster
 from tests.sim.scenarios.test_cluster import step
 from tests.sim.scenarios.test_membership import settle
@@ -51,30 +50,12 @@ class Load:
         return max(b - a for a, b in pairwise([*self.confirmed_ms, self.cluster.world.now_ms]))
 
 
-def begin(cluster: SimCluster, node: int) -> Backup:
-    return cluster.cores[node].host.backups.begin(cluster_id="c", cluster_name="c")
-
-
 def run_until(cluster: SimCluster, holds: Callable[[], object]) -> None:
     for _ in range(5_000):
         if holds():
             return
         wait(cluster, 1)
     raise AssertionError("it never happened")
-
-
-def finish(cluster: SimCluster, node: int, backup: Backup, taken: Taken | None = None) -> Taken:
-    taken, backups_ = taken or Taken(), cluster.cores[node].host.backups
-    try:
-        while (record := backups_.read(backup)) is not None:
-            cluster.world.wake(cluster.world.nodes[node])
-            if record is Pause.WAIT:
-                wait(cluster, 10)
-            elif record is not Pause.YIELD:
-                taken.add(record)
-    finally:
-        backups_.end(backup)
-    return taken
 
 
 def holds_nothing(cluster: SimCluster, node: int) -> bool:

@@ -12,12 +12,11 @@ from node.protocols.mqtt.session.delivery.stale_ids import ATTEMPTS_MAX
 from node.protocols.mqtt.session.service import MqttService
 from tests.amqp_client import ChannelGone, Received
 from tests.protocols.mqtt import client as packets
-from tests.sim.backups import RestoredCluster
+from tests.sim.backups import RestoredCluster, begin, finish
 from tests.sim.cluster import SimCluster, SimMqttClient
 from tests.sim.recovery import recover
 from tests.sim.rollbacks.clients import KEPT
 from tests.sim.rollbacks.story import tell
-from tests.sim.scenarios.test_backups import begin, finish
 from tests.sim.scenarios.test_cluster import step
 from tests.sim.scenarios.test_partitions import client_of, declare, publish, started, wait
 from tests.sim.scenarios.test_recovery_of_shards import placed
