@@ -41,7 +41,7 @@ FILL_BYTES = 1 << 20
 BUFFER_BYTES = 8 << 20
 """Memory that is kept for records. A larger one takes several writes. Most are below the writer's RECORD_BYTES_MAX."""
 SEGMENT_ENTRIES_MAX = 6000
-"""Entries in a segment. The location of each takes about 400 bytes of memory, so all of them take at most 24 MB."""
+"""Entries and checkpoint rows in a segment. Each takes about 400 bytes of memory, so all of them take about 24 MB."""
 
 
 _PendingAppend = tuple[int, Sequence[Buffer], int, int, int]
@@ -225,7 +225,7 @@ class Journal:
         self._in_flight, self.is_appending, self._written = None, False, 0
         self.mark = self.sequence
         for write in writes:
-            self._entries += len(write.entries) + len(write.live_rows)
+            self._entries += len(write.entries) + len(write.live_rows) + len(write.checkpoint_rows)
             if write.trims:  # each takes a tenth of the memory
                 self._entries += len(write.trims) // 10
         room = self._segment_bytes - offset - length if self._entries < SEGMENT_ENTRIES_MAX else 0

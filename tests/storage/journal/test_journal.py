@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from cluster.interfaces import GroupWrite
+from cluster.types import Configuration, SnapshotMeta
 from node.storage.errors import DamagedStore
 from node.storage.journal import record
 from node.storage.journal.aio import AsyncWrite, PageMemory
@@ -106,6 +107,14 @@ def test_large_record_makes_its_file_larger_for_a_while(tmp_path: Path, sync: bo
 def test_segment_is_closed_when_it_has_many_entries(journal: Journal) -> None:
     """What is kept of entries in memory is bounded by their number too."""
     append(journal, GroupWrite(1, live_rows=entries(1, SEGMENT_ENTRIES_MAX + 1, b"")))
+    append(journal, write_of(1))
+    assert journal.segment == 1
+
+
+def test_segment_is_closed_when_it_has_many_rows(journal: Journal, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("node.storage.journal.journal.SEGMENT_ENTRIES_MAX", 2)
+    meta = SnapshotMeta(1, 1, 0, Configuration((1,)), 0)
+    append(journal, GroupWrite(1, checkpoint=meta, checkpoint_rows=[(b"a", b""), (b"b", None)]))
     append(journal, write_of(1))
     assert journal.segment == 1
 
