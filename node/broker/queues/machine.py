@@ -210,12 +210,13 @@ class QueueMachine:
     def checkpoint(self, *, full: bool) -> list[Row]:
         """Return the rows that changed since the last call, or all rows if `full`."""
         engine = self._engine
-        engine.unsaved_runs, self.is_save_due = 0, False
+        engine.unsaved_runs = 0
         engine.refcounts.pack()
         rows: list[Row] = []
         for part in self._parts:
             if self.version >= part.SINCE:
                 rows += part.take_rows(self.version, full=full)
+        self.is_save_due = engine.dirty.is_save_due
         return rows
 
     def restore(self, rows: Iterable[tuple[bytes, bytes]]) -> None:

@@ -4,11 +4,13 @@ import random
 
 import pytest
 
+from node.broker.queues import commands
+from node.broker.queues.checkpoint import machine_rows
 from node.broker.queues.commands.forgetting import Remembered, forget
 from node.broker.queues.legacy import name_limits
 from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams import forgetting, names
-from tests.broker.queues.driver import replies
+from tests.broker.queues.driver import config, replies
 from tests.broker.queues.test_stream_publishers import with_saved_names
 from tests.broker.queues.test_streams import FIRST, UID, Scene
 
@@ -72,3 +74,20 @@ def test_the_table_agrees_with_a_plain_dict(seed, monkeypatch):
             assert (table.least(), table.total) == (min(numbers), sum(numbers))
             assert list(table.in_order()) == sorted(plain.items())
             assert table.after(name, 9) == sorted(each for each in plain if each > name)[:9]
+
+
+@pytest.mark.parametrize("then", ["nothing", "restart", "declare"])
+def test_the_names_of_a_deleted_stream_leave_the_store_in_steps(then, monkeypatch):
+    monkeypatch.setattr(machine_rows, "GONE_ROWS_MAX", 4)
+    driver = with_saved_names(20)
+    driver.run(commands.delete_queue(9, UID, if_unused=False, if_empty=False))
+    driver.checkpoint()
+    assert driver.machine.is_save_due
+    if then == "declare":
+        driver.queue(UID, config(x_queue_type="stream"))
+        driver.checkpoint()
+        assert not driver.restored().stream(UID).marks
+        return
+    machine = driver.restored() if then == "restart" else driver.machine
+    assert [len(machine.checkpoint(full=False)) for _ in range(4)] == [4, 4, 4, 0]
+    assert not machine.is_save_due

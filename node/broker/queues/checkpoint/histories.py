@@ -45,7 +45,6 @@ def saved_keys(queue: Queue) -> Iterator[bytes]:
     if (history := queue.kind.history) is not None:
         yield QUEUE_KEY.pack(b"Q", queue.uid, HISTORY)
         yield from [_block_key(queue, start) for start in history.saved]
-        yield from queue.kind.saved_keys(queue.uid)
 
 
 def mark_saved(queue: Queue) -> None:

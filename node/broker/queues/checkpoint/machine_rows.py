@@ -1,6 +1,7 @@
 """Writes all rows or the changed rows of a queue machine, and restores its queues from them."""
 
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import islice
 
 from cluster.replication.state_machine import Row
 from node.broker.queues.checkpoint import blocks, consumers, duplicates, header, histories, layout, returned
@@ -27,6 +28,8 @@ class DirtyQueues:
 
     Attributes:
         is_save_due: the keys of many deleted rows wait in memory. During an alarm, no traffic brings a checkpoint.
+        orphans: the uid of each deleted stream, and the keys of its names that the store may still have. They can be
+            millions, so each checkpoint deletes some (`Behaviour.RELEASE_1_1`), and `take_orphans` finds the others.
     """
 
     def __init__(self, *, is_started: bool = False) -> None:
@@ -35,6 +38,7 @@ class DirtyQueues:
         self._expired: dict[int, None] = {}
         self._gone: dict[bytes, None] = {}
         self.is_save_due = False
+        self.orphans: list[tuple[int, Iterator[bytes]]] = []
 
     def touch(self, uid: int) -> None:
         self.touched[uid] = None
@@ -44,10 +48,30 @@ class DirtyQueues:
         self._expired[uid] = None
 
     def drop(self, queue: Queue) -> None:
-        """Delete all rows of a queue at the next checkpoint."""
+        """Delete the rows of a queue at the next checkpoint, but for `orphans`."""
         self._gone.update(dict.fromkeys(_saved_keys(queue)))
+        names = iter(queue.kind.saved_keys(queue.uid))
+        self._gone.update(dict.fromkeys(first := list(islice(names, GONE_ROWS_MAX))))
+        if len(first) == GONE_ROWS_MAX:
+            self.orphans.append((queue.uid, names))
         self.touched.pop(queue.uid, None)
-        self.is_save_due |= len(self._gone) >= GONE_ROWS_MAX
+        self.is_save_due |= len(self._gone) >= GONE_ROWS_MAX or bool(self.orphans)
+
+    def take_orphans(self, rows: list[tuple[bytes, bytes]]) -> None:
+        """Before `restore`: remove the rows of names whose stream is deleted, and go on deleting them."""
+        heads = {key[: QUEUE_KEY.size] for key, _ in rows if key[:1] == b"Q"}
+        keys: dict[bytes, list[bytes]] = {}
+        for head in sorted(heads):
+            _, uid, section = QUEUE_KEY.unpack(head)
+            if (
+                section in (layout.STORED_OFFSET, layout.PUBLISHER)
+                and QUEUE_KEY.pack(b"Q", uid, HEADER) not in heads
+            ):
+                keys[head] = [key for key, _ in rows if key.startswith(head)]
+                self.orphans.append((uid, iter(keys[head])))
+        if keys:
+            rows[:] = [row for row in rows if row[0][: QUEUE_KEY.size] not in keys]
+            self.is_save_due = True
 
     def changed_rows(
         self, queues: Mapping[int, Queue], expired: Mapping[int, object], version: int
@@ -56,6 +80,7 @@ class DirtyQueues:
         in_blocks = version >= Behaviour.RELEASE_0_4
         # If a uid was dropped and created again, its new rows replace the deletions: each key is there once.
         rows: Rows = dict.fromkeys(self._gone)
+        rows.update(dict.fromkeys(self._next_orphans(queues, version)))
         if not self._is_started:
             rows[VERSION_KEY] = bytes((ROW_VERSION,))
         for uid in self._expired:
@@ -69,6 +94,16 @@ class DirtyQueues:
         self._reset()
         return list(rows.items())
 
+    def _next_orphans(self, queues: Mapping[int, Queue], version: int) -> list[bytes]:
+        """A stream that is created again must inherit none, and an older release cannot start with any."""
+        keys: list[bytes] = []
+        for uid, rest in self.orphans:
+            is_whole = uid in queues or version < Behaviour.RELEASE_1_1
+            keys += rest if is_whole else islice(rest, max(GONE_ROWS_MAX - len(keys), 0))
+        if len(keys) < GONE_ROWS_MAX:
+            self.orphans = []
+        return keys
+
     def all_rows(
         self, queues: Mapping[int, Queue], expired: Mapping[int, object], version: int
     ) -> list[tuple[bytes, bytes]]:
@@ -79,11 +114,12 @@ class DirtyQueues:
             queue.saved_blocks = blocks.pack(queue, version) if in_blocks else {}
             _mark_saved(queue)
         rows = _all_rows(queues, expired, in_blocks=in_blocks)
+        self.orphans = []
         self._reset()
         return rows
 
     def _reset(self) -> None:
-        self._is_started, self.is_save_due = True, False
+        self._is_started, self.is_save_due = True, bool(self.orphans)
         self.touched, self._expired, self._gone = {}, {}, {}
 
 
@@ -197,7 +233,7 @@ def _add_changes(queue: Queue, rows: Rows, version: int) -> None:
 
 
 def _saved_keys(queue: Queue) -> Iterator[bytes]:
-    """Yield the keys of all rows that the store may have of a queue."""
+    """Yield the keys of all rows that the store may have of a queue, but for those of `Kind.saved_keys`."""
     yield QUEUE_KEY.pack(b"Q", queue.uid, HEADER)
     if queue.has_ended:
         yield QUEUE_KEY.pack(b"Q", queue.uid, layout.ENDED)

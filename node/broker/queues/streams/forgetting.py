@@ -9,7 +9,7 @@ from node.broker.queues.streams.stream import Stream
 
 SCAN_NAMES = 1_024
 """Names that one command looks at."""
-UNSAVED_NAMES_MAX: Final = 16_384
+UNSAVED_NAMES_MAX: Final = 4_096
 
 
 def note_names(engine: Engine, queue: Queue, stream: Stream) -> None:
