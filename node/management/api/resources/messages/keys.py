@@ -15,6 +15,7 @@ from node.management.api.parsing.models import Count, Model, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.browse import COUNT_DEFAULT, COUNT_MAX, name_holders, open_queue
+from node.management.api.resources.messages.search import message_id_of
 from node.management.awaiting import await_readable
 from node.management.stats.shard_queries import ShardQuery
 from node.system.cooperative import yield_if_due
@@ -60,17 +61,19 @@ async def answer_keys(core: NodeCore, query: ShardKeys) -> AsyncIterator[list[An
     order_by, now_ms = settings_of(arguments).order_by, core.host.directory.log_time(group)
     rows: list[Any] = [[group]]
     for busy in machine.busy_keys(query.uid, query.count):
-        rows.append({"key": await _read_key(core, group, order_by, busy), **_show(busy, now_ms)})
+        key, ts = await _read_key(core, group, order_by, busy) or (None, None)
+        rows.append({"key": key, **_show(busy, message_id_of(core, busy.message, ts), now_ms)})
         await yield_if_due()
     yield rows
 
 
-async def _read_key(core: NodeCore, group: int, order_by: str, busy: BusyKey) -> str | None:
-    """None: its message has just left the queue, or is under repair."""
+async def _read_key(core: NodeCore, group: int, order_by: str, busy: BusyKey) -> tuple[str, int] | None:
+    """With the time of its message. None: that has just left the queue, or is under repair."""
     index, command_offset, record = busy.message
     while group in core.shards:
         try:
-            found = find(core.host.repair.entry(group, index).data, command_offset, record, 1)
+            entry = core.host.repair.entry(group, index)
+            found = find(entry.data, command_offset, record, 1)
         except ReadPending:
             await await_readable(core)
         except (RepairPending, KeyError):
@@ -78,17 +81,17 @@ async def _read_key(core: NodeCore, group: int, order_by: str, busy: BusyKey) ->
         else:
             if not found.data:
                 break
-            return read_keys(order_by, *found)[0][:KEY_BYTES_MAX].decode(errors="backslashreplace")
+            return read_keys(order_by, *found)[0][:KEY_BYTES_MAX].decode(errors="backslashreplace"), entry.ts
     return None
 
 
-def _show(busy: BusyKey, now_ms: int) -> dict[str, Any]:
+def _show(busy: BusyKey, message_id: str, now_ms: int) -> dict[str, Any]:
     return {
         "state": "unacked" if busy.holder else "delayed",
         "since_ms": busy.since_ms,
         "busy_ms": max(now_ms - busy.since_ms, 0),
         "returns": busy.returns,
         "messages_waiting": busy.messages_waiting,
-        "message_id": "-".join(map(str, busy.message)),
+        "message_id": message_id,
         **({"holder": busy.holder} if busy.holder else {"retry_at_ms": busy.retry_at_ms}),
     }

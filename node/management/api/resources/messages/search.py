@@ -216,6 +216,13 @@ def _read_ids(ids: list[str]) -> dict[tuple[int, int], frozenset[int]]:
     return {command: frozenset(records) for command, records in names.items()}
 
 
+def message_id_of(core: NodeCore, name: MessageName, ts: int | None) -> str:
+    """A rollback gives a place in the log to another message, so an id has the time too. Release 1.0 cannot read it."""
+    if ts is None or core.metadata.version < Behaviour.RELEASE_1_1:
+        return _id_of(*name)
+    return _id_of(*name, ts)
+
+
 def _id_of(*numbers: int) -> str:
     return "-".join(map(str, numbers))
 
@@ -258,15 +265,10 @@ class FoundMessage(NamedTuple):
     size_bytes: int
 
     def id_in(self, core: NodeCore) -> str:
-        """Valid for as long as the message is in the queue. That of a retained message is its offset.
-
-        A rollback gives a place in the log to another message, so the id has the time too. Release 1.0 cannot read it.
-        """
+        """Valid for as long as the message is in the queue. That of a retained message is its offset."""
         if self.run.state == MessageState.RETAINED:
             return str(self.cursor.position[2])
-        if core.metadata.version < Behaviour.RELEASE_1_1:
-            return _id_of(*self.cursor.position[3:])
-        return _id_of(*self.cursor.position[3:], self.ts)
+        return message_id_of(core, self.cursor.position[3:], self.ts)
 
 
 class Search:
