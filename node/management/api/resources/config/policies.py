@@ -9,6 +9,7 @@ import asyncio
 import json
 from contextlib import suppress
 from functools import partial
+from operator import attrgetter
 from typing import Annotated, Any
 
 from pydantic import Field
@@ -199,7 +200,11 @@ async def _propose(request: ApiRequest, *, is_operator: bool) -> tuple[PolicyBod
 
 
 async def _check_forwarding(request: ApiRequest, policy: Policy) -> None:
-    """Raises 401 if the policy would pass the caller's topic permissions."""
+    """Raises 401 if the policy would pass the caller's topic permissions. Anybody may set again what exists."""
+    old = request.metadata.policies.get(policy.vhost, policy.name, is_operator=policy.is_operator)
+    content_of = attrgetter("pattern", "apply_to", "priority", "definition")
+    if old is not None and content_of(old) == content_of(policy):
+        return
     maker = Writer(request.node.core, request.caller.name, request.caller.grant, policy.vhost, None)
     for target in dict.fromkeys(await filter_cooperatively(bool, targets_of_policy(maker, policy))):
         if target and (error := await request.decided(partial(forwarding_error, maker, target))):

@@ -53,6 +53,12 @@ def test_policies_within_the_permission_are_set(alone: ApiDriver) -> None:
         assert alone(*request, user="ann").status < 300, request
 
 
+def test_a_policy_that_exists_may_be_set_again_but_not_widened(alone: ApiDriver) -> None:
+    route = {"dead-letter-exchange": "amq.topic"}
+    assert alone(*policy(route, "^a"), user="pia").status == 201
+    assert [alone(*policy(route, each), user="ann").status for each in ("^a", ".*")] == [204, 401]
+
+
 def test_a_confined_user_deletes_its_own_session_only(fleet: Fleet, api: ApiDriver) -> None:
     fleet.change(changes.set_topic_permission(0, "anna", "/", "amq.topic", "^anna[.]", "^anna[.]"))
     fleet.kept("own", user="anna", password="p")
