@@ -25,6 +25,7 @@ class Server:
 
     name = "the stand-in"
     requests_max = 4
+    has_topics = True
     open_kinds: frozenset[str] = frozenset()
 
     def __init__(self) -> None:

@@ -53,11 +53,13 @@ class Backend(Protocol):
         name: for the log.
         requests_max: logins that run at once, and as many questions.
         open_kinds: the kinds of questions that it always allows.
+        has_topics: False if it refuses every routing key because nothing is set up to decide them.
     """
 
     name: str
     requests_max: int
     open_kinds: frozenset[str]
+    has_topics: bool
 
     async def log_in(self, login: Login) -> Account | None:
         """None: refused."""

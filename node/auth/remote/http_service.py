@@ -35,6 +35,7 @@ class HttpService:
             "resource": config.auth_http_resource_url,
             "topic": config.auth_http_topic_url,
         }
+        self.has_topics = bool(config.auth_http_topic_url)
         self._is_post = config.auth_http_method == "post"
         self._tls = client_context(
             "auth_http",

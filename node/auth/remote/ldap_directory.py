@@ -43,6 +43,7 @@ class LdapDirectory:
 
     name = "the LDAP server"
     requests_max = 16
+    has_topics = True
 
     def __init__(self, config: Config) -> None:
         self._config = config

@@ -83,7 +83,9 @@ class RemoteServer:
 
     def grant(self, account: Account, login: Login) -> RemoteGrant:
         principal = Principal(self, account, address=login.address.strip("[]"), client_id=login.client_id)
-        return RemoteGrant(principal, account.tags, self.backend.open_kinds)
+        return RemoteGrant(
+            principal, account.tags, self.backend.open_kinds, has_topics=self.backend.has_topics
+        )
 
     def start(self, work: Coroutine[Any, Any, T]) -> "asyncio.Task[T]":
         """A task that ends with the node."""

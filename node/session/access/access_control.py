@@ -104,11 +104,16 @@ def access_error(
 
 
 def is_confined(node: NodeInterface, identity: Identity, vhost: str, action: str) -> bool:
-    """Whether a topic permission limits what the user may `write` or `read` at `amq.topic`."""
+    """Whether a topic permission limits what the user may `write` or `read` at `amq.topic`.
+
+    A user without any routing key has no topic permission. One who has some only for reading may write none.
+    """
     rights = topic_rights(node, identity, vhost, action, None)
     if rights is None:
         return False
-    return not rights.allows(ANY_KEY) if rights.is_by_filter else bool(rights.rules)
+    if isinstance(identity.grant, RemoteGrant):
+        return identity.grant.has_topics and not rights.allows(ANY_KEY)
+    return bool(rights.rules) or (action == "write" and is_confined(node, identity, vhost, "read"))
 
 
 def _only_for_subscribing(identity: Identity, vhost: str, kind: str, name: str) -> AccessRefused:

@@ -45,6 +45,8 @@ def _may_forward(maker: Principal, exchange: str, key: str | None) -> bool:
     if record is not None and record.type != "topic":
         return True
     if isinstance(grant, RemoteGrant):
+        if not grant.has_topics:
+            return exchange != TOPIC_EXCHANGE
         return topic_error(maker, "write", exchange, (ANY_KEY if key is None else key,)) is None
     if grant is not None:
         rules = grant.topic_rules(vhost, "write", exchange, None)

@@ -48,23 +48,27 @@ class RemoteGrant:
     Args:
         principal: who the user is for the server. Only the shell reads it.
         open_kinds: what is allowed without a question.
+        has_topics: False if the server is never asked for a routing key. The user is then like a token without keys.
 
     Attributes:
         on_expiry: called when the answers have expired, to drop what was derived from them.
     """
 
     __slots__ = (
-        "_answers", "_current", "_is_reconsidering", "_vhosts", "_wanted", "on_expiry", "open_kinds", "principal",
-        "tags", "timer_due_ms",
+        "_answers", "_current", "_is_reconsidering", "_vhosts", "_wanted", "has_topics", "on_expiry", "open_kinds",
+        "principal", "tags", "timer_due_ms",
     )  # fmt: skip
 
     ends_s: Final = NEVER_MS
     subject: Final = ""
 
-    def __init__(self, principal: object, tags: tuple[str, ...], open_kinds: frozenset[str]) -> None:
+    def __init__(
+        self, principal: object, tags: tuple[str, ...], open_kinds: frozenset[str], *, has_topics: bool = True
+    ) -> None:
         self.principal = principal
         self.tags = tags
         self.open_kinds = open_kinds
+        self.has_topics = has_topics
         self.timer_due_ms = NEVER_MS
         self.on_expiry: Callable[[], None] | None = None
         self._vhosts: dict[Question, bool | None] = {}  # only `reconsider` asks for these again

@@ -9,6 +9,7 @@ import pytest
 
 from node.auth.remote.backend import Account, Login, Unavailable
 from node.auth.remote.http_service import HttpService
+from node.auth.remote.server import RemoteServer
 from node.config.settings import load
 from node.net.tls.ca import CertificateAuthority
 from node.session.access.remote_grant import Question
@@ -90,6 +91,15 @@ def test_failure_is_no_answer(service: Service, status: int) -> None:
 def test_without_its_url_no_topic_is_allowed(service: Service, caplog: pytest.LogCaptureFixture) -> None:
     assert ask(service, TOPIC, auth_http_topic_url="") is False
     assert "auth_http_topic_url is not set" in caplog.text
+
+
+@pytest.mark.parametrize("url", ["", "http://127.0.0.1/topic"])
+def test_a_grant_knows_whether_topics_are_decided(service: Service, url: str) -> None:
+    backend = HttpService(
+        load(None, service.settings | {"auth_backends": "http", "auth_http_topic_url": url})
+    )
+    server = RemoteServer(backend, ttl_ms=0, timeout_ms=100, caches_refusals=False)
+    assert server.grant(Account("anna"), ANNA).has_topics is bool(url)
 
 
 def test_url_keeps_its_query(service: Service) -> None:

@@ -74,6 +74,8 @@ class Site:
             "token": read_scopes(["configure:*/*", "read:*/*/*", f"write:*/*/{self._prefix}*"], "", 1 << 40),
             "keyless": read_scopes([f"{action}:*/*" for action in ACTIONS], "", 1 << 40),
             "server": RemoteGrant(None, (), frozenset()),
+            "keyless server": RemoteGrant(None, (), frozenset(), has_topics=False),
+            "reader": read_scopes(["configure:*/*", "read:*/*/phones.ann.*", "write:*/*"], "", 1 << 40),
         }
         core.frontend.login_result(login.conn, Identity(login.user, grants.get(self._source)))
         self.fleet.world.wake(sim)
@@ -145,7 +147,16 @@ def test_a_missing_exchange_may_become_a_topic_exchange(source: str) -> None:
     assert site.refuses(dead_letters("later"))
 
 
-def test_a_token_without_keys_keeps_its_own_dead_letter_exchange() -> None:
-    site = Site("keyless")
+def test_a_token_with_keys_only_for_reading_does_not_fill_a_session() -> None:
+    site = Site("reader")
+    assert site.publish("", FOREIGN, {"CC": [SESSION]}) == []
+    assert list(filter(site.refuses, ROUTES)) == ROUTES
+
+
+@pytest.mark.parametrize("source", ["keyless", "keyless server"])
+def test_a_user_without_keys_is_refused_only_routes_to_mqtt_topics(source: str) -> None:
+    site = Site(source)
+    site.confine()
+    assert list(filter(site.refuses, [dead_letters("", queue="retry"), *USES])) == []
     assert not site.refuses(methods.ExchangeDeclare(exchange="dead", type="topic"))
     assert (site.refuses(dead_letters("amq.topic")), site.refuses(dead_letters("dead"))) == (True, False)
