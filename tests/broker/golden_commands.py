@@ -35,6 +35,7 @@ from node.broker.queues.commands import (
     pause_queue,
 )
 from node.broker.queues.commands.internal import query_pending
+from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
 from node.broker.queues.moves import commands as moving
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.consumer import Consumer
@@ -134,6 +135,18 @@ def _single_active_handover(rng: random.Random) -> Parts:
     return (
         made + commands.enqueue(1, commands.targets([uid]), 2, [_records(rng, 2)]) + commands.detach(1, uid)
     )
+
+
+def _commit(rng: random.Random) -> Parts:
+    """A consumer of a new queue forwards a delivery that it may not hold, to a queue that may be full."""
+    uid = rng.randrange(50_000, 60_000)
+    arguments = encode_table({"x-consumer-timeout": 500, "x-stuck-after": 0})
+    made = commands.create_queue(1, uid, QueueConfig(arguments=arguments).encode())
+    made += commands.attach(1, 1, uid, uid, prefetch=2, no_ack=False, exclusive=False, priority=0)
+    made += commands.enqueue(1, commands.targets([uid]), 2, [_records(rng, 2)])
+    messages = commands.enqueue(1, commands.targets([rng.choice((1, 8))]), 4, [_records(rng, 4)])
+    acks = unless_refused(commands.settle(uid, [(1, 1)]))
+    return made + prepare(1, [Delivery(uid, uid, rng.choice((1, 1, 3)))], messages + acks)
 
 
 def _link_source(rng: random.Random) -> Parts:
@@ -297,6 +310,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (4, _enqueue_columns),
     (2, _single_active_handover),
     (3, _link_source),
+    (4, _commit),
     (6, _link_destination),
     (1, lambda rng: commands.trace({0: commands.Mark(1, 0, 0, False, MessageIds("", "k"))}) + _enqueue(rng)),
     (3, _end_with_outbox),
