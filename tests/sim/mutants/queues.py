@@ -422,7 +422,7 @@ MUTANTS: list[tuple[Any, int]] = [
     (consumers_time_out_early, 12),
     (what_times_out_is_lost, 12),
     (commits_come_in_pieces, 126),
-    (settlements_do_not_wait_for_the_commit, 40),
+    (settlements_do_not_wait_for_the_commit, 10),
     (argument_changes_are_not_reconciled, 13),
     (messages_keep_their_time_to_live, 61),
     (message_operations_leave_the_messages, 27),
