@@ -221,7 +221,7 @@ class Kind(Generic[Q, E]):
         return {}
 
     def saved_keys(self, uid: int) -> Iterable[bytes]:
-        """Of all such rows that the store may have."""
+        """Of all such rows that the store may have. Call this only when the queue is deleted."""
         return ()
 
     def take_changed_rows(self, uid: int) -> dict[bytes, bytes | None]:

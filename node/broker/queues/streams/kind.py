@@ -195,8 +195,8 @@ class StreamKind(Kind[Queue, Engine]):
         return {key: value for key, value in self._rows(uid, self.stream.offsets, self.stream.marks) if value}
 
     def saved_keys(self, uid: int) -> Iterator[bytes]:
-        for section, table in ((STORED_OFFSET, self.stream.offsets), (PUBLISHER, self.stream.marks)):
-            yield from map(QUEUE_KEY.pack(b"Q", uid, section).__add__, chain(table, table.dirty))
+        tables = ((STORED_OFFSET, self.stream.offsets), (PUBLISHER, self.stream.marks))
+        return chain(*[map(QUEUE_KEY.pack(b"Q", uid, at).__add__, each.dissolve()) for at, each in tables])
 
     def take_changed_rows(self, uid: int) -> dict[bytes, bytes | None]:
         stream = self.stream

@@ -152,6 +152,15 @@ class NameTable(dict[bytes, _Value]):
     def _least_of(self, page: list[bytes]) -> int:
         return min(map(self.__getitem__, page))[0]
 
+    def dissolve(self) -> Iterator[bytes]:
+        """The names that the store may have of a deleted stream. The table is of no use afterwards.
+
+        It frees its values at once, and its names as they are taken. Their order lets a deletion touch few disk pages.
+        """
+        pages, self._pages = [*self._pages, [name for name in self.take_dirty() if name not in self]], []
+        self.clear()
+        return (name for _ in range(len(pages)) for name in pages.pop())
+
     def take_dirty(self) -> dict[bytes, None]:
         dirty, self.dirty, self._dirty_characters = self.dirty, {}, 0
         return dirty
