@@ -68,7 +68,7 @@ def a_repeated_delivery_gets_a_new_packet_id(patch: Patch) -> None:
             inner.setattr(
                 session_consumer,
                 "derived_ids",
-                lambda _first, count, _max: self.session.outbound.new_ids(count),
+                lambda _first, count, _kind: self.session.outbound.new_ids(count),
             )
             write(self, *arguments)
 

@@ -13,6 +13,7 @@ from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.commands import DERIVED_IDS
 from node.broker.topics.subscriptions import Subscription, session_queue_name
+from node.limits import MQTT_BRIDGE_PACKET_IDS
 from node.protocols.mqtt.connection.events import Acks
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import pack_records
@@ -24,6 +25,7 @@ from node.protocols.mqtt.wire.reasons import Reason
 from node.session.access.access_control import ReadableTopics
 from node.session.clients.client_events import traced_client
 from node.session.delivery.consumer import ClientConsumer
+from node.session.interfaces import LINK, ClientKind
 from node.session.pending_requests import Script, Task
 
 WINDOW_MAX: Final = 2_048
@@ -43,7 +45,8 @@ class Stage(IntEnum):
     END_COMMITTED = 5
 
 
-def derived_ids(first_delivery_id: int, count: int, id_max: int) -> list[int]:
+def derived_ids(first_delivery_id: int, count: int, kind: ClientKind) -> list[int]:
+    id_max = MQTT_BRIDGE_PACKET_IDS if kind is LINK else DERIVED_IDS
     return [(each - 1) % id_max + 1 for each in range(first_delivery_id, first_delivery_id + count)]
 
 

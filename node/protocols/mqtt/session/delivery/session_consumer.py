@@ -12,17 +12,14 @@ from collections.abc import Callable
 from cluster.interfaces import LostEntry, RepairPending
 from node.broker.effects import PartlyLost, Slice
 from node.broker.metadata.records import QueueRecord
-from node.broker.queues.mqtt.commands import DERIVED_IDS
 from node.broker.topics.filter_trie import FilterTrie
 from node.broker.topics.subscriptions import Subscription
-from node.limits import MQTT_BRIDGE_PACKET_IDS
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.options import Options, identifiers, merged
 from node.protocols.mqtt.session.delivery.outbound import WINDOW_MAX, Outbound, derived_ids
 from node.protocols.mqtt.session.delivery.stale_ids import StaleIdRelease
 from node.protocols.mqtt.session.retained import RetainedScan
-from node.session.interfaces import LINK
 from node.session.pending_requests import Script, Task
 
 
@@ -206,4 +203,4 @@ class SessionConsumer(QueueConsumer):
             raise RepairPending
 
     def _packet_ids(self, first: int, count: int) -> list[int]:
-        return derived_ids(first, count, MQTT_BRIDGE_PACKET_IDS if self.session.kind is LINK else DERIVED_IDS)
+        return derived_ids(first, count, self.session.kind)
