@@ -147,6 +147,9 @@ class Bridge:
         if not is_connected:  # so nothing can be finished
             for link in self._links:
                 link.abort()
+        # A link sends all that it holds until its deadline, and would repeat what is in flight then.
+        for session in self._sessions:
+            session.destination.is_draining = self._context.now_ms() >= self._status.since_ms + STOP_MS // 8
         may_wait = is_connected and self._context.now_ms() < self._status.since_ms + STOP_MS // 2
         if may_wait and any(session.destination.has_open_ids for session in self._sessions):
             return

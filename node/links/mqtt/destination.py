@@ -76,6 +76,7 @@ class MqttDestination:
     Attributes:
         skipped: messages that it has confirmed, but dropped.
         inherits: an open packet id stands for the message that the source repeats under it.
+        is_draining: it begins no further exchange.
     """
 
     is_open = True
@@ -86,6 +87,7 @@ class MqttDestination:
     ) -> None:
         self.skipped = 0
         self.inherits = True
+        self.is_draining = False
         self.blocked_reason = ""
         self._source = source
         self._is_kept = is_kept
@@ -309,7 +311,7 @@ class MqttDestination:
         if self.inherits and packet_id and not message.is_redelivered:  # the source has no more repeats
             self.inherits = False
             self._release_unclaimed(client)
-        has_room = len(exchanges) + len(parked) < self._limits.in_flight_max
+        has_room = not self.is_draining and len(exchanges) + len(parked) < self._limits.in_flight_max
         return has_room and packet_id not in exchanges and packet_id not in parked and self._is_read(client)
 
     def _is_read(self, client: MqttClient) -> bool:

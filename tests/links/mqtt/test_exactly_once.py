@@ -82,6 +82,17 @@ def test_a_bridge_that_stops_reads_the_releases_behind_new_messages():
     assert said(sites, puppet, wire.ack("PUBREL", 1)) == [("PUBCOMP", 1)]
 
 
+def test_a_bridge_that_stops_with_a_backlog_leaves_nothing_in_flight():
+    sites, puppet, _ = with_puppet("out")
+    sites.near.publish("t", *numbers(400))
+    sent = said(sites, puppet)
+    sites.tickers[0].stop(Stop.HANDED_OVER)
+    for _ in range(4):
+        sites.wait(0.75)
+        sent = said(sites, puppet, *[wire.ack("PUBACK", packet_id) for _, packet_id in sent])
+    assert sent == []
+
+
 def test_the_packet_ids_at_the_remote_broker_are_few_enough_to_release():
     sites, puppet, _ = with_puppet("out")
     sites.near.publish("t", *numbers(MQTT_BRIDGE_PACKET_IDS), qos=0)
