@@ -144,6 +144,8 @@ class Moves(Part):
         self._is_moving = False
         self.run.until(lambda: all(map(self._has_followed, self.run.cluster.cores.values())), "the moves end")
         for message in self.run.history.refused:
+            if message in self.run.history.rolled_back:
+                continue
             queues = self.run.history.targets[message]
             if all(queue in self.run.groups and queue not in MAY_REJECT for queue in queues):
                 raise Violation("nacked", f"{message} of {queues}")

@@ -44,6 +44,7 @@ class History:
         self.takes_back: dict[str, None] = {}  # queues that take messages from slow consumers: checked there
         self.conditional: dict[str, None] = {}  # queues for which the log has messages of failed commits
         self.refused: dict[Message, None] = {}
+        self.rolled_back: set[Message] = set()  # refused with their transaction, and not by a queue
         self.rejected: dict[tuple[str, Message], None] = {}  # without requeue, known to be applied
         self.returns: dict[tuple[str, Message], int] = {}  # rejects with requeue that are known to be applied
         self.is_known: Callable[[str, Message], bool] = lambda queue, message: True

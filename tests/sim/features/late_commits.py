@@ -93,6 +93,7 @@ class Worker(Actor):
             self.feature.count("rolled back")
             for invoice in self.open[1]:
                 self.run.history.refuse(invoice)
+                self.run.history.rolled_back.add(invoice)
         self.gone()
 
     def gone(self) -> None:
