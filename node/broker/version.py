@@ -45,7 +45,7 @@ class Behaviour(IntEnum):
     A stream takes any number of names, and an attach counts as a use of a stored offset.
     The commands of a commit depend on its deliveries, and its acks on its messages. It suspends consumer timeouts.
     The clock of a shard stands still while the cluster is retired.
-    An MQTT session knows whether its user is external, and a policy or a set that selects upstreams knows its author.
+    A stored session knows whether its user is external, and a policy or a set that selects upstreams knows its author.
     Nodes tell a new subscriber's node when their retained messages are routed.
     Each user has its own sections of the audit trail, which knows who has made each queue, exchange and binding.
     After a rollback, streams skip offsets, and stored sessions do not trust their packet ids.
