@@ -265,7 +265,7 @@ class StaleIds(NamedTuple):
     """After a rollback, a client may hold the packet ids of the deliveries [first, end) for other messages.
 
     Args:
-        attempts: connections that have tried to free them, while none has succeeded.
+        attempts: connections that have tried to free the next of them.
     """
 
     first: int

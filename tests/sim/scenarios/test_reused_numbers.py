@@ -105,6 +105,39 @@ def test_subscriber_that_never_answers_an_unknown_pubrel_gets_its_messages() -> 
     assert ask(connect(cluster, "billing")) == [("PUBLISH", 1, b"new")]
 
 
+def test_subscriber_that_answers_only_for_the_ids_that_it_holds_gets_its_messages() -> None:
+    """Such is paho-mqtt with `manual_ack`."""
+    send(cluster := restored(subscribed(2)), b"one")
+    assert ask(client := connect(cluster, "billing")) == [("PUBREL", 1, b"")]
+    assert ask(client, packets.ack("PUBCOMP", 1)) == [("PUBLISH", 1, b"one")]
+    assert ask(client, packets.ack("PUBREC", 1)) == [("PUBREL", 1, b"")]
+    ask(connect(cluster, "other"), packets.publish("t", b"two", qos=2))
+    wait(cluster, REQUEST_TIMEOUT_MS)
+    assert ask(client, packets.ack("PUBCOMP", 1)) == [("PUBREL", 2, b"")], "it may be busy with a message"
+    wait(cluster, 2 * REQUEST_TIMEOUT_MS)
+    assert not client.is_open
+    for _ in range(ATTEMPTS_MAX - 1):
+        assert ask(connect(cluster, "billing")) == [("PUBREL", 2, b"")]
+    assert ask(connect(cluster, "billing")) == [("PUBLISH", 2, b"two")]
+
+
+def test_subscriber_that_outlasts_a_recovery_keeps_its_open_ids_when_it_reconnects() -> None:
+    ask(connect(cluster := placed(5, replicas=3), "first"))
+    home = cluster.cores[1].service(MqttService).shard_of("/", "billing")
+    survivor, *lost = [node for node, core in cluster.cores.items() if home in core.shards]
+    ask(client := connect(cluster, "billing", survivor), packets.subscribe(1, ("t", 2)))
+    for node in lost:
+        cluster.retire(node)
+    wait(cluster, 3_000)
+    recover(cluster, survivor, *[f"n{node}" for node in lost])
+    for name in ("one", "two"):
+        ask(connect(cluster, name, survivor), packets.publish("t", name.encode(), qos=2))
+    assert ask(client) == [("PUBLISH", 1, b"one"), ("PUBLISH", 2, b"two")]
+    assert ask(client, packets.ack("PUBREC", 1)) == [("PUBREL", 1, b"")]
+    ask(client, packets.ack("PUBCOMP", 1))
+    assert ask(connect(cluster, "billing", survivor)) == [("PUBLISH", 2, b"two")]
+
+
 def test_session_gets_no_uid_of_a_lost_one() -> None:
     clusters = [cluster := subscribed(1), restored(cluster)]
     for each in clusters:

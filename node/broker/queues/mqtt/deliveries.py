@@ -3,6 +3,7 @@
 from node.broker.effects import StaleIds
 from node.broker.queues import reservations
 from node.broker.queues.engine import Engine
+from node.broker.queues.kind import Ranges
 from node.broker.queues.mqtt.commands import DERIVED_IDS
 from node.broker.queues.mqtt.sessions import Session
 from node.broker.queues.state.books import Exit
@@ -59,6 +60,17 @@ def mark_ids_stale(engine: Engine, session: Session) -> None:
         session.first_new_id = consumer.next_id
     first = min(session.first_new_id, session.stale_ids.first) if session.stale_ids else session.first_new_id
     session.stale_ids = StaleIds(first, first + DERIVED_IDS)
+
+
+def note_received(session: Session, consumer: int, ranges: Ranges) -> None:
+    """Only a connection that has outlasted a recovery uses a stale id at QoS 2. Its client has no lost delivery.
+
+    The next connection must not free these ids, or the messages that are then in flight would arrive twice.
+    """
+    stale, last_id = session.stale_ids, max(ranges, default=0)
+    # An inherited delivery proves nothing: it may have been withdrawn without a PUBREC.
+    if stale and consumer == session.consumer and last_id >= max(stale.first, session.first_new_id):
+        session.stale_ids = None
 
 
 def _undo(consumer: Consumer, queue: Queue, first_id: int, now: int) -> None:

@@ -6,6 +6,7 @@ from heapq import nsmallest
 from cluster.replication.state_machine import Meta
 from node.broker.effects import AskedToLeave, Overflowed, Rejection, Reply, SessionOpened, StaleIds
 from node.broker.queues.commands import UNLIMITED_WINDOW, CommandKind, merge_ranges
+from node.broker.queues.commands.consuming import decode_settle
 from node.broker.queues.commands.framing import decode_one
 from node.broker.queues.handlers import acks
 from node.broker.queues.handlers.consuming import serve_or_remove
@@ -197,6 +198,8 @@ def release_qos2(state: MqttState, meta: Meta, data: bytes, body: int, end: int)
         session.released = session.released or {}
         session.released.update(dict.fromkeys(packet_ids))
         state.engine.effects.reply(meta, owner.request_id)
+        if session.stale_ids is not None:
+            deliveries.note_received(session, *decode_settle(data, settled, end))
         acks.settle(state.engine, meta, data, settled, end)
 
 

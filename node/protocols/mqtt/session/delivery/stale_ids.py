@@ -74,19 +74,25 @@ class StaleIdRelease:
             session.touch()
 
     def _exchange(self, task: Task, packet_ids: list[int]) -> Script:
-        """A client that has ever answered may take its time. So may a bridge, which asks its remote broker first."""
+        """A bridge may take its time, because it asks its remote broker first.
+
+        So may a client that has answered before, but only while it works on deliveries: it may have held those ids.
+        """
         outbound, session = self._outbound, self._outbound.session
         self._awaited, outbound.on_unknown_pubcomp = set(packet_ids), self._on_pubcomp
         session.mqtt.send_acks(PacketType.PUBREL, packet_ids)
         session.touch()
         try:
-            if self._end - self._first < DERIVED_IDS or session.is_internal:
+            if session.is_internal:
                 yield from task.wait(self._answered)
             else:
                 session.node.submit(
                     session.home, mqtt_commands.free_stale_ids(0, session.id, session.uid, self._first)
                 )
-                yield from task.wait(self._answered, REQUEST_TIMEOUT_MS)
+                is_excused = True
+                while self._awaited and is_excused and not session.ended:
+                    is_excused = bool(outbound.stages) and self._end - self._first < DERIVED_IDS
+                    yield from task.wait(self._answered, REQUEST_TIMEOUT_MS)
         finally:
             outbound.on_unknown_pubcomp = None
 
