@@ -6,6 +6,7 @@ from typing import Any
 
 from cluster.replication.envelope import Health
 from node.broker.exchanges.exchange_type import ExchangeType
+from node.broker.exchanges.federation_upstream import PURPOSE
 from node.broker.metadata import changes
 from node.broker.metadata.records import LinkCreator, Scope, VhostMetadata
 from node.broker.metadata.rows import RowKind
@@ -116,6 +117,7 @@ def _amqp091() -> Iterator[Row]:
     yield Row("message in a transaction", _transaction, {TRANSACTIONS, "uncommitted run"})
     yield Row("consumer", _consumer, {"consumer"})
     yield Row("consumer of a link that has left", _left_link, {"consumer of a link"} | RUN)
+    yield Row("consumer of a foreign link", partial(_consumer, queue={PURPOSE: "federation"}), {"consumer"})
     yield Row("consumer of direct replies", _reply_consumer, {"channel", "consumer"})
     for name, arguments in {
         "reader": {},
