@@ -31,6 +31,7 @@ def a_subscribers_packet_ids_are_not_freed(patch: Patch) -> None:
 @found_as("duplicate: MqttSubscriber")
 def each_connection_frees_the_same_packet_ids(patch: Patch) -> None:
     patch.setattr(mqtt_commands, "free_stale_ids", lambda request_id, *_: commands.sync_point(request_id))
+    patch.setattr(deliveries, "note_received", lambda *_: None)
 
 
 @found_as(("lost: StreamReader", "lost: OffsetReader"))
