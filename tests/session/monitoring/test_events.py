@@ -382,7 +382,7 @@ def test_binding_needs_a_tag_that_sees_all_vhosts(
 ) -> None:
     audit = Audit(events_need_tag=needs_tag, takes_tokens=True)
     if has_token:
-        grant = read_scopes([f"tag:{tag}", "read:*/*/*", "write:*/*"], "", 3600)
+        grant = read_scopes([f"tag:{tag}", "read:*/*/*", "write:*/*/*"], "", 3600)
         audit.broker.tokens["eyJh.b.c"] = Identity("u", grant)
     else:
         audit.change(
