@@ -164,11 +164,7 @@ class Moves:
             able = [ranks[node] for node in spare if node not in cramped and not self._problem(node)]
             return [node for node in spare if not able or ranks[node] < min(able)]
         unable = [node for node in wanted if self._problem(node)]
-        if 2 * len(unable) >= len(wanted) or (
-            voters == wanted and self._has_surplus_copies(self._groups[gid])
-        ):
-            return unable
-        return [node for node in unable if node not in voters]
+        return unable if 2 * len(unable) >= len(wanted) else [node for node in unable if node not in voters]
 
     def _problem(self, node: int) -> str:
         is_joining = self._roster.members[node].state is State.JOINING

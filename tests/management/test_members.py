@@ -102,8 +102,7 @@ def test_drain_waits_for_the_only_other_node_of_its_zone() -> None:
     watched.run(3_000)
     watched.drain("n4")
     watched.run(5_000)
-    assert watched.moves()[0].node == "n4"
-    assert {move.waits_for for move in watched.moves()} == {"n5 is down"}
+    assert [move.waits_for for move in watched.moves() if move.node == "n4"] == ["n5 is down"]
     assert all({4, 5} & {*each.voters} for each in cluster.roster.placements)
     cluster.world.start(5)
     watched.settle()
