@@ -18,3 +18,5 @@ _major, _minor = GRPCIO_RELEASE.split(".")[:2]
 ENGINE_CAN_BE_OFF = _major == "1" and int(_minor) in _ENGINE_MINORS
 if ENGINE_CAN_BE_OFF:
     os.environ.setdefault("GRPC_EXPERIMENTS", ENGINE_OFF)
+EXPERIMENTS = os.environ.get("GRPC_EXPERIMENTS", "")
+"""As grpc finds them. A later change of the variable has no effect."""

@@ -14,6 +14,7 @@ def test_only_a_node_that_has_fallen_back_warns(tmp_path: Path, monkeypatch: pyt
         assert {each["name"] for each in node.status()["warnings"]} <= {"guest"}
         node.stop()
         monkeypatch.setenv("GRPC_EXPERIMENTS", "")
+        node.program = ("-u", *node.program)  # not from the fork server, which has imported grpc already
         node.start()
         cluster.wait_ready()
         assert "\n  slow_transport: GRPC_EXPERIMENTS leaves" in node.command("status").stdout

@@ -1,9 +1,8 @@
 """Warnings that this installation is slower than the tested one. They are no alarms, because nothing has failed."""
 
-import os
 from functools import cache
 
-from cluster.transport import GRPCIO_RELEASE
+from cluster.transport import EXPERIMENTS, GRPCIO_RELEASE
 from cluster.transport import codec as peer_codec
 from cluster.transport.fallback import describe_fallback
 from node.management.interfaces import WarningStatus
@@ -22,7 +21,7 @@ NOT_COMPILED = (
 def fallback_warnings() -> tuple[WarningStatus, ...]:
     """They hold until the process ends."""
     warnings = []
-    if text := describe_fallback(GRPCIO_RELEASE, experiments=os.environ.get("GRPC_EXPERIMENTS", "")):
+    if text := describe_fallback(GRPCIO_RELEASE, experiments=EXPERIMENTS):
         warnings.append(WarningStatus("slow_transport", text))
     if not all(each.COMPILED for each in (peer_codec, amqp091_codec, amqp10_codec, stream_codec, sorter)):
         warnings.append(WarningStatus("slow_codec", NOT_COMPILED))
