@@ -66,13 +66,13 @@ def leave(ports: Sequence[int], numbers: Iterable[int]) -> Iterator[None]:
         yield
 
 
-def check(ports: Sequence[int], numbers: Iterable[int]) -> None:
+def check(ports: Sequence[int], numbers: Iterable[int], *, is_restored: bool = False) -> None:
     """Assert that all is there, once and in order. This uses the state up."""
     for number in numbers:
         with contextlib.ExitStack() as stack:
             devices = Devices(ports, stack)
             _check_waiting(devices, number)
-            _check_in_flight(devices, number)
+            _check_in_flight(devices, number, is_restored=is_restored)
             _check_retained(devices, number)
             _check_share(devices, number)
             _check_wills(devices, number)
@@ -147,7 +147,7 @@ def _leave_in_flight(devices: Devices, number: int) -> None:
     devices.publish(f"packet-ids/{number}", json.dumps(packet_ids).encode(), retain=True)
 
 
-def _check_in_flight(devices: Devices, number: int) -> None:
+def _check_in_flight(devices: Devices, number: int, *, is_restored: bool) -> None:
     reader = devices.clean("reader")
     _subscribe(reader, f"packet-ids/{number}", 0)
     released, once, twice = json.loads(reader.ask().payload)
@@ -157,7 +157,8 @@ def _check_in_flight(devices: Devices, number: int) -> None:
     topic = f"doors/{number}"
     assert sensor.ask(wire.publish(topic, b"released", qos=2, packet_id=5, dup=True)).kind == "PUBREC"
     assert sensor.ask(wire.ack("PUBREL", 5)).kind == "PUBCOMP"
-    assert _receive_all(devices, panel, topic) == []
+    # After a restore, the client may have used the open id again, so its packet counts as a new message.
+    assert [each.payload for each in _receive_all(devices, panel, topic)] == [b"released"] * is_restored
 
 
 # Retained messages

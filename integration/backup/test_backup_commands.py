@@ -114,7 +114,7 @@ def test_dev_restores_the_backup_of_each_release(tmp_path: Path, backup: Path) -
                 channel.basic_publish("events", "order.new", b"new")
                 found = {queue: take_all(channel, queue) for queue in MESSAGES}
             if backup.name != WITHOUT_MQTT:
-                released_mqtt.check([base + 5, base + 6], range(2))
+                released_mqtt.check([base + 5, base + 6], range(2), is_restored=True)
         finally:
             dev.terminate()
             dev.communicate()
