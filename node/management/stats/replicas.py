@@ -5,7 +5,9 @@ from functools import partial
 from itertools import chain, islice
 from typing import Any, Final, NamedTuple
 
+from node.broker.queues.books_summary import BooksSummary
 from node.broker.queues.machine import QueueMachine
+from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.management.queries import Queries
 from node.management.stats.capacity import read_capacity
@@ -82,8 +84,16 @@ def read_queue_stats(
         ready_bytes=ready_bytes,
         unacked_bytes=unacked_bytes,
         losses=machine.losses(uid, core.cluster_ms()),
-        books=machine.books(uid) if has_books else None,
+        books=_read_books(core, machine, uid) if has_books else None,
     )
+
+
+def _read_books(core: NodeCore, machine: QueueMachine, uid: int) -> BooksSummary | None:
+    """A shard learns of an imported queue only after the import is answered. Until then, nothing has come in."""
+    books = machine.books(uid)
+    if books is None and machine.version >= Behaviour.RELEASE_1_0 and not machine.has_queue(uid):
+        return BooksSummary(since_ms=core.cluster_ms())
+    return books
 
 
 def read_growth(samples: Samples, machine: QueueMachine, uid: int, kind: str = "replicated queue") -> int:

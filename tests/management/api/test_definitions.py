@@ -127,6 +127,14 @@ def test_definitions_of_rabbitmq_are_imported(api: ApiDriver) -> None:
         assert verify_password(topology.accounts.user(user), password)
 
 
+def test_imported_queue_has_counters_before_its_shard_knows_it(api: ApiDriver, monkeypatch) -> None:
+    monkeypatch.setattr("node.control.reconciler.Reconciler.sync_queues", lambda _: False)
+    api("POST", "definitions", {"queues": [{"vhost": "/", "name": "new", "durable": True}]})
+    shown, record = api("GET", "queues/%2F/new").json, api.core.metadata.topology.queue("/", "new")
+    assert not api.core.knows_queue(record.group, record.uid)
+    assert (shown["messages_lost"], shown["books"]["received"]) == (0, 0)
+
+
 def test_super_stream_is_imported_and_exported(api: ApiDriver) -> None:
     stream = {"x-queue-type": "stream", "x-max-length-bytes": 900}
     here = {"vhost": "/", "durable": True, "auto_delete": False}
