@@ -21,6 +21,7 @@ from node.cli.http_client import (
     send_request,
 )
 from node.cli.output import print_note, print_warnings
+from node.cli.waiting import send_and_wait
 from node.config.settings import ConfigError
 from node.config.textfile import SecretFile, TextError, read_secret_file
 
@@ -102,9 +103,13 @@ class ApiClient:
         url: str | None,
         *,
         timeout_s: float = TIMEOUT_S,
+        is_patient: bool = True,
         login_options: str = f"--url or {URL_VARIABLE}",
     ) -> None:
-        """`url`: the value of --url. Without it WARREN_URL is used, then this machine."""
+        """`url`: the value of --url. Without it WARREN_URL is used, then this machine.
+
+        With `is_patient`, a request outlasts `timeout_s` while the node lives; see waiting.py.
+        """
         option = "--url" if url else URL_VARIABLE
         given_url = url or os.environ.get(URL_VARIABLE)
         target = Target.parse(given_url or DEFAULT_URL, option)
@@ -116,6 +121,7 @@ class ApiClient:
             self._former_password = password.former
         self.target = target
         self.timeout_s = timeout_s
+        self.is_patient = is_patient
         self._login_options = login_options  # for the error after a wrong password
 
     def get(self, *path: str, **query: str) -> Any:
@@ -186,7 +192,8 @@ class ApiClient:
         query: Mapping[str, str] | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> Response:
-        response = send_request(
+        send = send_and_wait if self.is_patient else send_request
+        response = send(
             self.target,
             method,
             encode_path(path, query),

@@ -162,7 +162,7 @@ def complete(argument: argparse.Action, collection: str, field: str = "name") ->
         vhost = getattr(parsed_args, "vhost", None)
         path = _GLOBAL_COLLECTIONS.get(collection, (collection, vhost or "/"))
         try:
-            api = ApiClient(getattr(parsed_args, "url", None), timeout_s=COMPLETE_S_MAX)
+            api = ApiClient(getattr(parsed_args, "url", None), timeout_s=COMPLETE_S_MAX, is_patient=False)
             items = api.get(*path)[collection] if collection == "standbys" else api.get(*path, columns=field)
             return [item[field] for item in items]
         except RequestError:

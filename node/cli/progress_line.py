@@ -35,8 +35,10 @@ class ProgressLine:
             return
         self._shown_at = now
         left_s = (now - self._begun_at) * (self._total - self._done) / self._done
+        self.show(f"{self._step}: {100 * self._done // self._total}%, about {left_s:.0f} s left")
+
+    def show(self, text: str) -> None:
         self._erase()
-        text = f"{self._step}: {100 * self._done // self._total}%, about {left_s:.0f} s left"
         print(text, end="" if self._is_terminal else "\n", file=sys.stderr, flush=True)
 
     def note(self, text: str) -> None:

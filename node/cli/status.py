@@ -9,6 +9,7 @@ from node.cli.api_client import DEFAULT_URL, URL_VARIABLE
 from node.cli.http_client import RequestError, Target, Unavailable, send_request
 from node.cli.output import Item, printable, table
 from node.cli.standby_report import role_line
+from node.cli.waiting import send_and_wait
 from node.management.alarm_table import ALARMS, Severity
 
 TIMEOUT_S = 10.0
@@ -26,7 +27,9 @@ def run_status(url: str | None, *, as_json: bool) -> int:
     option = "--url" if url else URL_VARIABLE
     given_url = url or os.environ.get(URL_VARIABLE)
     try:
-        status = fetch(given_url or DEFAULT_URL, "/status", timeout_s=TIMEOUT_S, option=option)
+        status = fetch(
+            given_url or DEFAULT_URL, "/status", timeout_s=TIMEOUT_S, option=option, is_patient=True
+        )
     except Unavailable as error:
         if given_url:
             raise
@@ -35,10 +38,10 @@ def run_status(url: str | None, *, as_json: bool) -> int:
     return 0
 
 
-def fetch(url: str, path: str, *, timeout_s: float, option: str = "--url") -> Json:
+def fetch(url: str, path: str, *, timeout_s: float, option: str = "--url", is_patient: bool = False) -> Json:
     """Get JSON from a node. See `Target.parse` for `url` and `option`. Raises ConfigError, RequestError."""
     target = Target.parse(url, option)
-    response = send_request(target, "GET", path, timeout_s=timeout_s)
+    response = (send_and_wait if is_patient else send_request)(target, "GET", path, timeout_s=timeout_s)
     if response.status >= 300:
         problem = f"{target.where}{path}: {response.status} {_excerpt(response.body)}"
         if response.status == 401:

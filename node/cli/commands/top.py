@@ -46,6 +46,7 @@ def _top(api: ApiClient, _options: argparse.Namespace) -> None:
 def _watch(screen: curses.window, api: ApiClient) -> None:
     curses.use_default_colors()
     curses.curs_set(0)
+    api.is_patient = False  # its line of progress would garble the screen
     screen.timeout(REFRESH_MS)
     key = "r"
     while True:

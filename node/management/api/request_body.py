@@ -30,7 +30,7 @@ NOT_JSON: Final = "failed_to_parse_json"
 """RabbitMQ's reason for unparsable definitions. The cause goes into the field `file`."""
 IN_PARTS: Final = "; `warren definitions import` sends definitions of any size, in parts"
 CHECKS_MAX: Final = 8
-"""A body that needs more checks than this would not arrive within the time limit of its connection."""
+"""While others wait for its memory, a body must arrive within so many checks."""
 WIDEST: Final = (b"\xf0", b"\xf1", b"\xf2", b"\xf3", b"\xf4", rb"\ud", rb"\uD")
 """How the characters that take four bytes begin. All characters of a text take as many as its widest."""
 
@@ -156,6 +156,6 @@ async def _read(http: web.Request, bytes_max: int, bodies: Bodies, user: Tenant 
     except TimeoutError as error:
         drop_traceback(error)
         raise errors.ApiError(
-            408, "bad_request", "the body comes too slowly, and others wait for its memory"
+            408, "bad_request", "the body comes too slowly, so nothing was changed"
         ) from None
     return raw

@@ -55,7 +55,7 @@ from node.session.interfaces import NOT_LOOPBACK
 
 REALM: Final = {"WWW-Authenticate": 'Basic realm="RabbitMQ Management"'}
 UNTIMED: Final = web.AppKey[Callable[[web.Request], None]]("untimed")
-"""Lifts the time limit of a connection: a large export or import takes minutes."""
+"""Lets a client send and read at any pace: an administrator's definitions or backup may cross a slow link."""
 NEEDS_TLS: Final = (
     "a standby reads all messages and password hashes, so from another machine this request needs TLS: "
     "use the port of the setting https, or a proxy that sends X-Forwarded-Proto: https"

@@ -4,7 +4,6 @@ access.py decides which requests need a login.
 """
 
 import asyncio
-import math
 import socket
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, replace
@@ -35,8 +34,10 @@ PROBED: Final = frozenset({"/health/live", "/health/ready", "/health/stoppable"}
 QUEUES_DEFAULT: Final = 1000
 QUEUES_MAX: Final = 10_000
 SHUTDOWN_S: Final = 1.0
-CONNECTION_S_MAX: Final = 30.0
-"""A connection serves one request, and is aborted after this time."""
+CLIENT_WAIT_S_MAX: Final = 30.0
+"""How long a client may keep the node waiting, for its request or to take the answer."""
+PACE_BYTES_MIN: Final = 32 << 10
+"""So many bytes of a body or an answer make up for a second of waiting."""
 SWEEP_S: Final = 1.0
 SHARE: Final = web.AppKey[Callable[[Budget], int]]("share")
 """Selects an application's connection limit from the file descriptor budget."""
@@ -53,6 +54,7 @@ class AdminServer:
         """`on_input` is called before anything that a client has sent is handled."""
         self._on_input = on_input
         app[UNTIMED] = self._lift_time_limit
+        app.middlewares.insert(0, self._note_request)
         # Never decompress a body, not even to discard it: a megabyte can inflate to a gigabyte, and stall clients.
         self._runner = web.AppRunner(
             app,
@@ -64,7 +66,7 @@ class AdminServer:
         )
         self._servers: list[asyncio.Server] = []
         self._share = app[SHARE]
-        self._connections: dict[_Socket, float] = {}  # since when each is open
+        self._connections: dict[_Socket, None] = {}
         self._rejections = RejectionLog("HTTP connections")
         self._sweeping: asyncio.TimerHandle | None = None
         self._is_closed = False
@@ -99,10 +101,14 @@ class AdminServer:
         await self._runner.cleanup()
 
     def _accept(self, make: ProtocolFactory) -> asyncio.Protocol:
-        """At the limit, abort the oldest connection: stalled requests must not lock out a liveness probe."""
+        """At the limit, abort the oldest connection: stalled requests must not lock out a liveness probe.
+
+        Requests that the node works on are spared, unless they are the majority.
+        """
         limit = self._share(budget())
         while len(self._connections) >= limit:
-            oldest = next(iter(self._connections))
+            waiting = [each for each in self._connections if each.is_awaited]
+            oldest = next(iter(waiting if 2 * len(waiting) >= limit else self._connections))
             reason = f"it is the oldest of {limit}, and a new one needs its file descriptor"
             self._rejections.log(f"the HTTP connection of {oldest.peer}", reason)
             oldest.abort()
@@ -115,21 +121,28 @@ class AdminServer:
         assert server is not None, "it is made by setup"
         return _Connection(server(), self._on_input)
 
+    @web.middleware
+    async def _note_request(self, request: web.Request, handler: Handler) -> web.StreamResponse:
+        for connection in self._sockets_of(request):
+            connection.begin(request)
+        return await handler(request)
+
     def _lift_time_limit(self, request: web.Request) -> None:
-        peer = str(Address(*request.get_extra_info("peername", ("", 0))[:2]))
-        for connection in self._connections:
-            if connection.peer == peer:
-                self._connections[connection] = math.inf
+        for connection in self._sockets_of(request):
+            connection.is_timed = False
+
+    def _sockets_of(self, request: web.Request) -> "list[_Socket]":
+        peer = str(Address(*(request.get_extra_info("peername") or ("", 0))[:2]))
+        return [each for each in self._connections if each.peer == peer]
 
     def _plan_sweep(self) -> None:
         if self._connections and self._sweeping is None:
             self._sweeping = asyncio.get_running_loop().call_later(SWEEP_S, self._sweep)
 
     def _sweep(self) -> None:
-        loop, self._sweeping = asyncio.get_running_loop(), None
-        for connection, since_s in list(self._connections.items()):
-            if loop.time() - since_s >= CONNECTION_S_MAX:
-                connection.abort()
+        self._sweeping = None
+        for connection in list(self._connections):
+            connection.check_pace()
         self._plan_sweep()
 
 
@@ -144,12 +157,16 @@ class _Socket(asyncio.Protocol):
     """One socket, from before its TLS handshake. While it is open, it is in `opened`, which has the oldest first."""
 
     def __init__(
-        self, inner: asyncio.Protocol, opened: "dict[_Socket, float]", on_open: Callable[[], None]
+        self, inner: asyncio.Protocol, opened: "dict[_Socket, None]", on_open: Callable[[], None]
     ) -> None:
         self._on_open = on_open
         self._inner = inner
         self._opened = opened
         self._transport: asyncio.Transport | None = None
+        self._request: web.Request | None = None
+        self._waited_s = 0.0
+        self._moved_bytes = 0  # of the request's body and its answer, at the last check
+        self.is_timed = True
         self.peer = ""
         self.data_received = inner.data_received  # type: ignore[method-assign]  # it gets these directly
         self.eof_received = inner.eof_received  # type: ignore[method-assign]
@@ -159,7 +176,7 @@ class _Socket(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)  # uvloop's do not derive from asyncio's
         self.peer = str(Address(*(transport.get_extra_info("peername") or ("", 0))[:2]))
-        self._opened[self] = asyncio.get_running_loop().time()
+        self._opened[self] = None
         self._on_open()
         self._inner.connection_made(transport)
 
@@ -167,6 +184,42 @@ class _Socket(asyncio.Protocol):
         self._opened.pop(self, None)
         self._transport = None
         self._inner.connection_lost(exc)
+
+    def begin(self, request: web.Request) -> None:
+        """Call it in the task of the request, which ends when the answer is written."""
+        self._request, self._moved_bytes = request, 0
+        cast("asyncio.Task[object]", asyncio.current_task()).add_done_callback(partial(self._end, request))
+
+    def _end(self, request: web.Request, _task: object) -> None:
+        if self._request is request:
+            self._request = None
+
+    @property
+    def is_awaited(self) -> bool:
+        """Whether it is the client's turn to send or to read."""
+        request, transport = self._request, self._transport
+        if request is None or transport is None or transport.get_write_buffer_size():
+            return True
+        return not request.content.is_eof() and transport.is_reading()
+
+    def check_pace(self) -> None:
+        """It counts sweeps and reads no clock, so a node that stalls does not blame its clients."""
+        request, transport = self._request, self._transport
+        if request is not None and transport is not None:
+            moved = (
+                request.content.total_bytes + request.writer.output_size - transport.get_write_buffer_size()
+            )
+            self._waited_s = max(0.0, self._waited_s - max(0, moved - self._moved_bytes) / PACE_BYTES_MIN)
+            self._moved_bytes = moved
+        if not (self.is_timed and self.is_awaited):
+            return
+        self._waited_s += SWEEP_S
+        if self._waited_s < CLIENT_WAIT_S_MAX:
+            return
+        if request is None or request.content.is_eof() or request.content.exception():
+            self.abort()
+        else:
+            request.content.set_exception(TimeoutError())  # its reader answers with 408
 
     def abort(self) -> None:
         self._opened.pop(self, None)

@@ -9,7 +9,7 @@ from node.auth.failed_logins import FailedLoginLog
 from node.auth.http_login import address_of, is_from_other_site, parse_login
 from node.management.api import errors
 from node.management.api.request import Tag
-from node.management.api.server import REALM, UNTIMED
+from node.management.api.server import REALM
 from node.management.interfaces import Caller
 from node.runtime.standby.holder import Holder
 from node.runtime.standby.primary_client import Json
@@ -63,7 +63,6 @@ class StandbyApi:
         caller = await self._log_in(http, Tag.ADMINISTRATOR.holders, Tag.ADMINISTRATOR)
         if not isinstance(force, bool):
             raise errors.bad_request("force must be true or false")
-        http.app[UNTIMED](http)
         answer = await holder.ask({"about": "promotion", "user": caller.name, "force": force})
         if answer is None:
             raise errors.ApiError(503, "unanswered", unanswered(holder))

@@ -210,7 +210,7 @@ def test_import_outlasts_the_time_limit_of_other_requests(monkeypatch: pytest.Mo
             head = f"POST /api/definitions HTTP/1.1\r\nHost: here\r\nAuthorization: Basic {login}\r\n"
             writer.write(f"{head}Content-Length: 2\r\n\r\n{{".encode())
             await reading.wait()
-            monkeypatch.setattr(http, "CONNECTION_S_MAX", 0.0)
+            monkeypatch.setattr(http, "CLIENT_WAIT_S_MAX", 0.0)
             other_reader, other_writer = await asyncio.open_connection("127.0.0.1", port)
             assert await other_reader.read() == b""
             writer.write(b"}")

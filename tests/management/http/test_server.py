@@ -237,7 +237,7 @@ HALF = b"GET /health/live HTTP/1.1\r\nHost: n1\r\n"
 
 def test_incomplete_request_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     """A stalled client holds its connection for a bounded time, in the headers or in the body."""
-    monkeypatch.setattr(http, "CONNECTION_S_MAX", 0.05)
+    monkeypatch.setattr(http, "CLIENT_WAIT_S_MAX", 0.05)
     monkeypatch.setattr(http, "SWEEP_S", 0.01)
 
     async def ask(url: str) -> None:

@@ -13,7 +13,7 @@ EVERY_S: Final = 3.0
 SHARE_MAX: Final = 0.007
 """The CPU share of one stream. With 10,000 queues a poll costs more, so the next one comes later."""
 STREAM_S: Final = 25.0
-"""The client then reconnects and authenticates again. Shorter than the HTTP connection timeout."""
+"""The client then reconnects and authenticates again."""
 HEADERS: Final = {
     "Content-Type": "text/event-stream",
     "Cache-Control": "no-store",
