@@ -156,7 +156,7 @@ class GetResult(NamedTuple):
 
 
 class Deliver(NamedTuple):
-    """Messages for a consumer of this node, in order. One `apply` makes at most one such effect for each consumer.
+    """Messages for a consumer of this node, in order. It has all those of one `apply`, up to a `DeliverMany`.
 
     Args:
         is_late: the messages were ready earlier, but had to wait until the group applied the acks of this consumer.
@@ -167,6 +167,28 @@ class Deliver(NamedTuple):
     slices: list[Slice]
     is_late: bool = False
     is_ordered: bool = False
+
+
+class DeliverMany(NamedTuple):
+    """The same new messages for many consumers of this node (`Behaviour.RELEASE_1_1`).
+
+    Args:
+        first_ids: for each consumer, the delivery id of the first message.
+        slices: their ids count from 0.
+    """
+
+    consumers: list[int]
+    first_ids: list[int]
+    slices: list[Slice]
+
+    def each(self) -> list[Deliver]:
+        """The deliveries that it stands for."""
+        by_id = {
+            first_id: [piece._replace(first_id=first_id + piece.first_id) for piece in self.slices]
+            for first_id in dict.fromkeys(self.first_ids)
+        }
+        pairs = zip(self.consumers, self.first_ids, strict=True)
+        return [Deliver(consumer, by_id[first_id][:]) for consumer, first_id in pairs]
 
 
 class Cancelled(NamedTuple):
@@ -359,6 +381,7 @@ class Announced(NamedTuple):
 QueueEffect = (
     Reply
     | Deliver
+    | DeliverMany
     | Cancelled
     | Probed
     | Recall

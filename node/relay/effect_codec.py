@@ -10,6 +10,7 @@ from node.broker.effects import (
     Challenged,
     Dated,
     Deliver,
+    DeliverMany,
     Followed,
     GetResult,
     Overflowed,
@@ -30,7 +31,7 @@ from node.broker.effects import (
 
 DONE, COUNT, REJECTED, OVERFLOWED, GOT, STATE, DELIVER, CANCELLED, RECALL, REWOUND = range(10)
 OPENED, TAKEN_OVER, BLOB, CHALLENGED, VOUCHED, ASKED_TO_LEAVE, FOLLOWED, DATED, TURN_CHANGED = range(10, 19)
-OPENED_STALE = 19
+OPENED_STALE, DELIVER_MANY = 19, 20
 IS_LATE, IS_ORDERED = 1, 2
 """The flags of a `DELIVER`."""
 REJECTIONS: Final = tuple(Rejection)
@@ -56,6 +57,11 @@ def encode(items: Iterable[tuple[int, list[Any]]]) -> tuple[list[int], list[Slic
                     effect.is_late * IS_LATE | effect.is_ordered * IS_ORDERED,
                     len(effect.slices),
                 )
+                _encode_slices(effect.slices, numbers)
+                slices += effect.slices
+            elif kind is DeliverMany:
+                numbers += (DELIVER_MANY, len(effect.consumers), *effect.consumers, *effect.first_ids)
+                numbers.append(len(effect.slices))
                 _encode_slices(effect.slices, numbers)
                 slices += effect.slices
             elif kind is Followed:
@@ -131,6 +137,11 @@ def _deliver(take: Next) -> Deliver:
     return Deliver(consumer, _slices(take), bool(flags & IS_LATE), bool(flags & IS_ORDERED))
 
 
+def _deliver_many(take: Next) -> DeliverMany:
+    each = range(take())
+    return DeliverMany([take() for _ in each], [take() for _ in each], _slices(take))
+
+
 def _got(take: Next) -> Reply:
     request_id, remaining = take(), take()
     first, *ahead = _slices(take)
@@ -178,6 +189,7 @@ _DECODERS: Final[dict[int, Callable[[Next], QueueEffect]]] = {
     GOT: _got,
     STATE: lambda take: Reply(take(), QueueState(take(), take())),
     DELIVER: _deliver,
+    DELIVER_MANY: _deliver_many,
     CANCELLED: lambda take: Cancelled(take()),
     RECALL: lambda take: Recall(take(), bool(take()), bool(take())),
     REWOUND: lambda take: Rewound(take()),

@@ -19,6 +19,7 @@ from node.broker.effects import (
     Challenged,
     Dated,
     Deliver,
+    DeliverMany,
     Followed,
     Probed,
     Recall,
@@ -446,6 +447,8 @@ class Frontend:
                         fed[consumer] = None
                         consumer.is_ordered = effect.is_ordered  # type: ignore[attr-defined]
                         consumer.deliver(effect.slices, is_late=effect.is_late)  # type: ignore[attr-defined]
+                elif kind is DeliverMany:
+                    self.on_effects(group, effect.each())  # type: ignore[attr-defined]
                 elif kind is Recall:
                     self._context.consumers.recall(group, effect)  # type: ignore[arg-type]
                 elif kind is Probed:

@@ -137,6 +137,17 @@ def _single_active_handover(rng: random.Random) -> Parts:
     )
 
 
+def _fan_out(rng: random.Random) -> Parts:
+    """Messages for many queues, some of which have a consumer, and the acks of these in one command."""
+    uids, parts = range(900, 910), []
+    for uid in uids:
+        parts += commands.create_queue(0, uid, commands.QueueConfig().encode())
+        if rng.random() < 0.7:
+            parts += commands.attach(0, uid, uid, uid, prefetch=2, no_ack=False, exclusive=False, priority=0)
+    parts += commands.enqueue(1, commands.targets(uids), 1, [bytes(8)]) * rng.randint(1, 3)
+    return (*parts, *commands.settle_many([each for uid in uids for each in (uid, 1, rng.randint(1, 9))]))
+
+
 def _commit(rng: random.Random) -> Parts:
     """A consumer of a new queue forwards a delivery that it may not hold, to a queue that may be full."""
     uid = rng.randrange(50_000, 60_000)
@@ -311,6 +322,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (2, _single_active_handover),
     (3, _link_source),
     (4, _commit),
+    (2, _fan_out),
     (6, _link_destination),
     (1, lambda rng: commands.trace({0: commands.Mark(1, 0, 0, False, MessageIds("", "k"))}) + _enqueue(rng)),
     (3, _end_with_outbox),

@@ -189,6 +189,7 @@ SHARD_ROWS = (
     Row(K.SET_READ_AHEAD, lambda _: commands.set_read_ahead(FIRST, 5)),
     Row(K.SETTLE, lambda _: commands.settle(FIRST, [(1, 2)])),
     Row(K.SETTLE, lambda _: commands.settle(FIRST, _ALL), _RELEASE, "all"),
+    Row(K.SETTLE_MANY, lambda _: commands.settle_many([FIRST, 1, 1, FIRST, 2, 2])),
     Row(K.REQUEUE, lambda _: commands.requeue(FIRST, _ALL, failed=True), _RELEASE),
     Row(K.DROP, lambda _: commands.drop(FIRST, _ALL, is_expired=True), _RELEASE),
     Row(K.DISCARD, lambda _: commands.discard(FIRST, _ALL), _RELEASE),

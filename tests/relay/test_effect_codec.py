@@ -8,6 +8,7 @@ from node.broker.effects import (
     Challenged,
     Dated,
     Deliver,
+    DeliverMany,
     GetResult,
     Overflowed,
     QueueState,
@@ -36,6 +37,7 @@ EFFECTS = [
     *[Reply(7, rejection) for rejection in Rejection],
     Deliver(8, [FIRST, SECOND], is_late=True),
     Deliver(8, [FIRST], is_ordered=True),
+    DeliverMany([8, 9], [1, 70], [FIRST]),
     Cancelled(9),
     Recall(10, needs_reply=True, is_all=False),
     Rewound(11),
@@ -80,7 +82,7 @@ def test_decode_leaves_out_the_entries_up_to_the_cursor() -> None:
 
 
 def test_encode_names_the_messages_of_gets_and_deliveries() -> None:
-    assert effect_codec.encode([(7, EFFECTS)])[1] == [FIRST, SECOND, FIRST, SECOND, FIRST]
+    assert effect_codec.encode([(7, EFFECTS)])[1] == [FIRST, SECOND, FIRST, SECOND, FIRST, FIRST]
 
 
 def test_rejections_keep_their_numbers_between_releases() -> None:

@@ -46,6 +46,7 @@ HANDLERS: Mapping[int, Callable[[Engine, Meta, bytes, int, int], None]] = {
     CommandKind.SET_READ_AHEAD: consuming.set_read_ahead,
     CommandKind.CLOSE_SESSION: consuming.close_session,
     CommandKind.SETTLE: acks.settle,
+    CommandKind.SETTLE_MANY: acks.settle_many,
     CommandKind.REQUEUE: acks.requeue,
     CommandKind.DISCARD: acks.discard,
     CommandKind.DROP: acks.drop,

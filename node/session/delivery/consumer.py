@@ -117,6 +117,10 @@ class DeliveryWriter(Protocol):
         """The consumer has another group."""
 
 
+BULK_ACKS_MIN = 4
+"""The acks of so many holders share a command."""
+
+
 class AckBatcher:
     """The unsubmitted acks of a node, as ranges of delivery ids, by group and holder.
 
@@ -125,9 +129,10 @@ class AckBatcher:
     background batch, which shares a round with the next batch of the group.
     """
 
-    __slots__ = ("_notes", "by_group")
+    __slots__ = ("_node", "_notes", "by_group")
 
-    def __init__(self, notes: DeliveryNotes) -> None:
+    def __init__(self, node: NodeInterface, notes: DeliveryNotes) -> None:
+        self._node = node
         self._notes = notes
         self.by_group: dict[int, dict[int, list[commands.Range]]] = {}
 
@@ -150,8 +155,16 @@ class AckBatcher:
         """Remove the acks for a group, and return them as commands. There may be none."""
         parts: list[bytes] = []
         if group in self.by_group:
-            for holder, ranges in self.by_group.pop(group).items():
-                parts += commands.settle(holder, ranges)
+            holders = self.by_group.pop(group)
+            is_bulk = len(holders) >= BULK_ACKS_MIN and self._node.has_version(group, Behaviour.RELEASE_1_1)
+            acks: list[int] = []
+            for holder, ranges in holders.items():
+                if is_bulk and len(ranges) == 1:
+                    acks += (holder, *ranges[0])
+                else:
+                    parts += commands.settle(holder, ranges)
+            if acks:
+                parts += commands.settle_many(acks)
         return tuple(parts)
 
 
@@ -190,7 +203,7 @@ class Consumers:
         self.stopwatch = stopwatch
         self.by_id: dict[int, ClientConsumer] = {}
         self.notes = notes
-        self.ack_batcher = AckBatcher(notes)
+        self.ack_batcher = AckBatcher(node, notes)
         self.awaiting: dict[int, Flushable] = {}
         self.fed: dict[ClientConsumer, None] = {}
         self.getters: dict[int, ReadingAhead] = {}

@@ -136,6 +136,7 @@ VALID = [
     mqtt.free_stale_ids(1, 1, 1, 2),
     prepare(REQUEST_ID, [Delivery(7, 1, 1), Delivery(8, 2, 3)]),
     unless_refused(()),
+    commands.settle_many([1, 1, 1, 2, 1, 3]),
     note_retirement(REQUEST_ID, 1, is_cleared=False),
 ]
 INTEGERS = [0, 1, 2, 7, 8, 9, 0xFFFF, 1 << 31, (1 << 32) - 1, 1 << 63, (1 << 64) - 1]

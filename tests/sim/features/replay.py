@@ -136,7 +136,7 @@ class Ledger(Reference):
                 self._feature.run.changes["replays cancelled"] += bool(self.owed)
                 self.allowed, self.owed = set(), set()
             released = self._observe()
-            if kind == CommandKind.SETTLE:
+            if kind in (CommandKind.SETTLE, CommandKind.SETTLE_MANY):
                 self.acked |= dict.fromkeys(released, meta.ts)
         return []
 

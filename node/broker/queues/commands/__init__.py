@@ -36,6 +36,7 @@ from node.broker.queues.commands.consuming import (
     rewind,
     set_read_ahead,
     settle,
+    settle_many,
     unsent,
     vouch,
 )
@@ -131,6 +132,7 @@ __all__ = [
     "rewind",
     "set_read_ahead",
     "settle",
+    "settle_many",
     "sync_point",
     "targets",
     "tick",

@@ -20,6 +20,7 @@ GET = struct.Struct(">QQQQ")
 GET_SOME = struct.Struct(">QQQQI")
 SETTLE = struct.Struct(">QI")
 SETTLE_ONE = struct.Struct(">QIQQ")  # with a single range, as most have
+ACK = struct.Struct(">QQQ")  # one of those in `settle_many`
 REQUEUE = struct.Struct(">QBI")
 _PREFETCH_MAX = 0xFFFFFFFF
 
@@ -100,6 +101,11 @@ def close_session(request_id: int, session: int) -> Parts:
 def settle(consumer: int, ranges: Sequence[Range]) -> Parts:
     """Settle deliveries of a consumer. Ids that the consumer does not hold are ignored."""
     return _with_ranges(CommandKind.SETTLE, SETTLE.pack(consumer, len(ranges)), ranges)
+
+
+def settle_many(acks: Sequence[int]) -> Parts:
+    """Like a `settle` for each three numbers: consumer, first id, last id (`Behaviour.RELEASE_1_1`)."""
+    return frame(CommandKind.SETTLE_MANY, struct.pack(f">{len(acks)}Q", *acks))
 
 
 def discard(consumer: int, ranges: Sequence[Range]) -> Parts:

@@ -105,6 +105,7 @@ class CommandKind(IntEnum):
     PREPARE = 76
     UNLESS_REFUSED = 77
     NOTE_RETIREMENT = 78
+    SETTLE_MANY = 79
 
 
 # Read for each command. A constant is faster than an attribute of an enum.
@@ -114,6 +115,7 @@ KIND_MAX = int(max(CommandKind))
 _WITHOUT_REPLY = frozenset(
     (
         CommandKind.SETTLE,
+        CommandKind.SETTLE_MANY,
         CommandKind.REQUEUE,
         CommandKind.DISCARD,
         CommandKind.DROP,

@@ -1,16 +1,30 @@
 """Applies the commands by which a consumer acks, rejects or returns deliveries."""
 
 from cluster.replication.state_machine import Meta
-from node.broker.queues.commands.consuming import UNSENT, decode_requeue, decode_settle, pairs
+from node.broker.queues.commands.consuming import ACK, UNSENT, decode_requeue, decode_settle, pairs
+from node.broker.queues.commands.framing import MalformedCommand
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.consuming import serve_or_remove
+from node.broker.queues.kind import Ranges
 from node.broker.queues.state.books import Exit
+from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.version import Behaviour
 
 
 def settle(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     number, ranges = decode_settle(data, body, end)
-    if (key := (meta.origin, number)) in engine.consumers.by_key:
+    _settle(engine, (meta.origin, number), ranges)
+
+
+def settle_many(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    if (end - body) % ACK.size or engine.version < Behaviour.RELEASE_1_1:
+        raise MalformedCommand
+    for number, first, last in ACK.iter_unpack(data[body:end]):
+        _settle(engine, (meta.origin, number), (first, last))
+
+
+def _settle(engine: Engine, key: ConsumerKey, ranges: Ranges) -> None:
+    if key in engine.consumers.by_key:
         consumer, queue = engine.consumers.by_key[key]
         must_follow_up = queue.kind.settle(queue, engine, consumer, ranges)
         if not consumer.has_credit or consumer.read_ahead:  # or it is in its only rotation already
