@@ -271,6 +271,7 @@ class ClientConsumer:
         "read_ahead", "state", "tag", "uid", "unacked", "window", "writer",
     )  # fmt: skip
 
+    reads_ahead: ClassVar[bool] = True
     reads_stream: ClassVar[bool] = False
     reads_chunks: ClassVar[bool] = False
 
@@ -311,7 +312,8 @@ class ClientConsumer:
         self._batched_acks = 0  # number of acks that may still be batched
         self._rewinds = 0  # number of `commands.rewind` that the group has not applied yet
         self._settled_count = 0
-        self._ack_rate = AckRate(consumers.node.now_ms())
+        if self.reads_ahead:
+            self._ack_rate = AckRate(consumers.node.now_ms())
 
     @property
     def is_rewinding(self) -> bool:

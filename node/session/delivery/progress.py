@@ -13,10 +13,11 @@ from typing import Final
 from node.broker.effects import Slice
 from node.session.interfaces import NodeInterface
 from node.session.monitoring.counters import RATE_MS_MIN, SAMPLE_MS, NodeCounters
-from node.session.monitoring.latencies import AT_CONSUMER, IN_QUEUE, Latencies
+from node.session.monitoring.latencies import AT_CONSUMER, IN_QUEUE, Latencies, pack_times
 
 IDLE_MS: Final = 10_000
 """A consumer that has held nothing for so long is idle."""
+_NEVER_ACTIVE_MS: Final = -IDLE_MS
 JOB_MEMORY: Final = 10
 """A long job is remembered for so many times its length."""
 MARKS_MAX: Final = 256
@@ -69,7 +70,7 @@ class Progress:
         self._stopwatch = stopwatch
         self._latencies: Latencies | None = None  # a queue gets them with its first delivery
         self.marks: list[list[int]] = []
-        self.active_ms = -IDLE_MS
+        self.active_ms = _NEVER_ACTIVE_MS
         self.returning_ms = self.held_ms = self._job_ms = self._job_until_ms = 0
         self._done = 0  # messages that were settled for good
         self._older = self._newer = (0, 0)  # samples of the time and of `_done`
@@ -84,7 +85,9 @@ class Progress:
         if latencies is None:
             latencies = self._latencies = self._stopwatch.latencies_of(uid)
         if due_ms and not is_redelivered:
-            latencies.add(IN_QUEUE, now_ms - self._stopwatch.clock.ahead_ms - due_ms, count, now_ms)
+            latencies.add(
+                pack_times(IN_QUEUE, now_ms - self._stopwatch.clock.ahead_ms - due_ms, count), now_ms
+            )
         if not marks:
             if now_ms - self.active_ms >= IDLE_MS:
                 self.returning_ms = self.held_ms = 0
@@ -122,7 +125,7 @@ class Progress:
                 break
             count += part
             self.held_ms = now_ms - sent_ms
-            latencies.add(AT_CONSUMER, now_ms - sent_ms, part, now_ms)
+            latencies.add(pack_times(AT_CONSUMER, now_ms - sent_ms, part), now_ms)
             if part >= unsettled:
                 del marks[at]
             else:

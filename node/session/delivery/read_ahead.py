@@ -7,7 +7,7 @@ A client that usually works long on a message gets no read-ahead: a round hardly
 """
 
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from node.broker.effects import Slice
@@ -30,6 +30,8 @@ AGE_MS_MAX = READ_AHEAD_MS_MAX + SLOW_MS
 """When a message has been buffered for so long, the buffer is returned."""
 assert AGE_MS_MAX < EXPIRY_MS_MIN, "a buffered message is back in its queue before it expires"
 
+_NO_SLICES: Final[deque[Slice]] = deque(maxlen=0)
+"""Of all empty buffers: a deque takes 760 bytes."""
 _new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
 
@@ -74,9 +76,9 @@ class ReadAheadBuffer:
     def __init__(self) -> None:
         self.count = 0
         self.added = 0  # slices, since its owner last took the number
-        self._slices: deque[Slice] = deque()
+        self._slices = _NO_SLICES
         self._end_id = 1  # the delivery id after the last one that came
-        self._arrivals: list[tuple[int, int]] = []  # (id, ms): all lower ids had come by this time
+        self._arrivals: Sequence[tuple[int, int]] = ()  # (id, ms): all lower ids had come by this time
 
     @property
     def slice_count(self) -> int:
@@ -89,7 +91,10 @@ class ReadAheadBuffer:
 
     def add(self, slices: "list[Slice] | tuple[Slice, ...]") -> None:
         """Add messages that the group has assigned. There is at least one."""
-        self._slices += slices
+        if self._slices:
+            self._slices += slices
+        else:
+            self._slices = deque(slices)
         for piece in slices:
             self.count += piece.count
             self.added += 1
@@ -117,6 +122,8 @@ class ReadAheadBuffer:
             piece = _new(
                 Slice, (index, offset, record, count, first_id, redelivered, attempts, delivery_count)
             )
+        elif count == self.count:
+            self._slices = _NO_SLICES
         else:
             self._slices.popleft()
         self.count -= count
@@ -124,6 +131,7 @@ class ReadAheadBuffer:
 
     def put_back(self, piece: Slice) -> None:
         """Undo the last `take`, because the slice cannot be sent yet."""
+        self._slices = self._slices or deque()
         self._slices.appendleft(piece)
         self.count += piece.count
 
@@ -136,12 +144,11 @@ class ReadAheadBuffer:
             self._end_id = piece.first_id + kept
             if kept:
                 self._slices.append(piece._replace(count=kept))
-        self._arrivals.clear()
+        self._slices, self._arrivals = self._slices or _NO_SLICES, ()
         return self._end_id
 
     def is_stale(self, now_ms: int) -> bool:
         """Whether a message has waited here for too long. Call this with each tick while there are messages."""
         next_id = self.next_id
-        self._arrivals = [arrival for arrival in self._arrivals if arrival[0] > next_id]
-        self._arrivals.append((self._end_id, now_ms))
+        self._arrivals = [*[each for each in self._arrivals if each[0] > next_id], (self._end_id, now_ms)]
         return now_ms - self._arrivals[0][1] >= AGE_MS_MAX

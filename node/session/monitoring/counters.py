@@ -7,12 +7,12 @@ seconds. Those of a channel are taken only when it is queried, because a node ma
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Hashable, Mapping
+from functools import lru_cache
 from operator import add, attrgetter
 from typing import ClassVar, Final, TypeVar
 
 from cluster.cluster_time import TICK_MS
 from cluster.replication.histogram import Histogram
-from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import QueueRecord
 from node.session.monitoring.latencies import Latencies
 from node.session.pending_requests import Script, Task
@@ -28,10 +28,19 @@ RATE_MS_MIN: Final = 1_000
 SAMPLES_PER_TICK_MIN: Final = 1000
 SAMPLING_TICKS: Final = SAMPLE_MS * 4 // 5 // TICK_MS
 """Sampling is spread over so many ticks, so that no tick takes long."""
+BOOKED_QUEUES_MAX = 1000
+"""A message to more queues is counted for each of them only with the next samples, which are spread over ticks."""
+UNBOOKED_ROUTES_MAX: Final = 4
 
 SIZES_BYTES: Final = (100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000)
 
 _Key = TypeVar("_Key", bound=Hashable)
+
+
+@lru_cache(256)
+def _sample(now_ms: int, counts: Counts) -> tuple[int, Counts]:
+    """Equal samples are one object: the queues of a fanout have the same counts."""
+    return now_ms, counts
 
 
 class Counters:
@@ -49,7 +58,7 @@ class Counters:
         self._older = self._newer = (now_ms, self.read(self))
 
     def sample(self, now_ms: int) -> None:
-        self._older, self._newer = self._newer, (now_ms, self.read(self))
+        self._older, self._newer = self._newer, _sample(now_ms, self.read(self))
 
     def sample_if_due(self, now_ms: int) -> None:
         """Take a sample if the last one is old: for counters that are sampled only when they are queried."""
@@ -103,6 +112,16 @@ class Traffic(Counters):
     redeliver: int
     ack: int
 
+    def __init__(self, now_ms: int) -> None:
+        """Without the loop of `Counters`, because one message may need thousands."""
+        self.publish = self.publish_out = self.publish_confirm = self.confirm = self.return_unroutable = 0
+        self.drop_unroutable = self.deliver = self.deliver_no_ack = self.get = self.get_no_ack = 0
+        self.get_empty = self.redeliver = self.ack = 0
+        self._older = self._newer = _sample(now_ms, _NO_TRAFFIC)
+
+
+_NO_TRAFFIC: Final = (0,) * len(Traffic.kinds)
+
 
 class NodeCounters:
     """The counters of a node.
@@ -127,7 +146,7 @@ class NodeCounters:
     """
 
     __slots__ = (
-        "_collect_routes", "_drop_leftovers", "_labelled", "_now_ms", "churn", "due_ms", "exchanges",
+        "_collect_routes", "_drop_leftovers", "_labelled", "_now_ms", "_unbooked", "churn", "due_ms", "exchanges",
         "forced_closes", "protocols", "publishers", "queue_latencies", "queues", "sizes", "stream_errors",
         "stream_publishers", "vhost_latencies", "vhosts",
     )  # fmt: skip
@@ -148,6 +167,7 @@ class NodeCounters:
         self.stream_publishers = 0
         self.stream_errors: Counter[int] = Counter()
         self._labelled: dict[tuple[str, str], Traffic] = {}  # by label and vhost, since the last `collect`
+        self._unbooked: Counter[frozenset[int]] = Counter()  # published messages, by their queues
         self._collect_routes, self._drop_leftovers = collect, drop_leftovers
         self._now_ms, self.due_ms = now_ms, now_ms()
 
@@ -170,7 +190,7 @@ class NodeCounters:
                     setattr(new, kind, 0)
 
     def queue(self, uid: int) -> Traffic:
-        return self._of(self.queues, uid)
+        return self.queues.get(uid) or self._of(self.queues, uid)
 
     def latencies_of(self, queue: QueueRecord) -> Latencies:
         if queue.uid not in self.queue_latencies:
@@ -184,31 +204,51 @@ class NodeCounters:
         for traffic in (self._of(self.exchanges, (vhost, exchange)), self.of_clients(label, vhost)):
             traffic.publish += count
             traffic.publish_out += count * len(uids)
+        if len(uids) > BOOKED_QUEUES_MAX:
+            uids = self._put_off(uids, count)
         for uid in uids:
             self.queue(uid).publish += count
+
+    def _put_off(self, uids: frozenset[int], count: int) -> frozenset[int]:
+        """Returns the queues that must be counted now. A route that has only grown needs no place of its own."""
+        for known in self._unbooked:
+            if known is uids or (len(uids) - len(known) <= BOOKED_QUEUES_MAX and known <= uids):
+                self._unbooked[known] += count
+                return frozenset() if len(uids) == len(known) else uids - known
+        if len(self._unbooked) >= UNBOOKED_ROUTES_MAX:
+            return uids
+        self._unbooked[uids] = count
+        return frozenset()
 
     def sample(self, task: Task) -> Script:
         """Drop the counters of what is deleted, and sample all others."""
         self.due_ms = self._now_ms() + SAMPLE_MS
         self.collect()
-        self._drop_deleted(task.requests.node.metadata)
+        topology = task.requests.node.metadata.topology
+        for key in [key for key in self.exchanges if topology.exchange(*key) is None]:
+            del self.exchanges[key]
         self._drop_leftovers()
         self.churn.sample(self._now_ms())
-        unsampled = [*self.vhosts.values(), *self.exchanges.values(), *self.queues.values()]
+        unbooked, self._unbooked = self._unbooked, Counter()
+        uids = set(self.queues).union(*unbooked) if unbooked else self.queues
+        unsampled: list[Traffic | int] = [*self.vhosts.values(), *self.exchanges.values(), *uids]
         count = max(SAMPLES_PER_TICK_MIN, -(-len(unsampled) // SAMPLING_TICKS))
         for first in range(0, len(unsampled), count):
             if first:
                 yield from task.next_tick()
-            now_ms = self._now_ms()
-            for traffic in unsampled[first : first + count]:
-                traffic.sample(now_ms)
-
-    def _drop_deleted(self, metadata: MetadataMachine) -> None:
-        for uid in [uid for uid in self.queues if metadata.topology.queue_by_uid(uid) is None]:
-            del self.queues[uid]
-            self.queue_latencies.pop(uid, None)
-        for key in [key for key in self.exchanges if metadata.topology.exchange(*key) is None]:
-            del self.exchanges[key]
+            now_ms, topology = self._now_ms(), task.requests.node.metadata.topology
+            for each in unsampled[first : first + count]:
+                if isinstance(each, Traffic):
+                    each.sample(now_ms)
+                elif topology.queue_by_uid(each) is None:
+                    self.queues.pop(each, None)
+                    self.queue_latencies.pop(each, None)
+                else:
+                    traffic = self.queue(each)
+                    for route in unbooked:
+                        if each in route:
+                            traffic.publish += unbooked[route]
+                    traffic.sample(now_ms)
 
     def vhost_names(self) -> set[str]:
         return {*self.vhosts, *self.vhost_latencies}
@@ -219,8 +259,7 @@ class NodeCounters:
             if (traffic := self.vhosts.pop(name, None)) is not None:
                 self.vhost("").absorb(traffic)
             if (latencies := self.vhost_latencies.pop(name, None)) is not None:
-                rest = self.vhost_latencies[""]
-                rest.numbers = list(map(add, rest.numbers, latencies.numbers))
+                self.vhost_latencies[""].packed += latencies.packed
         for key in [key for key in self._labelled if key[1] in names]:
             del self._labelled[key]
 

@@ -2,11 +2,15 @@
 
 Each half has the count of each bucket, and then the sum of all times. So the lists of queues, of nodes and of moments
 can be added and subtracted number by number.
+
+A node may have them for 100,000 queues. So it keeps each list as the fields of one integer, with the short times
+lowest. That takes no memory for the buckets of long times, and none for a copy.
 """
 
+import struct
 from bisect import bisect_left
 from collections.abc import Sequence
-from operator import sub
+from functools import lru_cache
 from typing import Final
 
 from cluster.replication.histogram import LATENCIES_MS
@@ -25,6 +29,29 @@ NOTHING: Final = (0,) * (2 * AT_CONSUMER)
 PERIOD_MS: Final = 150_000
 """What is recent was counted in this period or the one before. They begin at the same times on all nodes."""
 
+_SUM_BITS: Final = 128
+_SUM_MASK: Final = (1 << _SUM_BITS) - 1
+_COUNTS: Final = struct.Struct(f"<{2 * SUM}Q")
+_UNITS: Final = tuple(
+    1 << (half * _SUM_BITS if at == SUM else 2 * _SUM_BITS + 64 * (2 * at + half))
+    for half in (0, 1)
+    for at in range(AT_CONSUMER)
+)
+"""What adds 1 to each number of the list."""
+
+
+@lru_cache(1024)
+def pack_times(half: int, duration_ms: int, count: int) -> int:
+    """What so many equal times add to `Latencies.packed`. A negative one counts as 0: clocks differ."""
+    if duration_ms <= 0:
+        return _UNITS[half] * count
+    return (_UNITS[half + bisect_left(BOUNDS_MS, duration_ms)] + _UNITS[half + SUM] * duration_ms) * count
+
+
+def _unpack(packed: int) -> list[int]:
+    counts = _COUNTS.unpack((packed >> 2 * _SUM_BITS).to_bytes(_COUNTS.size, "little"))
+    return [*counts[::2], packed & _SUM_MASK, *counts[1::2], packed >> _SUM_BITS & _SUM_MASK]
+
 
 class Latencies:
     """Of one queue or vhost, at this node.
@@ -33,51 +60,45 @@ class Latencies:
         whole: counts the same times.
 
     Attributes:
-        numbers: since the process began.
+        packed: the numbers since the process began.
         job_ms: see `Progress.job_ms`; of the consumer that has changed its own last.
     """
 
-    __slots__ = ("_newer", "_older", "_period_end_ms", "job_ms", "numbers", "whole")
+    __slots__ = ("_newer", "_older", "_period_end_ms", "job_ms", "packed", "whole")
 
     def __init__(self, whole: "Latencies | None" = None) -> None:
         self.whole = whole
-        self.numbers = list(NOTHING)
-        self.job_ms = 0
-        self._older = self._newer = NOTHING  # `numbers` when the two periods began
+        self.packed = self.job_ms = 0
+        self._older = self._newer = 0  # `packed` when the two periods began
         self._period_end_ms = 0
 
-    def add(self, half: int, duration_ms: int, count: int, now_ms: int) -> None:
-        """A negative duration counts as 0: clocks differ."""
+    @property
+    def numbers(self) -> list[int]:
+        return _unpack(self.packed)
+
+    def add(self, times: int, now_ms: int) -> None:
+        """Add a result of `pack_times`, or a sum of such."""
         if now_ms >= self._period_end_ms:
             self._begin_period(now_ms)
-        if duration_ms < 0:  # noqa: PLR1730 - `max` is a call
-            duration_ms = 0
-        bucket, total_ms = half + bisect_left(BOUNDS_MS, duration_ms), duration_ms * count
-        numbers = self.numbers
-        numbers[bucket] += count
-        numbers[half + SUM] += total_ms
+        self.packed += times
         if self.whole is not None:
-            numbers = self.whole.numbers
-            numbers[bucket] += count
-            numbers[half + SUM] += total_ms
+            self.whole.packed += times
 
     def recent(self, now_ms: int) -> Sequence[int] | None:
         """None: nothing was counted."""
         self._begin_period(now_ms)
-        recent = list(map(sub, self.numbers, self._older))
-        return recent if any(recent) else None
+        return _unpack(self.packed - self._older) if self.packed != self._older else None
 
     def mean_wait_ms(self, now_ms: int) -> float:
-        """The recent mean time in the queue. It takes much less time than `recent`."""
-        self._begin_period(now_ms)
-        total_ms = self.numbers[SUM] - self._older[SUM]
-        return total_ms and total_ms / (sum(self.numbers[:SUM]) - sum(self._older[:SUM]))
+        """The recent mean time in the queue."""
+        recent = self.recent(now_ms)
+        return recent[SUM] / sum(recent[:SUM]) if recent and recent[SUM] else 0
 
     def _begin_period(self, now_ms: int) -> None:
         """If one is due. Nothing was added since the last one ended, so this needs no timer."""
         if now_ms < self._period_end_ms:
             return
-        before, self._newer = self._newer, tuple(self.numbers) if self._period_end_ms else NOTHING
+        before, self._newer = self._newer, self.packed if self._period_end_ms else 0
         self._older = before if now_ms < self._period_end_ms + PERIOD_MS else self._newer
         self._period_end_ms = (now_ms // PERIOD_MS + 1) * PERIOD_MS
         if self.whole is not None:

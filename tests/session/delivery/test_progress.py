@@ -11,7 +11,7 @@ from node.broker.queues.commands.due_time import due_ms
 from node.broker.queues.commands.publishing import MessageOptions, TimeColumns
 from node.protocols.amqp091.wire import methods as m
 from node.session.delivery.progress import IDLE_MS, MARKS_MAX, Progress
-from node.session.monitoring.latencies import AT_CONSUMER, IN_QUEUE, PERIOD_MS, SUM, Latencies
+from node.session.monitoring.latencies import AT_CONSUMER, IN_QUEUE, PERIOD_MS, SUM, Latencies, pack_times
 from node.session.monitoring.stats import PATIENCE, STUCK_MS
 from tests.session.client import Client
 from tests.session.loopback import Loopback
@@ -172,11 +172,11 @@ def test_recent_times_are_those_of_two_periods() -> None:
     whole = Latencies()
     own = Latencies(whole)
     for period in range(3):
-        own.add(IN_QUEUE, 10**period, 1, period * PERIOD_MS)
+        own.add(pack_times(IN_QUEUE, 10**period, 1), period * PERIOD_MS)
     for each in (own, whole):
         assert each.mean_wait_ms(3 * PERIOD_MS - 1) == 55
     assert (own.mean_wait_ms(3 * PERIOD_MS), whole.recent(4 * PERIOD_MS)) == (100, None)
-    own.add(IN_QUEUE, 7, 1, 9 * PERIOD_MS)
+    own.add(pack_times(IN_QUEUE, 7, 1), 9 * PERIOD_MS)
     assert whole.mean_wait_ms(9 * PERIOD_MS) == 7
 
 

@@ -32,6 +32,7 @@ class QueueConsumer(ClientConsumer, ABC):
     """
 
     __slots__ = ("_on_cancel", "_outbound", "is_held", "queue", "session", "stale_ids")
+    reads_ahead = False
 
     def __init__(
         self,

@@ -45,8 +45,13 @@ class Stage(IntEnum):
     END_COMMITTED = 5
 
 
+_PUBACK: Final = PacketType.PUBACK  # enum attribute access is slow
+
+
 def derived_ids(first_delivery_id: int, count: int, kind: ClientKind) -> list[int]:
     id_max = MQTT_BRIDGE_PACKET_IDS if kind is LINK else DERIVED_IDS
+    if count == 1:
+        return [(first_delivery_id - 1) % id_max + 1]
     return [(each - 1) % id_max + 1 for each in range(first_delivery_id, first_delivery_id + count)]
 
 
@@ -139,6 +144,14 @@ class Outbound:
     def acknowledged(self, acks: Acks) -> None:
         """Take PUBACK, PUBREC or PUBCOMP. Raises a `Refusal` if the delivery waits for another of them."""
         kind, stages = acks.kind, self.stages
+        if kind is _PUBACK:
+            for packet_id in acks.packet_ids:
+                if stages.get(packet_id) != 1:
+                    break
+            else:
+                self.session.traffic.ack += len(acks.packet_ids)
+                self._complete(acks.packet_ids)
+                return
         expected = Stage.PUBACK if kind is PacketType.PUBACK else Stage[kind.name]
         due = [packet_id for packet_id in acks.packet_ids if stages.get(packet_id) == expected]
         if len(due) < len(acks.packet_ids):
@@ -185,6 +198,10 @@ class Outbound:
                     consumer.ack(first, last)
                 consumer, first = delivery
                 last = first
+        if not stages:  # an emptied dict keeps its table
+            stages.clear()
+            if not held:
+                held.clear()
         if consumer is not None:
             consumer.ack(first, last)
 

@@ -7,20 +7,24 @@ of each delivery in flight is pinned in the home shard.
 
 import zlib
 from bisect import bisect_left
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from types import MappingProxyType
+from typing import Any, Final
 
 from cluster.interfaces import LostEntry, RepairPending
 from node.broker.effects import PartlyLost, Slice
 from node.broker.metadata.records import QueueRecord
-from node.broker.topics.filter_trie import FilterTrie
 from node.broker.topics.subscriptions import Subscription
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
-from node.protocols.mqtt.session.delivery.options import Options, identifiers, merged
+from node.protocols.mqtt.session.delivery.options import Options, identifiers
 from node.protocols.mqtt.session.delivery.outbound import WINDOW_MAX, Outbound, derived_ids
+from node.protocols.mqtt.session.delivery.session_filters import SessionFilters
 from node.protocols.mqtt.session.delivery.stale_ids import StaleIdRelease
 from node.protocols.mqtt.session.retained import RetainedScan
 from node.session.pending_requests import Script, Task
+
+_EMPTY: Final[Mapping[Any, Any]] = MappingProxyType({})
 
 
 class SessionConsumer(QueueConsumer):
@@ -38,8 +42,8 @@ class SessionConsumer(QueueConsumer):
     """
 
     __slots__ = (
-        "_has_dropped", "_is_reading", "_live", "_reads", "_stored", "copies", "filters", "first_new_id", "pinned_qos",
-        "qos0_after", "removed_qos", "shares",
+        "_has_dropped", "_is_reading", "_live", "_reads", "_shares", "_stored", "copies", "filters", "first_new_id",
+        "pinned_qos", "qos0_after", "removed_qos",
     )  # fmt: skip
     _repeats_ids = True
 
@@ -48,25 +52,34 @@ class SessionConsumer(QueueConsumer):
     ) -> None:
         super().__init__(outbound, queue, WINDOW_MAX, on_cancel)
         self.first_new_id = self.qos0_after = 0
-        self.pinned_qos: dict[int, int] = {}
+        self.pinned_qos: Mapping[int, int] = _EMPTY
         self.removed_qos = -1
-        self.filters: FilterTrie[int, Subscription] = FilterTrie()  # each under the key 0
-        self.shares: dict[str, Subscription] = {}  # as `filters`, they change only after the QoS is pinned
+        self.filters = SessionFilters()
+        # As `filters`, they change only after the QoS is pinned.
+        self._shares: dict[str, Subscription] | None = None
         self.copies = 0
         self._has_dropped = False  # a forbidden message that one of its filters matches
         # While there are any: the log indexes after which they were read, and by topic the index and a checksum of the
         # last live retained value.
         self._reads: tuple[int, ...] = ()
-        self._live: dict[str, tuple[int, int]] = {}
-        self._stored: dict[
-            str, int | None
-        ] = {}  # for the next inherited copies: a checksum of each retained value
+        self._live: dict[str, tuple[int, int]] | None = None
+        # For the next inherited copies: a checksum of each retained value.
+        self._stored: Mapping[str, int | None] = _EMPTY
         self._is_reading = False
 
     @property
     def first_unsent(self) -> int:
         """The deliveries from this id on were never sent to the client; 0: not known."""
         return self.first_new_id and max(self.first_new_id, self.read_ahead.next_id)
+
+    def add_share(self, share_filter: str, subscription: Subscription) -> None:
+        self._shares = self._shares or {}
+        self._shares[share_filter] = subscription
+
+    def unsubscribe(self, topic_filter: str) -> None:
+        self.filters.remove(topic_filter)
+        if self._shares:
+            self._shares.pop(topic_filter, None)
 
     def pin_in_flight(self) -> None:
         """Make `pinned_qos` hold the deliveries that the client may have got and has not acknowledged.
@@ -135,6 +148,7 @@ class SessionConsumer(QueueConsumer):
             if self._is_overtaken(header.topic, payloads, index):
                 return None
         elif self.copies and header.retain and not header.share_uid:
+            self._live = self._live or {}
             self._live[header.topic] = (index, zlib.crc32(payloads[-1]))
         options, qos = self._present_options(header), self.pinned_qos.get(first_id)
         if qos is not None:
@@ -145,9 +159,7 @@ class SessionConsumer(QueueConsumer):
         """An AMQP publisher can write `scan_id` and `share_uid` too. So they only choose among the subscriptions."""
         if header.share_uid and (share := self._share_of(header.share_uid)) is not None:
             return share
-        options: Subscription | Options | None = None
-        for matched in self.filters.matching(header.topic):
-            options = matched[0] if options is None else merged(options, matched[0])
+        options = self.filters.options_for(header.topic)
         if options is None:
             # It has outlasted its filter, or come by a binding. A client may not implement more than it has asked for.
             # Only a delivery at QoS 2 is handed over from a shared subscription.
@@ -159,9 +171,8 @@ class SessionConsumer(QueueConsumer):
 
     def _share_of(self, uid: int) -> Subscription | None:
         queue = self.session.node.metadata.subscribers.queue(uid)
-        return next(
-            (self.shares[name] for name in (queue.filters if queue else ()) if name in self.shares), None
-        )
+        shares = self._shares or {}
+        return next((shares[name] for name in (queue.filters if queue else ()) if name in shares), None)
 
     def _is_overtaken(self, topic: str, payloads: list[bytes], index: int) -> bool:
         """Of copies."""
@@ -169,17 +180,17 @@ class SessionConsumer(QueueConsumer):
         if not position:
             checksum = zlib.crc32(payloads[-1])
             return self._stored.get(topic, checksum) != checksum
-        live_index, checksum = self._live.get(topic, (0, 0))
+        live_index, checksum = (self._live or {}).get(topic, (0, 0))
         is_overtaken = live_index > self._reads[position - 1] and checksum != zlib.crc32(payloads[-1])
         self.copies = max(self.copies - len(payloads), 0)
         if not self.copies:
-            self._reads, self._live = (), {}
+            self._reads, self._live = (), None
             self.session.note_change()
         return is_overtaken
 
     def _withhold(self, topic: str, first: int, last: int) -> None:
         """A wildcard may match forbidden topics all the time, so of those that a filter matches only one is logged."""
-        is_matched = bool(self.filters.matching(topic))
+        is_matched = self.filters.options_for(topic) is not None
         if not (is_matched and self._has_dropped):
             self._has_dropped |= is_matched
             self.session.log(f"its session drops a message of topic {topic[:100]!r}, which it may not read")

@@ -73,10 +73,9 @@ class KeptSubscriptions(Subscriptions):
                 self._count(topic_filter, 1)
             yield from self._attach(record)
             assert self._consumer is not None, "it is attached"
-            self._consumer.pinned_qos, self._consumer.removed_qos = (
-                dict(opened.pinned_qos),
-                opened.removed_qos,
-            )
+            self._consumer.removed_qos = opened.removed_qos
+            if opened.pinned_qos:
+                self._consumer.pinned_qos = dict(opened.pinned_qos)
             self._use(self.filters)
             yield from self._drop_forbidden(errors)
         elif opened.queue_uid:
@@ -129,13 +128,12 @@ class KeptSubscriptions(Subscriptions):
         consumer = self._consumer
         assert consumer is not None, "there was a filter"
         self._may_have_old_values = consumer.is_held = True
-        levels = [found[0].qos for each in removed if (found := consumer.filters.get(each)) is not None]
+        levels = [found.qos for each in removed if (found := consumer.filters.get(each)) is not None]
         yield from self._pin_qos(consumer, max([consumer.removed_qos, *levels]))
         yield from self._commit({}, removed)
         yield from self.session.service.interest.await_metadata(self.session.script)
         for topic_filter in removed:
-            consumer.filters.remove(topic_filter, 0)
-            consumer.shares.pop(topic_filter, None)
+            consumer.unsubscribe(topic_filter)
 
     def _void_late(self, removed: Sequence[str]) -> Script:
         """A node that was given up may have one on its way, or it may have arrived since this connection resumed.
@@ -175,9 +173,9 @@ class KeptSubscriptions(Subscriptions):
         assert self._consumer is not None, "it is attached first"
         for topic_filter, subscription in filters.items():
             if is_shared(topic_filter):
-                self._consumer.shares[topic_filter] = subscription
+                self._consumer.add_share(topic_filter, subscription)
             else:
-                self._consumer.filters.add(topic_filter, 0, subscription)
+                self._consumer.filters.add(topic_filter, subscription)
             if subscription.no_local:
                 self.no_local_queue = self.queue_uid
 
