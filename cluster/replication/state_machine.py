@@ -3,10 +3,15 @@
 To the cluster, commands are bytes that it never decodes. Every member calls `apply` and `origin_gone` in the order
 of the log. So a machine must be deterministic: it uses no clock, no randomness, and no order of sets. If it wants
 something done outside of itself, it returns an effect.
+
+A group uses the methods that work in steps (steps.py). Between two steps of an entry, others may read the machine, but
+nobody changes it or takes rows or checksums. A machine whose work is always short can inherit these methods.
 """
 
 from collections.abc import Container, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple, Protocol
+
+from cluster.replication.steps import Steps
 
 SITE_ROW = b"~"
 """The key of a machine's row that describes only this cluster. A restore or a promotion leaves it out."""
@@ -86,6 +91,14 @@ class StateMachine(Protocol):
 
     def origin_gone(self, meta: Meta) -> list[Any]:
         """The process that was `meta.origin` has ended, with all its sessions."""
+
+    def apply_in_steps(self, meta: Meta, data: bytes, offset: int) -> Steps[list[Any]]:
+        yield from ()
+        return self.apply(meta, data, offset)
+
+    def origin_gone_in_steps(self, meta: Meta) -> Steps[list[Any]]:
+        yield from ()
+        return self.origin_gone(meta)
 
     def rolled_back(self, now: int) -> None:
         """The log has lost committed entries (rollback.py). `apply` or `origin_gone` follows, for the same entry."""
