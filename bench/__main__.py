@@ -15,12 +15,14 @@ from bench.generator import LoadError
 from bench.mqtt import loads
 from bench.parts import PARTS, Part, Run, measure_growth, measure_workloads
 from bench.tables import plain
+from bench.wide import compared, sizes
 from bench.workload import Plan
 from bench.workloads import WORKLOADS
 
 AD_HOC = Part(0, Plan(), measure_workloads, report.workload_table)
 """What runs without `--part` and `--publish`."""
 NAMES = [workload.name for workload in WORKLOADS] + [*growth.GROWTH, *loads.NAMES, *large.CASES]
+NAMES += [*compared.CASES, *sizes.CASES]
 BEGAN_S = time.monotonic()
 
 

@@ -32,6 +32,7 @@ from bench.ports import PortBlock
 from bench.rabbitmq import RabbitMq
 from bench.report import Growth
 from bench.tables import Table, number
+from bench.wide import compared, sizes
 from bench.workload import QUORUM, Plan, Workload
 from bench.workloads import FURTHER, HABITS, HEADLINE, WORKLOADS
 
@@ -184,6 +185,14 @@ def measure_mqtt(run: Run) -> Results:
     )
 
 
+def measure_wide(run: Run) -> Results:
+    if run.against not in (None, "rabbitmq"):
+        raise ClusterError(
+            "fleets are measured alone, or with --against rabbitmq beside RabbitMQ and Mosquitto"
+        )
+    return compared.measure(run.plan, run.baseline, run.log, has_rivals=run.against is not None)
+
+
 def measure_growth(run: Run, *, include_all: bool) -> Growth:
     rows: Growth = {}
     for name, measure in growth.GROWTH.items():
@@ -240,6 +249,8 @@ PARTS = {
     "processes": Part(
         5.0, Plan(5, 5.0, 1.0), lambda run: scaling.measure_processes(run.plan), scaling.capacity_table
     ),
+    "wide": Part(20.0, Plan(3, 2.0, 0.0), measure_wide, compared.table),
+    "sizes": Part(30.0, Plan(1, 0.0, 0.0), lambda run: sizes.measure(run.plan, run.log), sizes.table),
     "large": Part(
         17.0, Plan(1, 3.0, 0.0), lambda run: large.measure(run.plan, run.baseline, run.log), large.table
     ),

@@ -1,0 +1,1 @@
+"""Many queues and devices, each with little traffic."""

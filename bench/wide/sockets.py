@@ -1,0 +1,26 @@
+"""Connections to the local brokers."""
+
+import functools
+import socket
+import ssl
+
+from bench.wide.steps import STEP_S_MAX
+
+
+def address_of(host: str) -> tuple[str, int]:
+    name, _, port = host.rpartition(":")
+    return name, int(port)
+
+
+def dial(host: str, *, has_tls: bool = False) -> socket.socket:
+    plain = socket.create_connection(address_of(host), STEP_S_MAX)
+    plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return tls_context().wrap_socket(plain) if has_tls else plain
+
+
+@functools.cache
+def tls_context() -> ssl.SSLContext:
+    """It checks no certificate, which would take processor time from the brokers."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context
