@@ -203,7 +203,7 @@ def _move_in(rng: random.Random) -> Parts:
     uid = rng.randrange(101, 10_000, 2)
     queue, consumer = Queue(uid, QueueConfig()), Consumer((1, uid), (1, 1), 0, attached=True)
     queue.consumers.attach(consumer)
-    queue.dedup_window.add(digests_of([b"id"]), [b"id"] if rng.random() < 0.5 else ())
+    queue.own_dedup_window().add(digests_of([b"id"]), [b"id"] if rng.random() < 0.5 else ())
     made = moving.import_queue(1, uid, 1, export_queue(queue)) + moving.claim_consumers(1, uid, 1, [(uid, 2)])
     return made + moving.drop_unclaimed(1, uid, 1, rng.randint(1, 2))
 

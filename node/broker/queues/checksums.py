@@ -53,7 +53,7 @@ def _checksum(queue: Queue) -> int:
         )
     )
     numbers: list[int] = []
-    if ready or len(queue.lanes) > 1:
+    if ready or queue.by_priority:
         numbers.append(queue.ready_bytes)
         for lane in queue.in_order:
             _add_lane(lane, numbers)
@@ -75,7 +75,8 @@ def _checksum(queue: Queue) -> int:
             _add_run(extent.run, numbers)
     numbers += [number & _MASK for number in queue.kind.checksum_numbers()]
     if (books := queue.books).since_ms and (books.received or books.left):
-        numbers += (books.received, sum(map(mul, books.left, books.left.values())) & _MASK)
+        left = books.left
+        numbers += (books.received, sum(map(mul, left, left.values())) & _MASK)
     if queue.revision:
         numbers += (queue.revision & _MASK, queue.backfill_pending[0] & _MASK)
     if queue.consumers.pause is not None:

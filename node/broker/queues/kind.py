@@ -37,6 +37,8 @@ class Kind(Generic[Q, E]):
         parked: its own places for ready messages, which stand before the new ones of the lanes.
     """
 
+    __slots__ = ()
+
     HAS_COMPETING_CONSUMERS: ClassVar[bool] = True
     """A message that one consumer holds is kept from the others."""
     HAS_BUSY_KEYS: ClassVar[bool] = False

@@ -18,7 +18,7 @@ def reserve(engine: Engine, consumer: Consumer, queue: Queue, key: ConsumerKey) 
     consumer.key = consumer.session = key
     consumer.window = consumer.read_ahead = consumer.purged = 0
     consumer.dirty_chunks = dict.fromkeys(consumer.chunks)
-    queue.consumers.by_key[key] = consumer
+    queue.consumers.add(consumer)
     queue.consumers.dirty[key] = None
     engine.consumers.add(consumer, queue)
 

@@ -21,7 +21,7 @@ CONSUMER_BYTES: Final = 2_000
 def count_queue(queue: Queue, sizes: Sizes) -> None:
     uid, consumers = queue.uid, queue.consumers
     arguments_bytes = len(queue.config.arguments)
-    own_bytes = QUEUE_BYTES + arguments_bytes + LANE_BYTES * (len(queue.lanes) - 1)
+    own_bytes = QUEUE_BYTES + arguments_bytes + LANE_BYTES * len(queue.by_priority)
     if sizes.is_new(queue.settings):
         own_bytes += SETTINGS_BYTES + arguments_bytes
     for window in queue.sources.values():
@@ -30,7 +30,7 @@ def count_queue(queue: Queue, sizes: Sizes) -> None:
     queue.kind.count_memory(uid, sizes)
     sizes.add(Holder.QUEUES, own_bytes)
     sizes.add(Holder.MESSAGE_INDEX, _index_bytes(queue), uid=uid)
-    if consumers.attached_ever or consumers.by_key or consumers.dirty or queue.saved_consumers:
+    if consumers.attached_ever or consumers.by_key or consumers.dirty:
         sizes.add(Holder.CONSUMERS, _consumers_bytes(queue), uid=uid)
         sizes.add(Holder.UNACKED_MESSAGES, sum(map(_held_bytes, consumers.by_key.values())), uid=uid)
 
@@ -65,7 +65,7 @@ def _consumers_bytes(queue: Queue) -> int:
     tables = (consumers.by_key, consumers.dirty, consumers.reading_ahead, consumers.pending_gets)
     tables_bytes = sum(map(getsizeof, (*tables, *rotations, consumers.by_name, consumers.changed_names)))
     names_bytes = sum(map(len, consumers.changed_names)) + PAIR_BYTES * len(consumers.changed_names)
-    saved = queue.saved_consumers.values()
+    saved = consumers.removed.values()
     keys = len(consumers.dirty) + 2 * len(saved)
     return (
         tables_bytes

@@ -205,7 +205,7 @@ def _balance(who: str, machine: QueueMachine) -> None:
 
 def _ready(queue: Queue) -> list[Run]:
     parked = [run for each in queue.kind.parked for _, run in each.items()]
-    return parked + [run for lane in queue.lanes.values() for run in (*lane.runs(), *lane.returned)]
+    return parked + [run for lane in queue.in_order for run in (*lane.runs(), *lane.returned)]
 
 
 def _keys(who: str, machine: QueueMachine, queue: Queue) -> None:
@@ -243,17 +243,17 @@ def _rules(who: str, queue: Queue) -> None:
     """What the arguments of a queue allow."""
     settings = queue.settings
     ready = _ready(queue)
-    for lane in queue.lanes.values():
+    for lane in queue.in_order:
         if any(run[6][0] & PRIORITY_MASK != lane.priority for run in (*lane.runs(), *lane.returned)):
             raise Violation("lanes", f"{who}: lane {lane.priority}")
-    if [lane.priority for lane in queue.in_order] != sorted(queue.lanes, reverse=True):
+    if [lane.priority for lane in queue.in_order] != sorted([0, *queue.by_priority], reverse=True):
         raise Violation("lanes", f"{who}: {[lane.priority for lane in queue.in_order]}")
     size = sum(run[3] * run[6][2] for run in ready)
     if size != queue.ready_bytes:
         raise Violation("counts", f"{who}: {size} bytes, not {queue.ready_bytes}")
     if settings.rejects_publish:
         # What comes back, from a consumer or after a delay, comes in whatever there is.
-        ready = [run for lane in queue.lanes.values() for run in lane.runs()]
+        ready = [run for lane in queue.in_order for run in lane.runs()]
     count = sum(run[3] for run in ready)
     if 0 <= settings.length_max < count:
         raise Violation("limit exceeded", f"{who}: {count} ready, not {settings.length_max}")

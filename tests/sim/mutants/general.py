@@ -316,8 +316,8 @@ def consumers_stand_in_no_order(patch: Patch) -> None:
 
     def assign(which: Queue, slices_max: int, now: int, assigned: Any, **flags: bool) -> int:
         for priority, line in which.consumers.with_credit.items():
-            which.consumers.with_credit[priority] = deque(
-                sorted(line, key=lambda consumer: hash(id(consumer)) % 997)
+            which.consumers.with_credit[priority] = sorted(
+                line, key=lambda consumer: hash(id(consumer)) % 997
             )
         return original(which, slices_max, now, assigned, **flags)
 

@@ -298,7 +298,7 @@ def what_times_out_is_lost(patch: Patch) -> None:
 
     def time_out(machine: Any, consumer: Any, queue: Any) -> None:
         with pytest.MonkeyPatch.context() as once:
-            once.setattr(Queue, "requeue", lambda queue, runs, **_: queue.gone.extend(runs))
+            once.setattr(Queue, "requeue", lambda queue, runs, **_: setattr(queue, "gone", queue.gone + runs))
             original(machine, consumer, queue)
 
     patch.setattr(Engine, "time_out", time_out)

@@ -47,7 +47,7 @@ def saved_keys(queue: Queue) -> list[bytes]:
 def pack(queue: Queue, version: int) -> Blocks:
     """Pack the runs of a queue. Returns the values of the rows with blocks, in the form of `Queue.saved_blocks`."""
     values = queue.kind.blocks(version)
-    for lane in queue.lanes.values():
+    for lane in queue.in_order:
         lane.pack()
         values[READY_BLOCK, lane.priority] = dict(lane.packed)
     if queue.delayed.count:
@@ -64,6 +64,7 @@ def pack(queue: Queue, version: int) -> Blocks:
 def read_block(queue: Queue, key: bytes, value: bytes) -> None:
     """Collect a row. `restore` builds the queue when it has all of them."""
     _, _, section, priority, number = LANE_KEY.unpack(key)
+    queue.saved_blocks |= {}
     queue.saved_blocks.setdefault((section, priority), {})[number] = value
 
 
@@ -81,12 +82,12 @@ def restore(queue: Queue) -> None:
                 remainder = Remainder(checked(block, DUE + 1), TAKEN.unpack(taken)[0] if taken else 0)
                 if remainder.run_count <= 0:
                     raise ValueError(f"queue {queue.uid} has taken all of its delayed block {number}")
-                queue.delayed.restore(number, remainder)
+                queue.own_delayed().restore(number, remainder)
                 queue.stored_bytes += packed.size_of(remainder.as_block())
                 queue.is_timed = True
             elif section == DEAD_LETTER_BLOCK:
                 size_bytes = packed.size_of(checked(block, dead_letter_outbox.FIELDS))
-                queue.outbox.add_block(number, block, size_bytes)
+                queue.own_outbox().add_block(number, block, size_bytes)
                 queue.stored_bytes += size_bytes
     queue.kind.restore_blocks(queue)
 

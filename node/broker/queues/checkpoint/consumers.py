@@ -57,7 +57,9 @@ def add_changes(queue: Queue, rows: Rows) -> None:
 def _consumer_changes(queue: Queue, key: ConsumerKey, rows: Rows) -> None:
     consumer = queue.consumers.by_key.get(key)
     chunks = consumer.chunks if consumer is not None else {}
-    saved = queue.saved_consumers.get(key)
+    saved = consumer.saved_chunks if consumer is not None else None
+    if saved is None:  # its key may have been that of another
+        saved = queue.consumers.removed.get(key)
     for number in saved or ():
         if number not in chunks:
             rows[HELD_KEY.pack(b"Q", queue.uid, HELD, *key, number)] = None
@@ -66,15 +68,15 @@ def _consumer_changes(queue: Queue, key: ConsumerKey, rows: Rows) -> None:
         for number in consumer.dirty_chunks:
             if number in chunks:
                 rows[HELD_KEY.pack(b"Q", queue.uid, HELD, *key, number)] = _held_value(chunks[number])
-        consumer.dirty_chunks = {}
-        queue.saved_consumers[key] = dict.fromkeys(chunks)
+        consumer.mark_saved()
     elif saved is not None:
         rows[CONSUMER_KEY.pack(b"Q", queue.uid, CONSUMER, *key)] = None
-        del queue.saved_consumers[key]
 
 
 def saved_keys(queue: Queue) -> Iterator[bytes]:
-    for key, chunks in queue.saved_consumers.items():
+    present = queue.consumers.by_key.items()
+    saved = {key: each.saved_chunks for key, each in present if each.saved_chunks is not None}
+    for key, chunks in (saved | queue.consumers.removed).items():
         yield CONSUMER_KEY.pack(b"Q", queue.uid, CONSUMER, *key)
         for number in chunks:
             yield HELD_KEY.pack(b"Q", queue.uid, HELD, *key, number)
@@ -114,8 +116,10 @@ def _consumer_value(consumer: Consumer) -> bytes:
         consumer.timeout_ms,
         consumer.number,
     )
-    consumer.deadline()  # this also removes old times from `assigned_at`, so that equal states give equal rows
-    times = b"".join([ASSIGNED_AT.pack(*mark) for mark in consumer.assigned_at])
+    times = b""
+    if consumer.assigned_at:
+        consumer.deadline()  # this also removes old times, so that equal states give equal rows
+        times = b"".join([ASSIGNED_AT.pack(*mark) for mark in consumer.assigned_at])
     prepared = PREPARED.pack(consumer.prepared_id) if consumer.prepared_id else b""
     return head + ahead + link + named + prepared + times
 
@@ -155,10 +159,11 @@ def read_consumer(queue: Queue, key: bytes, value: bytes) -> None:
     if (len(value) - at) % ASSIGNED_AT.size:
         (consumer.prepared_id,) = PREPARED.unpack_from(value, at)
         at += PREPARED.size
-    consumer.assigned_at.extend((first_id, ts) for first_id, ts in ASSIGNED_AT.iter_unpack(value[at:]))
-    queue.consumers.by_key[consumer.key] = consumer
+    if at < len(value):
+        consumer.assigned_at += ASSIGNED_AT.iter_unpack(value[at:])
+    queue.consumers.add(consumer)
     if consumer.request_id:
-        queue.consumers.pending_gets[consumer.key] = consumer
+        queue.consumers.pending_gets |= {consumer.key: consumer}
     queue.consumers.attached_count += consumer.attached
     if timeout_ms:
         queue.is_timed = queue.has_timeouts = True

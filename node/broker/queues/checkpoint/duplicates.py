@@ -41,7 +41,7 @@ def saved_keys(queue: Queue) -> Iterator[bytes]:
 
 
 def read_dedup(queue: Queue, key: bytes, value: bytes) -> None:
-    queue.dedup_window.read_chunk(NUMBER_KEY.unpack(key)[3], value)
+    queue.own_dedup_window().read_chunk(NUMBER_KEY.unpack(key)[3], value)
 
 
 def _source_value(source: SequenceWindow) -> bytes:
@@ -54,6 +54,7 @@ def _source_value(source: SequenceWindow) -> bytes:
 
 def read_source(queue: Queue, key: bytes, value: bytes) -> None:
     (low, count), *pairs = RANGE.iter_unpack(value)
-    window = queue.sources[NUMBER_KEY.unpack(key)[3]] = SequenceWindow(low, pairs[:count])
+    window = SequenceWindow(low, pairs[:count])
+    queue.sources |= {NUMBER_KEY.unpack(key)[3]: window}
     if pairs[count:]:
         (window.used_ts, _), *window.refused = pairs[count:]

@@ -24,8 +24,9 @@ def import_queue(uid: int, exported: bytes) -> Queue:
     queue = machine_rows.restore(rows, kind_for, in_blocks=True)[0].get(uid)
     if queue is None:
         raise MalformedCommand
-    queue.saved_consumers, queue.saved_pause = {}, None
-    queue.consumers.dirty = dict.fromkeys(queue.consumers.by_key)
+    queue.saved_pause = None
+    for key, consumer in queue.consumers.by_key.items():
+        consumer.saved_chunks = queue.consumers.dirty[key] = None
     queue.dirty_sources = dict.fromkeys(queue.sources)
     window = queue.dedup_window
     window.saved_low = window.saved_high = window.saved_tail = 0

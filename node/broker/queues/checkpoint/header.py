@@ -1,7 +1,6 @@
 """The header row of a queue: its counters, configuration, books, lanes, and the order of its consumers."""
 
 import struct
-from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
@@ -38,6 +37,9 @@ class ConsumerOrder(NamedTuple):
     with_read_ahead_credit: dict[int, list[ConsumerKey]]
 
 
+_NO_ORDER = ConsumerOrder(None, {}, {})
+
+
 def encode(queue: Queue) -> bytes:
     config, consumers = queue.config.encode(), queue.consumers
     active = consumers.active.key if consumers.active is not None else (0, 0)
@@ -49,14 +51,16 @@ def encode(queue: Queue) -> bytes:
             queue.used_ts,
             *active,
             len(config),
-            len(queue.lanes) - 1,
+            len(queue.by_priority),
             len(consumers.with_credit),
         ),
         config,
         queue.books.encode() if queue.books.since_ms else b"",
     ]
-    parts += [LANE_HEAD.pack(lane.priority, lane.head) for lane in queue.in_order]
-    parts += _encode_rotations(consumers.with_credit)
+    for lane in queue.in_order:
+        parts += (LANE_HEAD.pack(lane.priority, lane.head),)
+    if consumers.with_credit:
+        parts += _encode_rotations(consumers.with_credit)
     if queue.revision or consumers.with_read_ahead_credit:
         parts.append(EXTENSION.pack(queue.revision, *queue.backfill_pending))
         parts += _encode_rotations(consumers.with_read_ahead_credit)
@@ -71,15 +75,18 @@ def decode(uid: int, value: bytes, kind_for: KindFor, *, in_blocks: bool) -> tup
         raise ValueError(f"row of queue {uid} has version {version}, this is {ROW_VERSION}")
     at = HEADER_VALUE.size + config_bytes
     config = QueueConfig.decode(value[HEADER_VALUE.size : at])
-    queue = Queue(uid, config, kind_for(config.settings), is_in_blocks=in_blocks)
-    queue.consumers.attached_ever, queue.outbox.next_number, queue.used_ts = ever, next_number, used_ts
-    if version & HAS_BOOKS:
-        queue.books, at = Books.decode(value, at)
-    order = ConsumerOrder((origin, active) if origin else None, {}, {})
+    books, at = Books.decode(value, at) if version & HAS_BOOKS else (Books(), at)
+    queue = Queue(uid, config, kind_for(config.settings), in_blocks, used_ts=used_ts, books=books)
+    queue.consumers.attached_ever = ever
+    if next_number != queue.outbox.next_number:
+        queue.own_outbox().next_number = next_number
     for _ in range(lanes + 1):
         priority, head = LANE_HEAD.unpack_from(value, at)
         queue.lane(priority).head = head
         at += LANE_HEAD.size
+    if at == len(value) and not origin:
+        return queue, _NO_ORDER
+    order = ConsumerOrder((origin, active) if origin else None, {}, {})
     for _ in range(rotations):
         at = _decode_rotation(value, at, order.with_credit)
     if at < len(value):
@@ -95,11 +102,11 @@ def link(queue: Queue, order: ConsumerOrder) -> None:
     """Put the restored consumers of a queue in their order."""
     consumers, by_key = queue.consumers, queue.consumers.by_key
     for priority, keys in order.with_credit.items():
-        consumers.with_credit[priority] = deque([by_key[key] for key in keys])
+        consumers.with_credit[priority] = [by_key[key] for key in keys]
         for key in keys:
             by_key[key].has_credit = True
     for priority, keys in order.with_read_ahead_credit.items():
-        consumers.with_read_ahead_credit[priority] = deque([by_key[key] for key in keys])
+        consumers.with_read_ahead_credit |= {priority: [by_key[key] for key in keys]}
         for key in keys:
             by_key[key].has_read_ahead_credit = True
     if order.active is not None:

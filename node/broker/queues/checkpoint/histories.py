@@ -54,7 +54,7 @@ def mark_saved(queue: Queue) -> None:
 
 
 def read(queue: Queue, section: int, key: bytes, value: bytes) -> None:
-    history = queue.kind.history = queue.kind.history or History()
+    history = queue.kind.history = queue.kind.history or History()  # type: ignore[misc]  # its class has the slot
     if section == HISTORY:
         is_extended, history.end = divmod(END.unpack_from(value)[0], IS_EXTENDED)
         extension = EXTENSION.unpack_from(value, END.size) if is_extended else (0, 0)

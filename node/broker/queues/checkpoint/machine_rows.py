@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
 
 from cluster.replication.state_machine import Row
-from node.broker.queues.checkpoint import blocks, consumers, duplicates, header, histories, layout, returned
+from node.broker.queues.checkpoint import header, layout, queue_rows
 from node.broker.queues.checkpoint.layout import (
     EXPIRED_KEY,
     HEADER,
@@ -15,8 +15,6 @@ from node.broker.queues.checkpoint.layout import (
     RunDecoder,
 )
 from node.broker.queues.commands.fields import pack_blob
-from node.broker.queues.legacy import unpacked
-from node.broker.queues.state.lane import SavedLane
 from node.broker.queues.state.queue import Queue
 from node.broker.version import Behaviour
 
@@ -49,7 +47,7 @@ class DirtyQueues:
 
     def drop(self, queue: Queue) -> None:
         """Delete the rows of a queue at the next checkpoint, but for `orphans`."""
-        self._gone.update(dict.fromkeys(_saved_keys(queue)))
+        self._gone.update(dict.fromkeys(queue_rows.saved_keys(queue)))
         names = iter(queue.kind.saved_keys(queue.uid))
         self._gone.update(dict.fromkeys(first := list(islice(names, GONE_ROWS_MAX))))
         if len(first) == GONE_ROWS_MAX:
@@ -77,7 +75,6 @@ class DirtyQueues:
         self, queues: Mapping[int, Queue], expired: Mapping[int, object], version: int
     ) -> list[Row]:
         """Return the rows that differ from the store, in the layout of a version. The caller must write them."""
-        in_blocks = version >= Behaviour.RELEASE_0_4
         # If a uid was dropped and created again, its new rows replace the deletions: each key is there once.
         rows: Rows = dict.fromkeys(self._gone)
         rows.update(dict.fromkeys(self._next_orphans(queues, version)))
@@ -86,11 +83,7 @@ class DirtyQueues:
         for uid in self._expired:
             rows[EXPIRED_KEY.pack(b"X", uid)] = b"" if uid in expired else None
         for uid in self.touched:
-            queue = queues[uid]
-            if in_blocks and not queue.is_in_blocks:
-                rows.update(dict.fromkeys(unpacked.saved_keys(queue)))
-                queue.is_in_blocks = True
-            _add_changes(queue, rows, version)
+            queue_rows.add_changes(queues[uid], rows, version)
         self._reset()
         return list(rows.items())
 
@@ -110,9 +103,7 @@ class DirtyQueues:
         """Return all rows in the order of their keys. The caller must replace the rows in the store by them."""
         in_blocks = version >= Behaviour.RELEASE_0_4
         for queue in queues.values():
-            queue.is_in_blocks = in_blocks
-            queue.saved_blocks = blocks.pack(queue, version) if in_blocks else {}
-            _mark_saved(queue)
+            queue_rows.save_whole(queue, version)
         rows = _all_rows(queues, expired, in_blocks=in_blocks)
         self.orphans = []
         self._reset()
@@ -155,50 +146,12 @@ def restore(
             if section == HEADER:
                 queues[uid], orders[uid] = header.decode(uid, value, kind_for, in_blocks=in_blocks)
             else:
-                _read_section(queues[uid], section, key, value, decoder)
+                queue_rows.read(queues[uid], section, key, value, decoder)
         else:
-            raise _foreign_row(key)
+            raise queue_rows.foreign_row(key)
     for uid, queue in queues.items():
-        header.link(queue, orders[uid])
-        blocks.restore(queue)
-        _mark_saved(queue)
+        queue_rows.finish(queue, orders[uid])
     return queues, expired
-
-
-def _read_section(queue: Queue, section: int, key: bytes, value: bytes, decoder: RunDecoder) -> None:
-    match section:
-        case (
-            layout.READY_BLOCK
-            | layout.DELAYED_BLOCK
-            | layout.DELAYED_TAKEN
-            | layout.DEAD_LETTER_BLOCK
-            | layout.ORDER
-        ):
-            blocks.read_block(queue, key, value)
-        case layout.READY | layout.DELAYED | layout.DEAD_LETTER:
-            unpacked.read(queue, section, key, value, decoder)
-        case layout.RETURNED:
-            returned.read_returned(queue, key, value, decoder)
-        case layout.CONSUMER:
-            consumers.read_consumer(queue, key, value)
-        case layout.HELD:
-            consumers.read_held(queue, key, value, decoder)
-        case layout.PAUSE:
-            consumers.read_pause(queue, value)
-        case layout.ENDED:
-            queue.has_ended = True
-        case layout.DEDUP:
-            duplicates.read_dedup(queue, key, value)
-        case layout.SOURCE:
-            duplicates.read_source(queue, key, value)
-        case layout.HISTORY | layout.HISTORY_BLOCK | layout.STORED_OFFSET | layout.PUBLISHER:
-            histories.read(queue, section, key, value)
-        case _:
-            raise _foreign_row(key)
-
-
-def _foreign_row(key: bytes) -> ValueError:
-    return ValueError(f"row {key!r} is not of a queue machine")
 
 
 def _all_rows(
@@ -207,56 +160,6 @@ def _all_rows(
     rows = [(VERSION_KEY, bytes((ROW_VERSION,)))]
     rows += [(EXPIRED_KEY.pack(b"X", uid), b"") for uid in expired]
     for queue in queues.values():
-        rows += _head_rows(queue)
-        for part in (returned, blocks if in_blocks else unpacked, consumers, duplicates, histories):
-            rows += part.all_rows(queue)
+        rows += queue_rows.all_rows(queue, in_blocks=in_blocks)
     rows.sort()
     return rows
-
-
-def _head_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
-    yield QUEUE_KEY.pack(b"Q", queue.uid, HEADER), header.encode(queue)
-    if queue.has_ended:
-        yield QUEUE_KEY.pack(b"Q", queue.uid, layout.ENDED), b""
-
-
-def _add_changes(queue: Queue, rows: Rows, version: int) -> None:
-    rows.update(_head_rows(queue))
-    returned.add_changes(queue, rows)
-    if queue.is_in_blocks:
-        blocks.add_changes(queue, rows, version)
-    else:
-        unpacked.add_changes(queue, rows)
-    for part in (consumers, duplicates, histories):
-        part.add_changes(queue, rows)
-    _mark_saved_parts(queue)
-
-
-def _saved_keys(queue: Queue) -> Iterator[bytes]:
-    """Yield the keys of all rows that the store may have of a queue, but for those of `Kind.saved_keys`."""
-    yield QUEUE_KEY.pack(b"Q", queue.uid, HEADER)
-    if queue.has_ended:
-        yield QUEUE_KEY.pack(b"Q", queue.uid, layout.ENDED)
-    for part in (returned, blocks if queue.is_in_blocks else unpacked, consumers, duplicates, histories):
-        yield from part.saved_keys(queue)
-
-
-def _mark_saved(queue: Queue) -> None:
-    """Record that the store has exactly the present state of this queue."""
-    queue.saved_consumers = {}
-    for key, consumer in queue.consumers.by_key.items():
-        consumer.dirty_chunks = {}
-        queue.saved_consumers[key] = dict.fromkeys(consumer.chunks)
-    for lane in queue.lanes.values():
-        lane.saved = SavedLane()
-    histories.mark_saved(queue)
-    _mark_saved_parts(queue)
-
-
-def _mark_saved_parts(queue: Queue) -> None:
-    for lane in queue.lanes.values():
-        unpacked.mark_saved(lane)
-        lane.saved.returned = lane.returned_kept = len(lane.returned)
-    queue.dedup_window.mark_saved()
-    queue.saved_pause = queue.consumers.pause
-    queue.consumers.dirty, queue.dirty_dead_letters, queue.dirty_delayed, queue.dirty_sources = {}, {}, {}, {}

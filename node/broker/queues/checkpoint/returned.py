@@ -18,21 +18,21 @@ from node.broker.queues.state.runs import COUNT, EXPIRES_AT, TRAITS, size_of
 
 
 def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
-    for lane in queue.lanes.values():
+    for lane in queue.in_order:
         yield from _returned_rows(queue.uid, lane, 0)
 
 
 def add_changes(queue: Queue, rows: Rows) -> None:
-    for lane in queue.lanes.values():
-        for number in range(chunk_count(len(lane.returned)), chunk_count(lane.saved.returned)):
+    for lane in queue.in_order:
+        for number in range(chunk_count(len(lane.returned)), chunk_count(lane.returned_saved)):
             rows[LANE_KEY.pack(b"Q", queue.uid, RETURNED, lane.priority, number)] = None
-        if lane.returned_kept < max(lane.saved.returned, len(lane.returned)):
+        if lane.returned_kept < max(lane.returned_saved, len(lane.returned)):
             rows.update(_returned_rows(queue.uid, lane, lane.returned_kept >> layout.CHUNK_SHIFT))
 
 
 def saved_keys(queue: Queue) -> Iterator[bytes]:
-    for lane in queue.lanes.values():
-        for number in range(chunk_count(lane.saved.returned)):
+    for lane in queue.in_order:
+        for number in range(chunk_count(lane.returned_saved)):
             yield LANE_KEY.pack(b"Q", queue.uid, RETURNED, lane.priority, number)
 
 
@@ -49,7 +49,7 @@ def _returned_rows(uid: int, lane: Lane, first: int) -> list[tuple[bytes, bytes]
 
 def read_returned(queue: Queue, key: bytes, value: bytes, decoder: RunDecoder) -> None:
     runs = [decoder.decode(fields) for fields in layout.decode_records(RUN, value)]
-    queue.lane(LANE_KEY.unpack(key)[3]).returned.extend(runs)
+    queue.lane(LANE_KEY.unpack(key)[3]).returned += runs
     for run in runs:
         queue.ready_count += run[COUNT]
         queue.is_timed = queue.is_timed or run[TRAITS][EXPIRES_AT] > 0

@@ -3,8 +3,10 @@
 import struct
 from collections.abc import Iterable, Sequence
 from enum import IntEnum
+from functools import lru_cache
 from typing import NamedTuple
 
+from node.broker.argument_tables import CACHED_BYTES_MAX, CACHED_TABLES_MAX
 from node.broker.queue_arguments import Settings, settings_of
 from node.broker.queues.commands.fields import FieldReader, pack_flags, pack_numbers, unpack_flags
 from node.broker.queues.commands.framing import (
@@ -73,22 +75,38 @@ class QueueConfig(NamedTuple):
 
     def with_arguments(self, arguments: bytes, version: int) -> "QueueConfig":
         """The configuration that a group at `version` gives the queue."""
-        settings = settings_of(arguments, version)
-        oldest = next(each for each in ARGUMENTS_VERSIONS if settings_of(arguments, each) == settings)
-        return self._replace(arguments=arguments, arguments_version=oldest)
+        configure = _shared_config if len(arguments) <= CACHED_BYTES_MAX else _config
+        return configure(self[:3], arguments, version)
 
     def encode(self) -> bytes:
-        flags = pack_flags(self.durable, self.exclusive, self.auto_delete)
+        flags = self.durable | self.exclusive << 1 | self.auto_delete << 2
         flags |= ARGUMENTS_VERSIONS.index(self.arguments_version) << _CONFIG_FLAGS
         return bytes((CONFIG_VERSION, flags)) + self.arguments
 
-    @classmethod
-    def decode(cls, data: bytes) -> "QueueConfig":
+    @staticmethod
+    def decode(data: bytes) -> "QueueConfig":
         """Raises MalformedCommand if the bytes are too short or of another version."""
-        if len(data) < 2 or data[0] != CONFIG_VERSION or data[1] >> _CONFIG_FLAGS >= len(ARGUMENTS_VERSIONS):
-            raise MalformedCommand("not a queue configuration")
-        durable, exclusive, auto_delete = unpack_flags(data[1], _CONFIG_FLAGS)
-        return cls(durable, exclusive, auto_delete, data[2:], ARGUMENTS_VERSIONS[data[1] >> _CONFIG_FLAGS])
+        return (_shared_decoded if len(data) <= CACHED_BYTES_MAX else _decoded)(data)
+
+
+def _config(flags: tuple[bool, bool, bool], arguments: bytes, version: int) -> QueueConfig:
+    settings = settings_of(arguments, version)
+    oldest = next(each for each in ARGUMENTS_VERSIONS if settings_of(arguments, each) == settings)
+    return QueueConfig(*flags, arguments, oldest)
+
+
+def _decoded(data: bytes) -> QueueConfig:
+    if len(data) < 2 or data[0] != CONFIG_VERSION or data[1] >> _CONFIG_FLAGS >= len(ARGUMENTS_VERSIONS):
+        raise MalformedCommand("not a queue configuration")
+    durable, exclusive, auto_delete = unpack_flags(data[1], _CONFIG_FLAGS)
+    return QueueConfig(
+        durable, exclusive, auto_delete, data[2:], ARGUMENTS_VERSIONS[data[1] >> _CONFIG_FLAGS]
+    )
+
+
+# Queues that are declared alike share one object.
+_shared_config = lru_cache(CACHED_TABLES_MAX)(_config)
+_shared_decoded = lru_cache(CACHED_TABLES_MAX)(_decoded)
 
 
 class MessageAction(IntEnum):

@@ -8,7 +8,6 @@ Messages that differ in their expiry or size are runs of their own. Those of one
 together all the same, as a stretch (`Lane.stretch_count`).
 """
 
-from collections import deque
 from collections.abc import Callable
 
 from node.broker.queues.read_ahead import EXPIRY_MS_MIN, may_read_ahead
@@ -71,16 +70,15 @@ def assign(
                 consumer.mark(first_id, now)
             assigned(consumer, run, first_id, run[FAILURES] if counts_attempts else 0)
             queue.consumers.dirty[consumer.key] = None
+            del rotation[0]
             if count < credit:
-                rotation.rotate(-1)
+                rotation.append(consumer)
+            elif is_read_ahead:
+                consumer.has_read_ahead_credit = False
             else:
-                rotation.popleft()
-                if is_read_ahead:
-                    consumer.has_read_ahead_credit = False
-                else:
-                    consumer.has_credit = False
+                consumer.has_credit = False
             if is_read_ahead:
-                queue.consumers.reading_ahead[consumer.key] = consumer
+                queue.consumers.reading_ahead |= {consumer.key: consumer}
         if not rotation:
             del rotations[priority]
         if queue.is_timed:
@@ -88,7 +86,7 @@ def assign(
     return slice_count
 
 
-def _stretch_count(lane: Lane, rotation: deque[Consumer], now: int, *, is_read_ahead: bool) -> int:
+def _stretch_count(lane: Lane, rotation: list[Consumer], now: int, *, is_read_ahead: bool) -> int:
     """The messages to share. Looking further than the first consumer's credit reaches would not change its share."""
     first = rotation[0]
     credit = first.window - first.unacked + (first.read_ahead if is_read_ahead else 0)

@@ -37,7 +37,7 @@ def hold(queue: Queue, holder: Consumer, run: Run) -> Slice:
 def wait(queue: Queue, holder: Consumer, request_id: int, engine: Engine) -> None:
     """Leave the answer to a follow-up."""
     holder.request_id = request_id
-    queue.consumers.pending_gets[holder.key] = holder
+    queue.consumers.pending_gets |= {holder.key: holder}
     queue.consumers.dirty[holder.key] = None
     engine.follow_up(queue)
 

@@ -35,6 +35,8 @@ _new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
 
 class FifoKind(ReplayableKind):
+    __slots__ = ()
+
     admit = staticmethod(admission.admit)
 
     def try_hand_over(self, queue: Queue, engine: Engine, run: Run) -> bool:
@@ -58,12 +60,14 @@ class FifoKind(ReplayableKind):
             consumer.mark(first_id, engine.now)
         engine.effects.deliver(consumer, run, first_id, 0)
         consumers.dirty[consumer.key] = None
-        if count < credit:
-            rotation.rotate(-1)
-        else:
-            rotation.popleft().has_credit = False
+        if count == credit:
+            del rotation[0]
+            consumer.has_credit = False
             if not rotation:
                 del rotations[consumer.priority]
+        elif rotation[-1] is not consumer:
+            del rotation[0]
+            rotation.append(consumer)
         engine.slices_left -= 1
         if queue.is_timed:
             engine.retimed[queue.uid] = None

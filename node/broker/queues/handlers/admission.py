@@ -155,7 +155,9 @@ def without_duplicates(queue: Queue, run: Run, digests: list[bytes]) -> list[Run
 def remember_ids(
     queue: Queue, engine: Engine, ids: tuple[bytes, ...], digests: list[bytes], *, are_new: bool
 ) -> None:
-    queue.dedup_window.add(digests, ids if engine.version < Behaviour.RELEASE_1_1 else (), are_new=are_new)
+    queue.own_dedup_window().add(
+        digests, ids if engine.version < Behaviour.RELEASE_1_1 else (), are_new=are_new
+    )
 
 
 def _reject_repeats(run: Run, digests: list[bytes], rejected: list[Range]) -> list[Range]:

@@ -42,6 +42,6 @@ def _serve_get(engine: Engine, meta: Meta, request: tuple[int, ...]) -> None:
         return
     if holder is None:
         holder = Consumer(key, (meta.origin, session), window=0, attached=False)
-        queue.consumers.by_key[key] = holder
+        queue.consumers.add(holder)
         engine.consumers.add(holder, queue)
     queue.kind.get(queue, engine, holder, meta, request_id=request_id, more=more)

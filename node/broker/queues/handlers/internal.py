@@ -62,7 +62,7 @@ def _drop_source(engine: Engine, uid: int) -> None:
     for target in engine.targets.pop(uid, {}):
         queue = engine.queues[target]
         del queue.sources[uid]
-        queue.dirty_sources[uid] = None
+        queue.dirty_sources |= {uid: None}
         engine.dirty.touch(target)
 
 

@@ -8,7 +8,6 @@ Invariants:
 - For an auto-delete queue, a link counts as a consumer until `release_link`, also while it is paused or moves.
 """
 
-from collections import deque
 from typing import Final
 
 from cluster.replication.state_machine import Meta
@@ -82,7 +81,7 @@ def try_reserve(engine: Engine, consumer: Consumer, queue: Queue, now: int) -> b
         return False
     engine.consumers.remove(consumer, queue)
     reservations.reserve(engine, consumer, queue, key)
-    consumer.timeout_ms, consumer.assigned_at = RESERVED_MS, deque([(1, now)] if consumer.unacked else [])
+    consumer.timeout_ms, consumer.assigned_at = RESERVED_MS, [(1, now)] if consumer.unacked else []
     queue.is_timed = queue.has_timeouts = True
     return True
 

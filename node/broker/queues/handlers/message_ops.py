@@ -6,8 +6,7 @@ browsed, or if a consumer holds it.
 This scans all blocks of the queue, and unpacks those that may match. So one command should select many messages.
 """
 
-from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, MutableSequence, Sequence
 
 from node.broker.queues.commands import MessageAction, MessageRange, Range
 from node.broker.queues.state import columns, packed
@@ -99,7 +98,7 @@ def _take_from(lane: Lane, selected: Selected) -> list[Run]:
         lane.returned[:] = sorted(returned, reverse=True)
         lane.returned_kept = min(lane.returned_kept, from_returned.changed)
     from_new, end = _Extractor(selected, lane.head), lane.end
-    _extract_from_deque(lane.ready, from_new)
+    _extract_in_place(lane.ready, from_new)
     if lane.packed:
         blocks = []
         for number, block in lane.packed:
@@ -108,14 +107,14 @@ def _take_from(lane: Lane, selected: Selected) -> list[Run]:
                 blocks.append((number, block))
             elif rest := from_new.extract(packed.unpack(block)):
                 blocks.append((number, packed.pack(rest)))
-        _extract_from_deque(lane.tail, from_new)
+        _extract_in_place(lane.tail, from_new)
         lane.repack(blocks)
     if from_new.changed >= 0:
         lane.record_removal(from_new.changed, from_new.changed_last, end - lane.end)
     return sorted(from_returned.taken) + from_new.taken
 
 
-def _extract_from_deque(runs: deque[Run], extractor: "_Extractor") -> None:
+def _extract_in_place(runs: MutableSequence[Run], extractor: "_Extractor") -> None:
     before = len(extractor.taken)
     rest = extractor.extract(runs)
     if len(extractor.taken) > before:

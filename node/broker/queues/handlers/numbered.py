@@ -46,9 +46,10 @@ def admit_numbered(  # noqa: PLR0917 - as `admit`
 def _window(engine: Engine, queue: Queue, source: int) -> SequenceWindow:
     window = queue.sources.get(source)
     if window is None:
-        window = queue.sources[source] = SequenceWindow()
+        window = SequenceWindow()
+        queue.sources |= {source: window}
         engine.add_target(queue, [source])
-    queue.dirty_sources[source] = None
+    queue.dirty_sources |= {source: None}
     return window
 
 
@@ -73,4 +74,4 @@ def forget_sequences(engine: Engine, queue: Queue) -> int:
 def _drop_sequence(engine: Engine, queue: Queue, uid: int) -> None:
     del queue.sources[uid]
     engine.remove_target(queue, uid)
-    queue.dirty_sources[uid] = None
+    queue.dirty_sources |= {uid: None}

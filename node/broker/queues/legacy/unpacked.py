@@ -27,7 +27,7 @@ from node.broker.queues.checkpoint.layout import (
 )
 from node.broker.queues.state import columns
 from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeathReason
-from node.broker.queues.state.lane import Lane
+from node.broker.queues.state.lane import Lane, SavedLane
 from node.broker.queues.state.queue import DelayedKey, Queue
 from node.broker.queues.state.runs import Run, size_of
 
@@ -39,7 +39,7 @@ TARGET = struct.Struct(">Q")  # follows if an operator moves the messages to a q
 
 def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
     uid = queue.uid
-    for lane in queue.lanes.values():
+    for lane in queue.in_order:
         yield from _ready_rows(uid, lane.priority, list(lane.runs()), lane.head)
     for due, run in queue.delayed:
         yield DELAYED_KEY.pack(b"Q", uid, DELAYED, due, *run[:3]), encode_runs((run,))
@@ -52,7 +52,7 @@ def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
 
 def add_changes(queue: Queue, rows: Rows) -> None:
     uid = queue.uid
-    for lane in queue.lanes.values():
+    for lane in queue.in_order:
         _ready_changes(uid, lane, rows)
     for delayed_key, run in queue.dirty_delayed.items():
         rows[DELAYED_KEY.pack(b"Q", uid, DELAYED, *delayed_key)] = encode_runs((run,)) if run else None
@@ -83,7 +83,7 @@ def _ready_changes(uid: int, lane: Lane, rows: Rows) -> None:
 
 def saved_keys(queue: Queue) -> Iterator[bytes]:
     uid = queue.uid
-    for lane in queue.lanes.values():
+    for lane in queue.in_order:
         for number in range(lane.saved.ready_low, lane.saved.ready_high):
             yield LANE_KEY.pack(b"Q", uid, READY, lane.priority, number)
     delayed: dict[DelayedKey, None] = {(due, *run[:3]): None for due, run in queue.delayed}
@@ -94,8 +94,8 @@ def saved_keys(queue: Queue) -> Iterator[bytes]:
 
 
 def mark_saved(lane: Lane) -> None:
-    lane.saved.ready_low, lane.saved.ready_high = _ready_chunks(lane)
-    lane.saved.tail, lane.is_head_taken, lane.changed_end = lane.end, False, 0
+    lane.saved = SavedLane(*_ready_chunks(lane), lane.end)
+    lane.is_head_taken, lane.changed_end = False, 0
 
 
 def _ready_chunks(lane: Lane) -> tuple[int, int]:
@@ -128,7 +128,7 @@ def read(queue: Queue, section: int, key: bytes, value: bytes, decoder: RunDecod
 
 def _read_delayed(queue: Queue, key: bytes, value: bytes, decoder: RunDecoder) -> None:
     run = decoder.decode(RUN.unpack(value))
-    queue.delayed.add(DELAYED_KEY.unpack(key)[3], run)
+    queue.own_delayed().add(DELAYED_KEY.unpack(key)[3], run)
     queue.stored_bytes += size_of([run])
     queue.is_timed = True
 
@@ -142,5 +142,5 @@ def _read_dead_letter(queue: Queue, key: bytes, value: bytes, decoder: RunDecode
     reason, ts, *fields = DEAD_LETTER_VALUE.unpack_from(value)
     rest = value[DEAD_LETTER_VALUE.size :]
     run, target = decoder.decode(tuple(fields)), TARGET.unpack(rest)[0] if rest else 0
-    queue.outbox.add(NUMBER_KEY.unpack(key)[3], DeadLetter(DeathReason(reason), ts, run, target))
+    queue.own_outbox().add(NUMBER_KEY.unpack(key)[3], DeadLetter(DeathReason(reason), ts, run, target))
     queue.stored_bytes += size_of([run])

@@ -1,6 +1,6 @@
 """What an ordered queue knows of its keys. A key that is not busy and has no parked message takes no memory."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from heapq import heappop, heappush, heapreplace
 
 from node.broker.queues.state.lane import Lane
@@ -69,7 +69,7 @@ class KeyOrder:
         for run in runs:
             self._released.pop(key_of(run), None)
 
-    def forget_settled(self, lanes: list[Lane]) -> None:
+    def forget_settled(self, lanes: Sequence[Lane]) -> None:
         """Remove from `since` the keys whose message has left the queue.
 
         Nobody reports a returned message that expires or is dropped. Such keys go when they are the majority.

@@ -28,6 +28,8 @@ class ReplayableKind(Kind[Queue, Engine]):
         kept_ms: how long the history keeps its messages since x-retain-acked was removed. 0: they go at once.
     """
 
+    __slots__ = ("history", "kept_ms", "replay")
+
     def __init__(self, before: "ReplayableKind | None" = None) -> None:
         """`before`: the kind that the queue has had so far."""
         self.history = before.history if before else None
@@ -42,7 +44,7 @@ class ReplayableKind(Kind[Queue, Engine]):
             if queue.keeps_acked or run[TRAITS][EXPIRES_AT] in RANKED:
                 self.history.append_joined(as_acked(run), now)
             else:
-                queue.gone.append(run)
+                queue.gone += (run,)
         if queue.counts_bytes:
             self._enforce_bytes(queue)
 

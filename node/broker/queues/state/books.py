@@ -7,14 +7,14 @@ From `Behaviour.RELEASE_1_0` on they are replicated state, and two equations hol
 """
 
 import struct
-from collections import defaultdict
-from collections.abc import Callable, Collection, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass
 from enum import IntEnum
 from itertools import starmap
 from typing import Final, Generic, NamedTuple, TypeVar
 
 from node.broker.queues.state.runs import Run
+from node.broker.queues.state.unused import EMPTY_DICT
 
 Q = TypeVar("Q")
 """`Queue`, whose module imports this one."""
@@ -48,6 +48,7 @@ class Exit(IntEnum):
     UNREADABLE = 37  # no replica has their entry
 
 
+ACKED: Final = Exit.ACKED  # enum attribute access is slow
 SENT: Final = 64
 """Added to an `Exit`, it is the account of the messages that went into the outbox for that reason."""
 TO_OUTBOX: Final = frozenset([each + SENT for each in Exit if each < Exit.FORWARDED])
@@ -81,7 +82,7 @@ class Books:
         replayed: acknowledged messages that came back from the history.
         lost_now, lost_before: the losses in the period of `last_lost_ms`, and in the one before it.
         odd_bytes: what the mean size of the last command's messages has left over. The next command gets them.
-        left: by account: an `Exit`, perhaps with `SENT`. No count is 0.
+        acked, others: together they are `left`. Most queues have no other account, and so need no table.
     """
 
     since_ms: int = 0
@@ -93,7 +94,13 @@ class Books:
     lost_now: int = 0
     lost_before: int = 0
     odd_bytes: int = 0
-    left: defaultdict[int, int] = field(default_factory=lambda: defaultdict(int))
+    acked: int = 0
+    others: dict[int, int] = EMPTY_DICT
+
+    @property
+    def left(self) -> Mapping[int, int]:
+        """By account: an `Exit`, perhaps with `SENT`. No count is 0."""
+        return {ACKED: self.acked, **self.others} if self.acked else self.others
 
     def note_loss(self, count: int, now: int) -> None:
         if periods := now // RECENT_MS - self.last_lost_ms // RECENT_MS:
@@ -106,11 +113,12 @@ class Books:
         return self.lost_now + self.lost_before if periods <= 0 else self.lost_now if periods == 1 else 0
 
     def encode(self) -> bytes:
+        left = self.left
         head = _HEAD.pack(
             self.since_ms, self.opening, self.opening_outbox, self.received, self.replayed, self.last_lost_ms,
-            self.lost_now, self.lost_before, self.odd_bytes, len(self.left),
+            self.lost_now, self.lost_before, self.odd_bytes, len(left),
         )  # fmt: skip
-        return head + b"".join(starmap(_ACCOUNT.pack, sorted(self.left.items())))
+        return head + b"".join(starmap(_ACCOUNT.pack, sorted(left.items()))) if left else head
 
     @staticmethod
     def decode(value: bytes, at: int) -> "tuple[Books, int]":
@@ -118,7 +126,10 @@ class Books:
         *numbers, count = _HEAD.unpack_from(value, at)
         books, start = Books(*numbers), at + _HEAD.size
         stop = start + count * _ACCOUNT.size
-        books.left.update(_ACCOUNT.iter_unpack(value[start:stop]))
+        if count:
+            left = dict(_ACCOUNT.iter_unpack(value[start:stop]))
+            books.acked = left.pop(ACKED, 0)
+            books.others = left or EMPTY_DICT
         return books, stop
 
 

@@ -1,8 +1,7 @@
 """A consumer in the queue machine: its credit and its unacked deliveries."""
 
 from bisect import bisect_left, bisect_right
-from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, MutableSequence
 from dataclasses import dataclass, field
 from enum import IntEnum
 from itertools import accumulate
@@ -11,6 +10,7 @@ from typing import NamedTuple
 
 from node.broker.queues.commands.links import Sequences
 from node.broker.queues.state.runs import COUNT, PLAIN, Run, count_of, first_part, last_part
+from node.broker.queues.state.unused import EMPTY_LIST, as_fifo
 from node.sizes import CountedByOwner
 
 Held = tuple[int, Run]
@@ -83,7 +83,8 @@ class Consumer(CountedByOwner):
     prepared_id: int = 0  # a delivery that a running commit will settle. Until then there is no timeout
     chunks: dict[int, list[Held]] = field(default_factory=dict)  # ascending numbers, each list ascending ids
     dirty_chunks: dict[int, None] = field(default_factory=dict)
-    assigned_at: deque[tuple[int, int]] = field(default_factory=deque)  # (first id, when), with a timeout
+    saved_chunks: tuple[int, ...] | None = None  # their numbers in the store; None: it has no row there
+    assigned_at: MutableSequence[tuple[int, int]] = EMPTY_LIST  # (first id, when), with a timeout
 
     def hold(self, run: Run) -> int:
         """Give a run to the consumer. Returns the delivery id of its first message."""
@@ -172,7 +173,7 @@ class Consumer(CountedByOwner):
     def mark(self, first_id: int, now: int) -> None:
         """Record when the deliveries from `first_id` on were assigned."""
         if not self.assigned_at or self.assigned_at[-1][1] != now:
-            self.assigned_at.append((first_id, now))
+            self.assigned_at += ((first_id, now),)
 
     def deadline(self) -> int:
         """Return when the time for its oldest delivery ends. 0: it holds none, or may keep them."""
@@ -183,8 +184,15 @@ class Consumer(CountedByOwner):
             return 0
         oldest = next(iter(self.chunks.values()))[0][0]
         while len(assigned_at) > 1 and assigned_at[1][0] <= oldest:
-            assigned_at.popleft()
+            assigned_at = self.assigned_at = as_fifo(assigned_at)
+            del assigned_at[0]
         return 0 if self.prepared_id else assigned_at[0][1] + self.timeout_ms
+
+    def mark_saved(self) -> None:
+        """Record that the store has its present state, and give up the room of the tables that are empty."""
+        self.saved_chunks, self.dirty_chunks = tuple(self.chunks), {}
+        if not self.chunks:
+            self.chunks, self.assigned_at = {}, EMPTY_LIST
 
 
 def read_ahead_count(consumers: Iterable[Consumer]) -> int:

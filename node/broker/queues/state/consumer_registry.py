@@ -10,6 +10,7 @@ class ConsumerRegistry:
     """Invariant: it has exactly the consumers of the queues' `ConsumerSet`s, and no session without a consumer.
 
     Attributes:
+        by_session: the keys of its consumers. Most sessions have one, and a tuple takes a fifth of a dict.
         local_session_count: sessions that belong to this node.
     """
 
@@ -18,7 +19,7 @@ class ConsumerRegistry:
     def __init__(self, local_node: int, queues: Iterable[Queue]) -> None:
         self._local_node = local_node
         self.by_key: dict[ConsumerKey, tuple[Consumer, Queue]] = {}
-        self.by_session: dict[ConsumerKey, dict[ConsumerKey, None]] = {}
+        self.by_session: dict[ConsumerKey, tuple[ConsumerKey] | dict[ConsumerKey, None]] = {}
         self.local_session_count = 0
         for queue in queues:
             for consumer in queue.consumers.by_key.values():
@@ -29,16 +30,20 @@ class ConsumerRegistry:
         consumer.queue_uid = queue.uid
         session = self.by_session.get(consumer.session)
         if session is None:
-            session = self.by_session[consumer.session] = {}
+            self.by_session[consumer.session] = (consumer.key,)
             self.local_session_count += consumer.session[0] == self._local_node
-        session[consumer.key] = None
+        elif isinstance(session, tuple):
+            self.by_session[consumer.session] = {session[0]: None, consumer.key: None}
+        else:
+            session[consumer.key] = None
 
     def remove(self, consumer: Consumer, queue: Queue) -> None:
         """Remove a consumer here and from its queue."""
         queue.consumers.remove(consumer)
         del self.by_key[consumer.key]
         session = self.by_session[consumer.session]
-        del session[consumer.key]
-        if not session:
+        if isinstance(session, dict) and len(session) > 1:
+            del session[consumer.key]
+        else:
             del self.by_session[consumer.session]
             self.local_session_count -= consumer.session[0] == self._local_node

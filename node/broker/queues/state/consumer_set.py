@@ -1,14 +1,14 @@
 """The consumers of one queue, and which of them may be assigned messages now."""
 
-from collections import deque
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from heapq import heappop, heappush
 from typing import NamedTuple
 
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
+from node.broker.queues.state.unused import EMPTY_DICT
 
-RoundRobin = dict[int, deque[Consumer]]
-"""Consumers by priority. Those of one priority are served in rotation. No deque is empty."""
+RoundRobin = dict[int, list[Consumer]]
+"""Consumers by priority. Those of one priority are served in rotation. No list is empty."""
 
 
 class Pause(NamedTuple):
@@ -31,24 +31,28 @@ class ConsumerSet:
     `with_read_ahead_credit` holds the eligible ones that may be assigned messages beyond their window. It is served
     when `with_credit` is empty. The assignment removes a consumer from either when it uses up its credit.
 
+    While it has a consumer, `by_key`, `with_credit` and `dirty` are its own. For the other tables, see `unused`.
+
     Attributes:
+        removed: the `saved_chunks` of the consumers that have gone since the last checkpoint.
         by_name: the readers of a stream that have a name, the oldest first.
         changed_names: those under which a reader has come or gone, until `readers.promote` has seen them.
     """
 
-    by_key: dict[ConsumerKey, Consumer] = field(default_factory=dict)  # also detached ones, and basic.get
+    by_key: dict[ConsumerKey, Consumer] = EMPTY_DICT  # also detached ones, and basic.get
     attached_count: int = 0
     attached_ever: int = 0
     is_single_active: bool = False
     active: Consumer | None = None  # the single active consumer
     pause: Pause | None = None
-    with_credit: RoundRobin = field(default_factory=dict)
-    with_read_ahead_credit: RoundRobin = field(default_factory=dict)
-    reading_ahead: dict[ConsumerKey, Consumer] = field(default_factory=dict)  # hold more than their window
-    pending_gets: dict[ConsumerKey, Consumer] = field(default_factory=dict)  # holders whose basic.get waits
-    dirty: dict[ConsumerKey, None] = field(default_factory=dict)  # changed since the last checkpoint
-    by_name: dict[bytes, list[Consumer]] = field(default_factory=dict)
-    changed_names: dict[bytes, None] = field(default_factory=dict)
+    with_credit: RoundRobin = EMPTY_DICT
+    with_read_ahead_credit: RoundRobin = EMPTY_DICT
+    reading_ahead: dict[ConsumerKey, Consumer] = EMPTY_DICT  # hold more than their window
+    pending_gets: dict[ConsumerKey, Consumer] = EMPTY_DICT  # holders whose basic.get waits
+    dirty: dict[ConsumerKey, None] = EMPTY_DICT  # changed since the last checkpoint
+    removed: dict[ConsumerKey, tuple[int, ...]] = EMPTY_DICT
+    by_name: dict[bytes, list[Consumer]] = EMPTY_DICT
+    changed_names: dict[bytes, None] = EMPTY_DICT
     _candidates: list[tuple[int, int, Consumer]] | None = None
     """A heap of those that could become `active`, and of some that are detached. None: it is built when needed."""
 
@@ -60,10 +64,11 @@ class ConsumerSet:
         credit = consumer.window - consumer.unacked
         if credit > 0 and not consumer.has_credit:
             consumer.has_credit = True
-            self.with_credit.setdefault(consumer.priority, deque()).append(consumer)
+            self.with_credit.setdefault(consumer.priority, []).append(consumer)
         if consumer.read_ahead and credit + consumer.read_ahead > 0 and not consumer.has_read_ahead_credit:
             consumer.has_read_ahead_credit = True
-            self.with_read_ahead_credit.setdefault(consumer.priority, deque()).append(consumer)
+            self.with_read_ahead_credit |= {}
+            self.with_read_ahead_credit.setdefault(consumer.priority, []).append(consumer)
 
     def take_next(self) -> Consumer | None:
         """Remove a consumer from both rotations until the next `serve`. Only streams do that."""
@@ -81,10 +86,16 @@ class ConsumerSet:
         self._revoke_credit(consumer)
         self.serve(consumer)
 
+    def add(self, consumer: Consumer) -> None:
+        """Take a consumer without attaching it."""
+        if self.by_key is EMPTY_DICT:
+            self.by_key, self.with_credit, self.dirty = {}, {}, {}
+        self.by_key[consumer.key] = consumer
+
     def attach(self, consumer: Consumer) -> None:
         self.attached_ever += 1
         consumer.number = self.attached_ever
-        self.by_key[consumer.key] = consumer
+        self.add(consumer)
         self.attached_count += 1
         self.dirty[consumer.key] = None
         self._add_name(consumer)
@@ -105,8 +116,9 @@ class ConsumerSet:
 
     def _add_name(self, consumer: Consumer) -> None:
         if consumer.name:
+            self.by_name |= {}
             self.by_name.setdefault(consumer.name, []).append(consumer)
-            self.changed_names[consumer.name] = None
+            self.changed_names |= {consumer.name: None}
 
     def remove_name(self, consumer: Consumer) -> None:
         if consumer.name:
@@ -123,7 +135,7 @@ class ConsumerSet:
         consumer.attached = False
         self.attached_count -= 1
         if consumer.name:
-            self.changed_names[consumer.name] = None
+            self.changed_names |= {consumer.name: None}
         if self._candidates is not None and len(self._candidates) > 2 * self.attached_count:
             self._candidates = None
         self.dirty[consumer.key] = None
@@ -134,6 +146,9 @@ class ConsumerSet:
     def remove(self, consumer: Consumer) -> None:
         """Remove a consumer that is detached and holds nothing."""
         del self.by_key[consumer.key]
+        if consumer.saved_chunks is not None:
+            self.removed |= {consumer.key: consumer.saved_chunks}
+            consumer.saved_chunks = None
         if consumer.name:
             self.remove_name(consumer)
         self.deactivate(consumer)
@@ -172,7 +187,7 @@ class ConsumerSet:
     def update_reading_ahead(self, consumer: Consumer) -> None:
         """Call this when the window of a consumer or its messages have changed."""
         if consumer.read_ahead and consumer.unacked > consumer.window:
-            self.reading_ahead[consumer.key] = consumer
+            self.reading_ahead |= {consumer.key: consumer}
         elif self.reading_ahead:
             self.reading_ahead.pop(consumer.key, None)
 
@@ -218,6 +233,17 @@ class ConsumerSet:
         if not self.has_exclusive():
             return None
         return next(key for key, consumer in self.by_key.items() if consumer.attached)
+
+    def mark_saved(self) -> None:
+        """Record that the store has all changes, and give up the tables that are empty."""
+        if self.by_key:
+            self.dirty = {}
+        else:
+            self.by_key = self.with_credit = self.dirty = self.by_name = EMPTY_DICT
+        self.removed = EMPTY_DICT
+        self.with_read_ahead_credit = self.with_read_ahead_credit or EMPTY_DICT
+        self.reading_ahead = self.reading_ahead or EMPTY_DICT
+        self.pending_gets = self.pending_gets or EMPTY_DICT
 
     def _revoke_credit(self, consumer: Consumer) -> None:
         if consumer.has_credit:

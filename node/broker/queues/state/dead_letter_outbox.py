@@ -105,6 +105,7 @@ class DeadLetterOutbox:
 
     def add(self, first: int, dead_letter: DeadLetter) -> None:
         """Append dead letters that already have their numbers."""
+        assert self is not NO_OUTBOX
         self.run_count += 1
         self.size_bytes += dead_letter.run[COUNT] * dead_letter.run[TRAITS][SIZE]
         self._tail.append((first, dead_letter))
@@ -113,6 +114,7 @@ class DeadLetterOutbox:
 
     def add_block(self, first: int, block: bytes, size_bytes: int) -> None:
         """Like `add`, for a packed block."""
+        assert self is not NO_OUTBOX
         self._pack_tail()
         self.run_count += columns.length(block)
         self.size_bytes += size_bytes
@@ -160,6 +162,10 @@ class DeadLetterOutbox:
         if self._tail:
             self.blocks.append(_pack(self._tail))
             self._tail = []
+
+
+NO_OUTBOX: Final = DeadLetterOutbox()
+"""Shared by the queues that have never had a dead letter; see `Queue.own_outbox`."""
 
 
 def _pack(dead_letters: Sequence[Numbered]) -> tuple[int, bytes]:

@@ -97,6 +97,7 @@ class DedupWindow:
 
     def add(self, digests: list[bytes], whole_ids: Sequence[bytes] = (), *, are_new: bool = False) -> None:
         """Remember those that are neither empty nor known. A group at an old version gives their `whole_ids` too."""
+        assert self is not NO_IDS
         buckets, firsts = self._buckets, self._firsts
         keeps_whole = whole_ids and (self._whole or not firsts)
         for at, digest in enumerate(digests):
@@ -181,6 +182,10 @@ class DedupWindow:
         """Record that the store has all chunks."""
         self.saved_low, self.saved_high = self.chunk_range()
         self.saved_tail = self.end_position
+
+
+NO_IDS: Final = DedupWindow()
+"""Shared by the queues that have never had an id; see `Queue.own_dedup_window`."""
 
 
 def _split_ids(value: bytes) -> list[bytes]:

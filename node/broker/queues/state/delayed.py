@@ -84,6 +84,7 @@ class DelayedRuns:
                 yield from [item for item in remainder.items() if item[1][RETURNS]]
 
     def add(self, due: int, run: Run) -> None:
+        assert self is not NO_DELAYED
         self.count += run[COUNT]
         self.size_bytes += run[COUNT] * run[TRAITS][SIZE]
         heappush(self.fresh, (due, run))
@@ -191,6 +192,10 @@ class DelayedRuns:
         self.blocks[number] = Remainder(block, taken)
         heapreplace(self._heads, (_item(block, taken), number))
         return item
+
+
+NO_DELAYED: Final = DelayedRuns()
+"""Shared by the queues that have never had a delayed run; see `Queue.own_delayed`."""
 
 
 def _item(block: bytes, position: int) -> Item:

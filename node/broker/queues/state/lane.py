@@ -5,12 +5,12 @@ Each run has a position. Before version 18, the rows in the store are named by i
 """
 
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, MutableSequence
 from dataclasses import dataclass, field
 from itertools import chain, islice, repeat, starmap
 from math import ceil
 from operator import itemgetter
-from typing import Any
+from typing import Any, Final, NamedTuple
 
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.rewrite import Rewrite
@@ -29,19 +29,23 @@ from node.broker.queues.state.runs import (
     joined,
     last_part,
 )
+from node.broker.queues.state.unused import EMPTY_LIST, as_fifo
 
 BLOCK_RUNS = 256
 """Runs in a block. Blocks are small, because each checkpoint of a busy queue writes the first and the last one."""
+_CHECKED_TAKES: Final = 64
+"""Once in so many runs, a lane looks whether `ready` has grown too long for a list."""
 
 
-@dataclass(slots=True)
-class SavedLane:
-    """Which rows of a lane the store has. A checkpoint writes only what differs from them."""
+class SavedLane(NamedTuple):
+    """Which rows of ready runs the store has, before version 18. A checkpoint writes only what differs from them."""
 
     ready_low: int = 0  # chunk numbers [ready_low, ready_high)
     ready_high: int = 0
     tail: int = 0  # the position after the last ready run that is saved
-    returned: int = 0  # returned runs
+
+
+NOTHING_SAVED: Final = SavedLane()
 
 
 @dataclass(slots=True, eq=False)
@@ -49,23 +53,24 @@ class Lane:
     """Invariant: the runs that were never delivered are those of `ready`, `packed` and `tail`, in this order.
 
     Attributes:
-        packed: blocks of runs, with ascending numbers. If there are none, `tail` and `ready` are the same deque.
+        packed: blocks of runs, with ascending numbers. If there are none, `tail` and `ready` are the same object.
         tail: new runs are added here.
         head: position of the next run. Positions count all runs that were ever put into the lane.
     """
 
     priority: int
-    ready: deque[Run] = field(default_factory=deque)
-    packed: deque[tuple[int, bytes]] = field(default_factory=deque)
+    ready: MutableSequence[Run] = field(default_factory=list)
+    packed: MutableSequence[tuple[int, bytes]] = EMPTY_LIST
     packed_count: int = 0  # runs
     ready_number: int = 0  # of the block that `ready` came from
-    tail: deque[Run] = field(init=False)
+    tail: MutableSequence[Run] = field(init=False)
     head: int = 0
-    returned: list[Run] = field(default_factory=list)  # newest first, so that the next is popped from the end
+    returned: list[Run] = EMPTY_LIST  # newest first, so that the next is popped from the end
     is_head_taken: bool = False  # runs have left `ready` since the last checkpoint
     changed_end: int = 0  # runs before this position may have changed since then
     returned_kept: int = 0  # returned[:returned_kept] has not changed since the last checkpoint
-    saved: SavedLane = field(default_factory=SavedLane)
+    returned_saved: int = 0  # the length of `returned` at that checkpoint
+    saved: SavedLane = NOTHING_SAVED
 
     def __post_init__(self) -> None:
         self.tail = self.ready
@@ -91,14 +96,14 @@ class Lane:
     def put_packed(self, number: int, block: bytes) -> None:
         """Add a block at the end. All runs that were put in before must have been packed, too."""
         if not self.packed:
-            self.tail = deque()
-        self.packed.append((number, block))
+            self.tail = []
+        self.packed += ((number, block),)
         self.packed_count += columns.length(block)
 
     def pack(self) -> None:
         """Pack all runs that were never delivered."""
         if self.packed and self.ready:
-            self.packed.appendleft((self.ready_number, packed.pack(self.ready)))
+            self.packed.insert(0, (self.ready_number, packed.pack(self.ready)))
             self.packed_count += len(self.ready)
             self.ready.clear()
         if not self.tail:
@@ -119,19 +124,21 @@ class Lane:
         self._join_ends()
 
     def _pop_block(self) -> bytes:
-        self.ready_number, block = self.packed.popleft()
+        self.packed = as_fifo(self.packed)
+        self.ready_number, block = self.packed[0]
+        del self.packed[0]
         self.packed_count -= columns.length(block)
         return block
 
     def _join_ends(self) -> None:
-        """Make `ready` and `tail` one deque if the last block between them has just gone."""
+        """Make `ready` and `tail` one object if the last block between them has just gone."""
         if not self.packed:
             self.ready.extend(self.tail)
             self.tail = self.ready
 
     def repack(self, blocks: Iterable[tuple[int, bytes]]) -> None:
         """Replace the blocks. The lane must have had some."""
-        self.packed = deque(blocks)
+        self.packed = list(blocks)
         self.packed_count = sum([columns.length(block) for _, block in self.packed])
         self._join_ends()
 
@@ -159,8 +166,8 @@ class Lane:
             self.head += removed
             self.changed_end = max(self.changed_end, last + 1)
             self.is_head_taken = True
-        else:
-            self.saved.tail = min(self.saved.tail, max(first - 1, 0))
+        elif self.saved.tail:
+            self.saved = self.saved._replace(tail=min(self.saved.tail, max(first - 1, 0)))
 
     def next_run(self) -> Run | None:
         """Return the next run, None if the lane is empty."""
@@ -189,9 +196,16 @@ class Lane:
         if run[COUNT] > limit:
             self.ready[0] = last_part(run, limit)
             return first_part(run, limit)
-        self.ready.popleft()
+        del self.ready[0]
         self.head += 1
+        if not self.head % _CHECKED_TAKES:
+            self._fit_ready()
         return run
+
+    def _fit_ready(self) -> None:
+        self.ready = as_fifo(self.ready)
+        if not self.packed:
+            self.tail = self.ready
 
     def next_new(self) -> Run | None:
         """Like `next_run`, without the returned runs."""
@@ -202,11 +216,14 @@ class Lane:
     def take_new(self, limit: int) -> Run:
         """Like `take`, for the run that `next_new` has returned."""
         self.is_head_taken = True
-        run = self.ready.popleft()
+        run = self.ready[0]
         if run[COUNT] > limit:
-            self.ready.appendleft(last_part(run, limit))
+            self.ready[0] = last_part(run, limit)
             return first_part(run, limit)
+        del self.ready[0]
         self.head += 1
+        if not self.head % _CHECKED_TAKES:
+            self._fit_ready()
         return run
 
     def take_returned(self, at: int) -> Run:
@@ -255,7 +272,7 @@ class Lane:
         for at in range(1, len(blocks)) if len(blocks) > count else ():
             if blocks[at][0] <= blocks[at - 1][0]:
                 blocks[at] = (blocks[at - 1][0] + 1, blocks[at][1])
-        self.packed = deque(blocks)
+        self.packed = blocks
 
     def stretch_count(self, count_max: int, expiry_min: int) -> int:
         """Return the number of messages in the next stretch, which ends before one that expires before `expiry_min`.
@@ -290,7 +307,12 @@ class Lane:
                     break
                 count -= run[COUNT]
                 whole += 1
-            runs += starmap(self.ready.popleft, repeat((), whole))
+            if isinstance(self.ready, deque):
+                runs += starmap(self.ready.popleft, repeat((), whole))
+            else:
+                runs += self.ready[:whole]
+                del self.ready[:whole]
+                self._fit_ready()
             self.head += whole
         return runs
 
@@ -318,6 +340,14 @@ class Lane:
         self.packed.clear()
         self.tail = self.ready
         self.returned.clear()
+
+    def shrink(self) -> None:
+        """Give up the tables that are empty."""
+        self.returned = self.returned or EMPTY_LIST
+        if not self.ready:
+            self.ready = []
+        if not self.packed:
+            self.packed, self.tail = EMPTY_LIST, self.ready
 
     def loose_runs(self) -> list[Run]:
         """Return all runs that are not packed, also those that came back."""
@@ -385,8 +415,10 @@ def returned_runs(runs: list[Run], *, failed: bool, returns_max: int) -> list[Ru
     return sorted(map(attempted, runs, repeat(failed), repeat(returns_max)))
 
 
-def _part(runs: deque[Run], start: int, count: int) -> list[Run]:
+def _part(runs: MutableSequence[Run], start: int, count: int) -> list[Run]:
     """Return up to `count` runs, without the first `start` ones."""
+    if not isinstance(runs, deque):
+        return list(runs[start : start + count])
     count = min(count, len(runs) - start)
     if count <= 1:
         return [runs[start]] if count == 1 else []

@@ -6,18 +6,18 @@ Its `Kind` moves runs to consumers, and `checkpoint` makes rows of them.
 import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Final
 
 from node.broker.queue_arguments import Settings
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.kind import Blocks, EndedKind, Kind
 from node.broker.queues.state import packed
-from node.broker.queues.state.books import LOSSES, SENT, Books, Departure, Exit
-from node.broker.queues.state.consumer import Consumer, ConsumerKey
+from node.broker.queues.state.books import ACKED, LOSSES, SENT, Books, Departure, Exit
+from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.consumer_set import ConsumerSet, Pause
-from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeadLetterOutbox, DeathReason
-from node.broker.queues.state.dedup import DedupWindow
-from node.broker.queues.state.delayed import DelayedRuns
+from node.broker.queues.state.dead_letter_outbox import NO_OUTBOX, DeadLetter, DeadLetterOutbox, DeathReason
+from node.broker.queues.state.dedup import NO_IDS, DedupWindow
+from node.broker.queues.state.delayed import NO_DELAYED, DelayedRuns
 from node.broker.queues.state.lane import BLOCK_RUNS, Lane, returned_runs
 from node.broker.queues.state.parked import ParkedRuns
 from node.broker.queues.state.rewrite import Floors
@@ -42,6 +42,7 @@ from node.broker.queues.state.runs import (
     size_of,
 )
 from node.broker.queues.state.sequence_window import SequenceWindow
+from node.broker.queues.state.unused import EMPTY_DICT, EMPTY_LIST
 from node.broker.queues.witness import Witness
 from node.sizes import CountedByOwner
 
@@ -52,6 +53,8 @@ DelayedKey = tuple[int, int, int, int]
 """When a delayed run is due, its log index, command offset and first record."""
 
 _EXITS = {reason: Exit(reason) for reason in DeathReason}
+_NO_WITNESS: Final = Witness()
+"""Of a queue that is in no engine."""
 
 
 @dataclass(slots=True, eq=False)
@@ -62,6 +65,8 @@ class Queue(CountedByOwner):
 
     Whatever leaves the queue or its outbox passes `book`. Runs that nothing needs any more go to `gone` or
     `gone_blocks`, from where the engine releases them.
+
+    Most queues are idle, so they share the parts that they do not use: see `unused`, and the methods named `own_`.
     """
 
     uid: int
@@ -75,41 +80,41 @@ class Queue(CountedByOwner):
     counts_bytes: bool = field(init=False)  # see `Settings.counts_bytes`
     keeps_acked: bool = field(init=False)  # an exclusive queue never does: its messages are in memory
     base: Lane = field(init=False)  # the lane of priority 0; most queues have no other
-    lanes: dict[int, Lane] = field(default_factory=dict)
-    in_order: list[Lane] = field(default_factory=list)  # all lanes, highest priority first
+    by_priority: dict[int, Lane] = EMPTY_DICT  # the other lanes
+    in_order: Sequence[Lane] = ()  # all lanes, highest priority first
     fronts: Sequence[Lane | ParkedRuns] = ()  # all places of ready messages: `in_order`, and the parked ones
     ready_count: int = 0  # messages in all of them
     ready_bytes: int = 0  # bytes of their bodies; see `Traits`
     stored_bytes: int = 0  # bytes of all bodies that the queue still needs, as far as it has counted them
     unacked_count: int = 0
     consumers: ConsumerSet = field(default_factory=ConsumerSet)
-    delayed: DelayedRuns = field(default_factory=DelayedRuns)
-    outbox: DeadLetterOutbox = field(default_factory=DeadLetterOutbox)
-    sources: dict[int, SequenceWindow] = field(default_factory=dict)  # by the uid of the sending queue
-    dedup_window: DedupWindow = field(default_factory=DedupWindow)
+    delayed: DelayedRuns = NO_DELAYED
+    outbox: DeadLetterOutbox = NO_OUTBOX
+    sources: dict[int, SequenceWindow] = EMPTY_DICT  # by the uid of the sending queue
+    dedup_window: DedupWindow = NO_IDS
     has_ended: bool = False  # only its outbox is left; see `Engine.ended`
     used_ts: int = 0  # the last use of the queue; x-expires counts from here
     due_ts: int = 0  # when its timer fires; 0: it has none
     is_timed: bool = False  # time may change something in the queue
     has_timeouts: bool = False  # it has or had a consumer with a timeout
     books: Books = field(default_factory=Books)
-    witness: Witness = field(default_factory=Witness)  # that of its engine
-    gone: list[Run] = field(default_factory=list)
-    gone_blocks: list[bytes] = field(default_factory=list)
+    witness: Witness = _NO_WITNESS  # that of its engine
+    gone: list[Run] = EMPTY_LIST
+    gone_blocks: list[bytes] = EMPTY_LIST
     revision: int = 0  # of the arguments; 0: as declared
     backfill_pending: tuple[int, int] = (0, 0)  # first and last log index, see `reconfigure`; (0, 0): none
     backfill_floors: Floors | None = None
-    dirty_dead_letters: dict[int, DeadLetter | None] = field(default_factory=dict)
-    dirty_sources: dict[int, None] = field(default_factory=dict)
-    dirty_delayed: dict[DelayedKey, Run | None] = field(default_factory=dict)
-    saved_consumers: dict[ConsumerKey, dict[int, None]] = field(default_factory=dict)
-    """The consumers in the last checkpoint, each with the numbers of its chunks."""
-    saved_blocks: Blocks = field(default_factory=dict)
+    dirty_dead_letters: dict[int, DeadLetter | None] = EMPTY_DICT
+    dirty_sources: dict[int, None] = EMPTY_DICT
+    dirty_delayed: dict[DelayedKey, Run | None] = EMPTY_DICT
+    saved_blocks: Blocks = EMPTY_DICT
     """The blocks in the last checkpoint."""
     saved_pause: Pause | None = None
 
     def __post_init__(self) -> None:
-        self.base = self.lane(0)
+        self.base = Lane(0)
+        self.in_order = (self.base,)
+        self.list_fronts()
         self.use(self.config)
 
     def use(self, config: QueueConfig) -> None:
@@ -130,6 +135,30 @@ class Queue(CountedByOwner):
     def list_fronts(self) -> None:
         """Call this when the lanes or the kind have changed."""
         self.fronts = [*self.kind.parked, *self.in_order] if self.kind.parked else self.in_order
+
+    # --- parts that exist only while they are used ---
+
+    def own_delayed(self) -> DelayedRuns:
+        if self.delayed is NO_DELAYED:
+            self.delayed = DelayedRuns()
+        return self.delayed
+
+    def own_outbox(self) -> DeadLetterOutbox:
+        if self.outbox is NO_OUTBOX:
+            self.outbox = DeadLetterOutbox()
+        return self.outbox
+
+    def own_dedup_window(self) -> DedupWindow:
+        if self.dedup_window is NO_IDS:
+            self.dedup_window = DedupWindow()
+        return self.dedup_window
+
+    def shrink(self) -> None:
+        """Give up the parts that are empty. That is local to a replica."""
+        self.gone, self.gone_blocks = self.gone or EMPTY_LIST, self.gone_blocks or EMPTY_LIST
+        self.sources, self.saved_blocks = self.sources or EMPTY_DICT, self.saved_blocks or EMPTY_DICT
+        for lane in self.in_order:
+            lane.shrink()
 
     # --- the books ---
 
@@ -155,7 +184,12 @@ class Queue(CountedByOwner):
         if not count:
             return
         account, observers = reason + SENT if is_sent else reason, self.witness.observers
-        self.books.left[account] += count
+        if account is ACKED:
+            self.books.acked += count
+        elif account in self.books.others:
+            self.books.others[account] += count
+        else:
+            self.books.others |= {account: count}
         if account in LOSSES:
             self.books.note_loss(count, observers.now)
         if reason in observers.by_reason:
@@ -195,10 +229,11 @@ class Queue(CountedByOwner):
 
     def lane(self, priority: int) -> Lane:
         """Return the lane of a priority, which is created if need be."""
-        lane = self.lanes.get(priority)
+        lane = self.by_priority.get(priority) if priority else self.base
         if lane is None:
-            lane = self.lanes[priority] = Lane(priority)
-            self.in_order = [self.lanes[number] for number in sorted(self.lanes, reverse=True)]
+            lane = Lane(priority)
+            self.by_priority |= {priority: lane}
+            self.in_order = sorted([*self.in_order, lane], key=lambda each: -each.priority)
             self.list_fronts()
         return lane
 
@@ -370,13 +405,13 @@ class Queue(CountedByOwner):
     def delay(self, run: Run, due: int) -> None:
         """Keep a run back until the time `due`."""
         due = min(due, TIME_MAX)
-        self.delayed.add(due, run)
+        self.own_delayed().add(due, run)
         if self.uid in self.witness.followed:
             self.witness.delayed(self.uid, run, due)
         if run[RETURNS]:
             self.kind.on_retry(run)
         if not self.is_in_blocks:
-            self.dirty_delayed[due, run[LOG_INDEX], run[OFFSET], run[FIRST]] = run
+            self.dirty_delayed |= {(due, run[LOG_INDEX], run[OFFSET], run[FIRST]): run}
         self.is_timed = True
 
     def mark_undelayed(self, run: Run, due: int) -> None:
@@ -384,7 +419,7 @@ class Queue(CountedByOwner):
         if run[RETURNS]:
             self.kind.on_released([run])
         if not self.is_in_blocks:
-            self.dirty_delayed[due, run[LOG_INDEX], run[OFFSET], run[FIRST]] = None
+            self.dirty_delayed |= {(due, run[LOG_INDEX], run[OFFSET], run[FIRST]): None}
 
     def release_delayed(self, now: int, runs_max: int) -> int:
         """Make at most `runs_max` due runs ready, and return their number. A retried run gets its old place."""
@@ -522,7 +557,7 @@ class Queue(CountedByOwner):
         if not self.settings.dead_letters:
             self.drop_blocks((block,), size_bytes)
         elif self.is_in_blocks:
-            self.outbox.append_block(block, count, size_bytes, reason, now)
+            self.own_outbox().append_block(block, count, size_bytes, reason, now)
         else:
             self._append_to_outbox(packed.unpack(block), reason, 0, now)
         return count
@@ -541,15 +576,16 @@ class Queue(CountedByOwner):
             self.drop([run], Exit.SENT_BACK if is_kept_by_sender or is_dead_letter else Exit.REFUSED)
 
     def _append_to_outbox(self, runs: list[Run], reason: DeathReason, target: int, now: int) -> None:
+        outbox = self.own_outbox()
         for run in runs:
             dead_letter = DeadLetter(reason, now, run, target)
-            number = self.outbox.append(dead_letter)
+            number = outbox.append(dead_letter)
             if not self.is_in_blocks:
-                self.dirty_dead_letters[number] = dead_letter
+                self.dirty_dead_letters |= {number: dead_letter}
 
     def take_outbox(self, other: "Queue") -> None:
         """Begin with the outbox of another object of this queue, and go on with its numbers."""
-        self.outbox, other.outbox = other.outbox, DeadLetterOutbox()
+        self.outbox, other.outbox = other.outbox, NO_OUTBOX
         self.stored_bytes = self.outbox.size_bytes
 
     def dead_letters_done(self, last: int, reason: Exit = Exit.FORWARDED) -> None:
@@ -560,9 +596,9 @@ class Queue(CountedByOwner):
             done = dead_letters.take(last - first + 1)
             runs.append(done)
             if not self.is_in_blocks:
-                self.dirty_dead_letters[first] = None
+                self.dirty_dead_letters |= {first: None}
                 if done[COUNT] < dead_letter.run[COUNT]:
-                    self.dirty_dead_letters[last + 1] = dead_letters.peek()[1]
+                    self.dirty_dead_letters |= {last + 1: dead_letters.peek()[1]}
         self.drop(runs, reason)
 
     def drop_dead_letters(self) -> None:

@@ -85,7 +85,8 @@ def answer(queue: Queue, stream: Stream, reader: Consumer, start: Seek, now: int
     """
     partition, turn, _ = _member(reader)
     reader.member = Member(partition, Turn.ACTIVE if turn is Turn.STARTING else Turn.WAITING)
-    queue.consumers.dirty[reader.key] = queue.consumers.changed_names[reader.name] = None
+    queue.consumers.dirty[reader.key] = None
+    queue.consumers.changed_names |= {reader.name: None}
     if turn is Turn.STARTING:
         reader.set_back(min(readers.offset_of(stream.history, start, now), stream.history.end) + 1)
         reader.is_standby = False

@@ -54,7 +54,7 @@ def _without_entries(queue: Queue, chunk: list[Held], last_id: int) -> list[Held
             return kept + chunk[at:]
         count = min(run[COUNT], last_id + 1 - first_id)
         if run[LOG_INDEX] != NO_ENTRY:
-            queue.gone.append(first_part(run, count))
+            queue.gone += (first_part(run, count),)
         start = kept.pop()[0] if kept and kept[-1][0] + kept[-1][1][COUNT] == first_id else first_id
         kept.append((start, (NO_ENTRY, 0, 0, first_id + count - start, 0, 0, PLAIN)))
         if count < run[COUNT]:

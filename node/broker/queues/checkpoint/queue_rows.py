@@ -1,0 +1,136 @@
+"""The rows of one queue. Most queues use few of their parts, and the others cost no call."""
+
+from collections.abc import Iterator
+
+from cluster.replication.version import RELEASE_0_4
+from node.broker.queues.checkpoint import blocks, consumers, duplicates, header, histories, layout, returned
+from node.broker.queues.checkpoint.layout import (
+    HEADER,
+    QUEUE_KEY,
+    Rows,
+    RunDecoder,
+)
+from node.broker.queues.legacy import unpacked
+from node.broker.queues.state.dedup import NO_IDS
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.unused import EMPTY_DICT
+
+
+def all_rows(queue: Queue, *, in_blocks: bool) -> list[tuple[bytes, bytes]]:
+    """In no order. With `in_blocks`, call `save_whole` first."""
+    rows = [(QUEUE_KEY.pack(b"Q", queue.uid, HEADER), header.encode(queue))]
+    if queue.has_ended:
+        rows.append((QUEUE_KEY.pack(b"Q", queue.uid, layout.ENDED), b""))
+    for part in (returned, blocks if in_blocks else unpacked, consumers, duplicates, histories):
+        rows += part.all_rows(queue)
+    return rows
+
+
+def save_whole(queue: Queue, version: int) -> None:
+    """Prepare a queue for a checkpoint that replaces all rows."""
+    queue.is_in_blocks = version >= RELEASE_0_4
+    queue.saved_blocks = (
+        blocks.pack(queue, version) if queue.is_in_blocks and _has_blocks(queue) else EMPTY_DICT
+    )
+    _mark_saved(queue)
+
+
+def add_changes(queue: Queue, rows: Rows, version: int) -> None:
+    """Add the rows that differ from the store. The caller must write them."""
+    if version >= RELEASE_0_4 and not queue.is_in_blocks:
+        rows.update(dict.fromkeys(unpacked.saved_keys(queue)))
+        queue.is_in_blocks = True
+    rows[QUEUE_KEY.pack(b"Q", queue.uid, HEADER)] = header.encode(queue)
+    if queue.has_ended:
+        rows[QUEUE_KEY.pack(b"Q", queue.uid, layout.ENDED)] = b""
+    if queue.base.returned or queue.base.returned_saved or queue.by_priority:
+        returned.add_changes(queue, rows)
+    if not queue.is_in_blocks:
+        unpacked.add_changes(queue, rows)
+    elif queue.saved_blocks or _has_blocks(queue):
+        blocks.add_changes(queue, rows, version)
+    consumers.add_changes(queue, rows)
+    if queue.dirty_sources or queue.dedup_window is not NO_IDS:
+        duplicates.add_changes(queue, rows)
+    if queue.kind.history is not None:
+        histories.add_changes(queue, rows)
+    _mark_changes_saved(queue)
+
+
+def _has_blocks(queue: Queue) -> bool:
+    return bool(queue.ready_count or queue.delayed.count or queue.outbox.run_count or queue.kind.parked)
+
+
+def saved_keys(queue: Queue) -> Iterator[bytes]:
+    """Yield the keys of all rows that the store may have of a queue, but for those of `Kind.saved_keys`."""
+    yield QUEUE_KEY.pack(b"Q", queue.uid, HEADER)
+    if queue.has_ended:
+        yield QUEUE_KEY.pack(b"Q", queue.uid, layout.ENDED)
+    for part in (returned, blocks if queue.is_in_blocks else unpacked, consumers, duplicates, histories):
+        yield from part.saved_keys(queue)
+
+
+def read(queue: Queue, section: int, key: bytes, value: bytes, decoder: RunDecoder) -> None:
+    match section:
+        case (
+            layout.READY_BLOCK
+            | layout.DELAYED_BLOCK
+            | layout.DELAYED_TAKEN
+            | layout.DEAD_LETTER_BLOCK
+            | layout.ORDER
+        ):
+            blocks.read_block(queue, key, value)
+        case layout.READY | layout.DELAYED | layout.DEAD_LETTER:
+            unpacked.read(queue, section, key, value, decoder)
+        case layout.RETURNED:
+            returned.read_returned(queue, key, value, decoder)
+        case layout.CONSUMER:
+            consumers.read_consumer(queue, key, value)
+        case layout.HELD:
+            consumers.read_held(queue, key, value, decoder)
+        case layout.PAUSE:
+            consumers.read_pause(queue, value)
+        case layout.ENDED:
+            queue.has_ended = True
+        case layout.DEDUP:
+            duplicates.read_dedup(queue, key, value)
+        case layout.SOURCE:
+            duplicates.read_source(queue, key, value)
+        case layout.HISTORY | layout.HISTORY_BLOCK | layout.STORED_OFFSET | layout.PUBLISHER:
+            histories.read(queue, section, key, value)
+        case _:
+            raise foreign_row(key)
+
+
+def foreign_row(key: bytes) -> ValueError:
+    return ValueError(f"row {key!r} is not of a queue machine")
+
+
+def finish(queue: Queue, order: header.ConsumerOrder) -> None:
+    """Call this when a queue has read all its rows."""
+    if queue.consumers.by_key:
+        header.link(queue, order)
+    blocks.restore(queue)
+    _mark_saved(queue)
+
+
+def _mark_saved(queue: Queue) -> None:
+    """Record that the store has exactly the present state of this queue."""
+    for consumer in queue.consumers.by_key.values():
+        consumer.mark_saved()
+    if queue.kind.history is not None:
+        histories.mark_saved(queue)
+    _mark_changes_saved(queue)
+
+
+def _mark_changes_saved(queue: Queue) -> None:
+    for lane in queue.in_order:
+        lane.returned_saved = lane.returned_kept = len(lane.returned)
+        if not queue.is_in_blocks:
+            unpacked.mark_saved(lane)
+    if queue.dedup_window is not NO_IDS:
+        queue.dedup_window.mark_saved()
+    queue.saved_pause = queue.consumers.pause
+    queue.dirty_dead_letters = queue.dirty_delayed = queue.dirty_sources = EMPTY_DICT
+    queue.consumers.mark_saved()
+    queue.shrink()
