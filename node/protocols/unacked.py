@@ -126,6 +126,8 @@ class UnackedWindow:
                 return [(consumer, first_id, first_id + last - first)], None
         taken: Deliveries = []
         tag = first_tag
+        if first_tag < last_tag and self._uncommitted is None:
+            tag = self._take_oldest_runs(first_tag, last_tag, taken)
         while tag <= last_tag:
             at = self._index_of(tag)
             if at is None:
@@ -136,6 +138,20 @@ class UnackedWindow:
             taken.append((consumer, first_id + tag - first, first_id + until - first))
             tag = until + 1
         return merged(taken), None
+
+    def _take_oldest_runs(self, first_tag: int, last_tag: int, taken: Deliveries) -> int:
+        """Whole runs need no search and no cut, and in a fanout each delivery is one. Returns the next tag."""
+        runs, tag = self._runs, first_tag
+        for at in range(self._head, len(runs)):
+            first, last, consumer, first_id = runs[at]
+            if first != tag or last > last_tag:
+                break
+            taken.append((consumer, first_id, first_id + last - first))
+            tag = last + 1
+        self.count -= tag - first_tag
+        self._head += len(taken)
+        self._drop_head()
+        return tag
 
     def take_within(self, first_tag: int, last_tag: int) -> Deliveries:
         """Take those deliveries in a range that are unacknowledged. The work does not depend on its width."""

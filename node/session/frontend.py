@@ -10,6 +10,7 @@ turn depends on its runs and effects, and not on the number of connections.
 from collections import Counter
 from collections.abc import Callable, Container, Iterable, Mapping, Sized
 from functools import partial
+from itertools import islice
 from typing import Any, Final
 
 from cluster.types import METADATA_GROUP, transient_group_of
@@ -44,6 +45,7 @@ from node.session.clients.connection import ClientConnection
 from node.session.clients.shared_port import SharedPort, UndecidedClient
 from node.session.context import SessionContext, SessionOptions
 from node.session.delivery.chunk_reader import ChunkReader
+from node.session.delivery.fanouts import Fanouts
 from node.session.flow_control import charges
 from node.session.flow_control.held_input import HeldInput
 from node.session.flow_control.memory_guard import Room
@@ -65,6 +67,7 @@ from node.session.service import Service
 
 CUT_OFF = "the node is cut off from its cluster; connect to another node"
 GROUP_RESET = "the node lost its place in the cluster; connect again"
+STALLED_PER_TURN_MAX: Final = 1_000
 
 _ALL_GROUPS: Final = range(1 << 64)
 _new: Final = tuple.__new__  # makes a named tuple in a third of the time
@@ -80,7 +83,7 @@ class Frontend:
     """
 
     __slots__ = (
-        "_condemned", "_context", "_held", "_is_cut_off", "_is_retired", "_lapsed", "_lease", "_node",
+        "_condemned", "_context", "_fanouts", "_held", "_is_cut_off", "_is_retired", "_lapsed", "_lease", "_node",
         "_revocation", "_sessions", "_undecided", "effect_handlers", "is_draining",
         "lag_control", "left_over", "moves", "services",
     )  # fmt: skip
@@ -92,6 +95,7 @@ class Frontend:
         self._condemned: dict[int, str] = {}  # why each is closed, while it waits in `Closes`
         self._context = SessionContext(options, node, self._sessions)
         self._revocation = Revocation(self._context, self._sessions)
+        self._fanouts = Fanouts(self._context.consumers)
         self._lease = node.lease
         self._held = HeldInput(self._sessions, self._context.pressure.paused, self._context.outputs)
         self.lag_control = self._context.lag_control
@@ -103,7 +107,11 @@ class Frontend:
             Dated: partial(_tell_reader, self._context.consumers.by_id, ChunkReader.dated),
             TurnChanged: partial(_tell_reader, self._context.consumers.by_id, ChunkReader.turn_changed),
         }
-        self.left_over: tuple[Sized, ...] = (self._context.stalled, self._context.closes.waiting)
+        self.left_over: tuple[Sized, ...] = (
+            self._context.stalled,
+            self._context.consumers.due,
+            self._context.closes.waiting,
+        )
         self.services: tuple[Service, ...] = ()
         self._is_cut_off = self._is_retired = False
         self._lapsed: Container[int] = ()
@@ -375,7 +383,7 @@ class Frontend:
     def has_pending_work(self) -> bool:
         """Whether `take_output` would do anything."""
         context = self._context
-        has_output = context.dirty or context.outputs or context.stalled
+        has_output = context.dirty or context.outputs or context.stalled or context.consumers.due
         return bool(has_output or context.closes.waiting or self._revocation.has_news)
 
     @property
@@ -448,7 +456,7 @@ class Frontend:
                         consumer.is_ordered = effect.is_ordered  # type: ignore[attr-defined]
                         consumer.deliver(effect.slices, is_late=effect.is_late)  # type: ignore[attr-defined]
                 elif kind is DeliverMany:
-                    self.on_effects(group, effect.each())  # type: ignore[attr-defined]
+                    self._fanouts.assign(group, effect)  # type: ignore[arg-type]
                 elif kind is Recall:
                     self._context.consumers.recall(group, effect)  # type: ignore[arg-type]
                 elif kind is Probed:
@@ -471,6 +479,8 @@ class Frontend:
 
     def _on_cancelled(self, effect: Cancelled) -> None:
         consumer = self._context.consumers.by_id.get(effect.consumer)
+        if consumer is not None:
+            consumer.catch_up()
         if consumer is not None and consumer.writer is not None:
             consumer.writer.cancelled(consumer)
 
@@ -538,6 +548,8 @@ class Frontend:
                 revocation.tell_clients()
         except Exception as error:  # noqa: BLE001 - the boundary
             context.faults.contain(None, error)
+        if context.consumers.due:
+            self._fanouts.step()
         if context.stalled:
             self._flush_stalled()
         outputs: list[Output] = []
@@ -584,9 +596,8 @@ class Frontend:
         return Close(session.conn, session.core.client_closes_first)
 
     def _flush_stalled(self) -> None:
-        stalled = list(self._context.stalled.values())
-        self._context.stalled.clear()
-        for session in stalled:
+        stalled = self._context.stalled
+        for session in [stalled.pop(conn) for conn in list(islice(stalled, STALLED_PER_TURN_MAX))]:
             for consumer in list(session.stalled.values()):
                 self._context.faults.guard(session, consumer.flush)
 

@@ -43,6 +43,7 @@ from node.session.delivery.getter import Getter
 from node.session.delivery.link_consumer import ForeignLinkConsumer, LinkConsumer, with_origin
 from node.session.delivery.progress import SENT_MS
 from node.session.delivery.shared_prefetch import SharedPrefetch
+from node.session.delivery.shared_slices import SharedRecords
 from node.session.delivery.stream_reader import with_offsets
 from node.session.flow_control import charges
 from node.session.flow_control.accounting import EVENT_BYTES, charged_bytes
@@ -320,6 +321,17 @@ class ClientChannel(Sequencer[ChannelEvent]):
         if piece.redelivered:
             for traffic in counters:
                 traffic.redeliver += count
+
+    def write_shared(self, consumer: ClientConsumer, piece: Slice, records: SharedRecords) -> bool:
+        if self.limit is not None or self.session.vhost in self.session.context.firehose.vhosts:
+            return False
+        self.write_records(records.data, 0, piece, consumer.head, 0 if consumer.no_ack else consumer.id)
+        for traffic in self.holders[consumer.id].traffic:
+            if consumer.no_ack:
+                traffic.deliver_no_ack += records.count
+            else:
+                traffic.deliver += records.count
+        return True
 
     def _adapt(self, consumer: ClientConsumer, piece: Slice, data: bytes, offset: int) -> tuple[bytes, int]:
         """Add what links and readers of streams get with their messages."""

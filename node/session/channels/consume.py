@@ -312,6 +312,7 @@ def cancel(channel: ClientChannel, tag: str) -> Script:
         # The window of a single active consumer stays open, because the next consumer is not active yet.
         closing = () if channel.holders[consumer.id].is_single_active else consumer.closing()
         yield from channel.ask(consumer.group, lambda request_id: closing + commands.sync_point(request_id))
+        consumer.catch_up()
         channel.remove_consumer(consumer)
         record = auto_delete_record(channel.session, consumer.uid)
         yield from channel.ask(consumer.group, consumer.detaching)  # the queue may have moved

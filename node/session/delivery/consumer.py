@@ -24,6 +24,7 @@ from node.session.clients.connection import ClientConnection, Flushable
 from node.session.delivery.locator import Locator
 from node.session.delivery.progress import Progress, Stopwatch
 from node.session.delivery.read_ahead import AckRate, ReadAheadBuffer
+from node.session.delivery.shared_slices import SharedRecords
 from node.session.faults import Faults
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX, OutputBudget
 from node.session.interfaces import NodeInterface
@@ -33,11 +34,15 @@ UNLIMITED = 1 << 62
 """The credit of a client without any limit."""
 FETCH_COUNT_MIN = 64
 """A consumer that lacks a message of a relayed shard fetches at least so many, if it has been assigned them."""
+RESUMED_MAX = 512
+"""So many consumers go on at once when their messages can be read again. The others follow in the next turns."""
 RETURN_BUFFER_MAX = 4_000
 """The largest read-ahead that goes back to the queue when the client returns a message.
 
 The group might need several entries to assign a larger one again. Meanwhile, a length limit would drop messages.
 """
+
+_new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
 
 class State(Enum):
@@ -102,6 +107,12 @@ class DeliveryWriter(Protocol):
             RepairPending: the entry must come from another node. Try again after a tick.
             LostEntry: no node has the entry.
             PartlyLost: nothing was written.
+        """
+
+    def write_shared(self, consumer: "ClientConsumer", piece: Slice, records: SharedRecords) -> bool:
+        """Write the records of several slices. `piece` has their ids, and the log index of the first.
+
+        False: nothing has happened, and `write` must get each slice.
         """
 
     def write_packed(self, consumer: "ClientConsumer", count: int, packed: bytes) -> None:
@@ -174,14 +185,15 @@ class Consumers:
     Attributes:
         stalled: gets the connections whose deliveries continue in the next turn.
         awaiting: consumers, or requests, whose next message must come from another node.
+        due: consumers whose messages wait only for their turn; see `fanouts.py`.
         fed: consumers that were assigned messages since the last tick.
         getters: getters that have read ahead, by their ids.
         waiting: consumers that may have read ahead.
     """
 
     __slots__ = (
-        "ack_batcher", "awaiting", "by_id", "faults", "fed", "getters", "locator", "node", "notes", "output_budget",
-        "stalled", "stopwatch", "waiting",
+        "ack_batcher", "awaiting", "by_id", "due", "faults", "fed", "getters", "locator", "node", "notes",
+        "output_budget", "stalled", "stopwatch", "waiting",
     )  # fmt: skip
 
     def __init__(
@@ -205,6 +217,7 @@ class Consumers:
         self.notes = notes
         self.ack_batcher = AckBatcher(node, notes)
         self.awaiting: dict[int, Flushable] = {}
+        self.due: dict[ClientConsumer, None] = {}
         self.fed: dict[ClientConsumer, None] = {}
         self.getters: dict[int, ReadingAhead] = {}
         self.waiting: dict[ClientConsumer, None] = {}
@@ -228,8 +241,11 @@ class Consumers:
 
     def resume_awaiting(self) -> None:
         awaiting, self.awaiting = self.awaiting, {}
-        for consumer in awaiting.values():
-            consumer.flush()
+        for position, consumer in enumerate(awaiting.values()):
+            if position >= RESUMED_MAX and isinstance(consumer, ClientConsumer):
+                self.due[consumer] = None
+            else:
+                consumer.flush()
 
     def submit_settlements(self, group: int, *, is_deferred: bool = True) -> None:
         """Submit the batched acks for a group. Do this before a command whose reply depends on it."""
@@ -361,6 +377,46 @@ class ClientConsumer:
         if buffer.count:
             self._consumers.waiting[self] = None
 
+    def takes_shared(self) -> bool:
+        """Whether `send_shared` may do for new messages what `deliver` does."""
+        writer = self.writer
+        return (
+            type(self) is ClientConsumer and not self._rewinds and writer is not None and writer.limit is None
+        )
+
+    def send_shared(self, records: SharedRecords, now_ms: int) -> bool:
+        """Write all the shared messages of its buffer. False: nothing has happened, so call `catch_up`."""
+        writer, consumers, buffer, count, held = (
+            self.writer,
+            self._consumers,
+            self.read_ahead,
+            records.count,
+            self.unacked,
+        )
+        if writer is None or (0 < self.prefetch < held + count and not self.no_ack):
+            return False
+        session, shared = writer.session, buffer.shared
+        has_room = session.writable and session.budget_bytes > 0 and consumers.output_budget.may_send(session)
+        if not has_room or shared is None or self.id in consumers.notes.by_holder:
+            return False
+        piece = _new(Slice, (shared.slices[0][0], 0, 0, count, buffer.end_id - count, False, 0, 0))
+        buffer.shared, buffer.count, self._low_water = None, 0, 0
+        if not writer.write_shared(self, piece, records):
+            buffer.shared, buffer.count = shared, count
+            return False
+        self.unacked += count
+        if self.no_ack:
+            self.ack(*piece.ids)
+        elif self.window and self.reads_ahead:
+            self._ack_rate.start = (self._settled_count, consumers.node.clock.now_ms)
+        self.progress.sent(self.uid, piece, self.unacked - held, 0, now_ms, waits=records.waits)
+        return True
+
+    def catch_up(self) -> None:
+        """Take shared messages as any others, without waiting for its turn."""
+        if self.read_ahead.shared is not None and self.state is not ENDED:
+            self.deliver(self.read_ahead.take_shared(), is_late=False)
+
     def flush(self, count_max: int = UNLIMITED) -> bool:  # noqa: C901 - the hot path
         """Write waiting messages, as far as the socket and the credit allow. Returns whether any was written.
 
@@ -371,6 +427,9 @@ class ClientConsumer:
             return False
         session = writer.session
         buffer, limit, portion = self.read_ahead, writer.limit, UNLIMITED
+        if buffer.shared is not None:
+            self._consumers.due[self] = None
+            return False
         if not self._consumers.output_budget.may_send(session) and not (portion := self._portion(session)):
             session.stalled[self.id] = self
             return False

@@ -46,6 +46,9 @@ class Locator:
         """Release the entry that was read last, which may be large."""
         self._entry = _NO_ENTRY
 
+    def is_leased(self, group: int) -> bool:
+        return self._lease.is_valid and group not in self.lapsed
+
     def locate(self, group: int, piece: Slice) -> tuple[bytes, int]:
         """Return bytes that hold the records of a slice, and the offset of the first.
 

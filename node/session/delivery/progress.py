@@ -75,16 +75,20 @@ class Progress:
         self._done = 0  # messages that were settled for good
         self._older = self._newer = (0, 0)  # samples of the time and of `_done`
 
-    def sent(self, uid: int, piece: Slice, unsettled: int, due_ms: int, now_ms: int) -> None:
+    def sent(
+        self, uid: int, piece: Slice, unsettled: int, due_ms: int, now_ms: int, *, waits: int = 0
+    ) -> None:
         """A slice of the queue `uid` is written, and the client is to settle so many of its messages.
 
-        `due_ms` is when they began to wait, by the cluster's time; 0: that is not known.
+        `due_ms` is when they began to wait, by the cluster's time; 0: that is not known, or `waits` has their times.
         """
         _, _, _, count, first_id, is_redelivered, _, _ = piece
         latencies, marks = self._latencies, self.marks
         if latencies is None:
             latencies = self._latencies = self._stopwatch.latencies_of(uid)
-        if due_ms and not is_redelivered:
+        if waits:
+            latencies.add(waits, now_ms)
+        elif due_ms and not is_redelivered:
             latencies.add(
                 pack_times(IN_QUEUE, now_ms - self._stopwatch.clock.ahead_ms - due_ms, count), now_ms
             )
@@ -113,9 +117,16 @@ class Progress:
         if not marks or first_id >= marks[-1][END_ID]:
             return
         assert latencies is not None
-        now_ms, count = self._stopwatch.now_ms(), 0
-        at = 0 if first_id < marks[0][END_ID] else bisect_right(marks, first_id, key=_END_ID)
-        is_last = False
+        now_ms = self._stopwatch.now_ms()
+        start, end, count, sent_ms = marks[0]
+        if first_id == start and last_id + 1 == end == start + count:
+            del marks[0]
+            self.held_ms = now_ms - sent_ms
+            latencies.add(pack_times(AT_CONSUMER, self.held_ms, count), now_ms)
+            is_last = True
+        else:
+            at = 0 if first_id < end else bisect_right(marks, first_id, key=_END_ID)
+            count, is_last = 0, False
         while not is_last:
             mark = marks[at]
             start, end, unsettled, sent_ms = mark

@@ -12,6 +12,7 @@ from typing import Final
 
 from node.broker.effects import Slice
 from node.broker.queues.read_ahead import EXPIRY_MS_MIN, READ_AHEAD_MAX
+from node.session.delivery.shared_slices import SharedSlices
 
 READ_AHEAD_MS_MIN: Final = 100
 READ_AHEAD_MS_MAX: Final = 500
@@ -69,28 +70,35 @@ class AckRate:
 
 
 class ReadAheadBuffer:
-    """The messages that are assigned to one consumer or getter and not sent yet, in the order of their delivery ids."""
+    """The messages that are assigned to one consumer or getter and not sent yet, in the order of their delivery ids.
 
-    __slots__ = ("_arrivals", "_end_id", "_slices", "added", "count")
+    Attributes:
+        shared: all its messages, while other consumers wait for the same ones. They become slices of its own on demand.
+    """
+
+    __slots__ = ("_arrivals", "_slices", "added", "count", "end_id", "shared")
 
     def __init__(self) -> None:
         self.count = 0
+        self.shared: SharedSlices | None = None
         self.added = 0  # slices, since its owner last took the number
         self._slices = _NO_SLICES
-        self._end_id = 1  # the delivery id after the last one that came
+        self.end_id = 1  # the delivery id after the last one that came
         self._arrivals: Sequence[tuple[int, int]] = ()  # (id, ms): all lower ids had come by this time
 
     @property
     def slice_count(self) -> int:
-        return len(self._slices)
+        return len(self._slices if self.shared is None else self.shared.slices)
 
     @property
     def next_id(self) -> int:
         """The delivery id of the next message. No message from this id on was sent."""
-        return self._slices[0].first_id if self.count else self._end_id
+        return self._slices[0].first_id if self._slices else self.end_id - self.count
 
     def add(self, slices: "list[Slice] | tuple[Slice, ...]") -> None:
         """Add messages that the group has assigned. There is at least one."""
+        if self.shared is not None:
+            self._unshare()
         if self._slices:
             self._slices += slices
         else:
@@ -98,10 +106,28 @@ class ReadAheadBuffer:
         for piece in slices:
             self.count += piece.count
             self.added += 1
-        self._end_id = slices[-1].first_id + slices[-1].count
+        self.end_id = slices[-1].first_id + slices[-1].count
+
+    def share(self, whole: SharedSlices, first_id: int, new: SharedSlices) -> None:
+        """Add `new` messages, which begin with this id. `whole` is all that it has then."""
+        self.shared, self.count, self.end_id = whole, whole.count, first_id + new.count
+        self.added += len(new.slices)
+
+    def take_shared(self) -> list[Slice]:
+        """Remove the shared messages, and return them with its own ids."""
+        assert self.shared is not None
+        slices = self.shared.numbered(self.end_id - self.count)
+        self.added = max(self.added - len(slices), 0)
+        self.shared, self.count = None, 0
+        return slices
+
+    def _unshare(self) -> None:
+        self.add(self.take_shared())
 
     def peek(self, count: int) -> Iterator[Slice]:
         """The slices that hold the next `count` messages."""
+        if self.shared is not None:
+            self._unshare()
         for piece in self._slices:
             if count <= 0:
                 return
@@ -109,7 +135,7 @@ class ReadAheadBuffer:
             count -= piece.count
 
     def take(self, count_max: int) -> Slice:
-        """Remove and return the next slice, or its first `count_max` messages. The buffer must not be empty."""
+        """Remove and return the next slice, or its first `count_max` messages. It must have one of its own."""
         piece = self._slices[0]
         index, offset, record, count, first_id, redelivered, attempts, delivery_count = piece
         if count > count_max:
@@ -137,18 +163,20 @@ class ReadAheadBuffer:
 
     def keep(self, count_max: int) -> int:
         """Drop all but the first `count_max` messages. Returns the first delivery id that is no longer buffered."""
+        if self.shared is not None:
+            self._unshare()
         while self.count > count_max:
             piece = self._slices.pop()
             kept = max(piece.count - (self.count - count_max), 0)
             self.count -= piece.count - kept
-            self._end_id = piece.first_id + kept
+            self.end_id = piece.first_id + kept
             if kept:
                 self._slices.append(piece._replace(count=kept))
         self._slices, self._arrivals = self._slices or _NO_SLICES, ()
-        return self._end_id
+        return self.end_id
 
     def is_stale(self, now_ms: int) -> bool:
         """Whether a message has waited here for too long. Call this with each tick while there are messages."""
         next_id = self.next_id
-        self._arrivals = [*[each for each in self._arrivals if each[0] > next_id], (self._end_id, now_ms)]
+        self._arrivals = [*[each for each in self._arrivals if each[0] > next_id], (self.end_id, now_ms)]
         return now_ms - self._arrivals[0][1] >= AGE_MS_MAX

@@ -20,6 +20,7 @@ from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.access.access_control import vhost_error
 from node.session.delivery.consumer import UNLIMITED, ClientConsumer
+from node.session.delivery.shared_slices import SharedRecords
 
 CONSUMER_TAG: Final = "mqtt"
 
@@ -159,6 +160,9 @@ class QueueConsumer(ClientConsumer, ABC):
         for delivery_id, packet_id in enumerate(packet_ids, first):
             held[packet_id] = (self, delivery_id)
         self._outbound.write(header, payloads, packet_ids, options, is_dup=is_dup, queue=self.queue)
+
+    def write_shared(self, _consumer: ClientConsumer, _piece: Slice, _records: SharedRecords) -> bool:
+        return False
 
     def write_packed(self, _consumer: ClientConsumer, _count: int, _packed: bytes) -> None:
         raise AssertionError  # only exclusive queues are bypassed

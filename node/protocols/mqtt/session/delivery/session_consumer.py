@@ -16,12 +16,15 @@ from node.broker.effects import PartlyLost, Slice
 from node.broker.metadata.records import QueueRecord
 from node.broker.topics.subscriptions import Subscription
 from node.protocols.mqtt.message import Header
+from node.protocols.mqtt.records import unpack_records
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.options import Options, identifiers
 from node.protocols.mqtt.session.delivery.outbound import WINDOW_MAX, Outbound, derived_ids
 from node.protocols.mqtt.session.delivery.session_filters import SessionFilters
 from node.protocols.mqtt.session.delivery.stale_ids import StaleIdRelease
 from node.protocols.mqtt.session.retained import RetainedScan
+from node.session.delivery.consumer import ClientConsumer
+from node.session.delivery.shared_slices import SharedRecords
 from node.session.pending_requests import Script, Task
 
 _EMPTY: Final[Mapping[Any, Any]] = MappingProxyType({})
@@ -116,6 +119,34 @@ class SessionConsumer(QueueConsumer):
         self.copies += count
         if self._reads[-1:] != (read_after,):
             self._reads += (read_after,)
+
+    def takes_shared(self) -> bool:
+        return True
+
+    def write_shared(self, _consumer: ClientConsumer, piece: Slice, records: SharedRecords) -> bool:
+        """Whatever may hold a message back or drop it is left to `write`."""
+        outbound, session, first = self._outbound, self.session, piece.first_id
+        messages = records.decoded(_live_messages)
+        if not messages or self.credit < records.count or self.copies or self.stale_ids is not None:
+            return False
+        if piece.index <= self.qos0_after or first < self.first_new_id:
+            return False
+        for header, _ in messages:
+            is_expired = header.expiry_s >= 0 and header.is_expired(session.node.cluster_ms())
+            if is_expired or not outbound.readable.allows(header.topic):
+                return False
+        if outbound.stages and not outbound.stages.keys().isdisjoint(self._packet_ids(first, records.count)):
+            return False
+        session.context.counters.queue(self.uid).deliver += records.count
+        for header, payloads in messages:
+            options, count = self._present_options(header), len(payloads)
+            if header.qos and options.qos:
+                self._write_with_ids(header, payloads, options, first, is_dup=False)
+            else:
+                outbound.write(header, payloads, (), options, queue=self.queue)
+                self.ack(first, first + count - 1)
+            first += count
+        return True
 
     def _read(self, piece: Slice) -> list[tuple[Header, list[bytes]]]:
         messages = super()._read(piece)
@@ -215,3 +246,9 @@ class SessionConsumer(QueueConsumer):
 
     def _packet_ids(self, first: int, count: int) -> list[int]:
         return derived_ids(first, count, self.session.kind)
+
+
+def _live_messages(data: bytes, count: int) -> list[tuple[Header, list[bytes]]]:
+    """Empty if one of them poses as a copy of a retained message."""
+    messages = unpack_records(data, 0, count)
+    return [] if any(header.scan_id >= 0 for header, _ in messages) else messages

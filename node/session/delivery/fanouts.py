@@ -1,0 +1,101 @@
+"""Sends messages that many consumers get at once, to so many of them in each turn.
+
+A consumer that waits for its turn holds only a reference to `SharedSlices`. Later messages join those, and all leave in
+one write. So the further the deliveries fall behind, the less each message costs.
+"""
+
+from itertools import islice
+from typing import Final
+
+from node.broker.effects import DeliverMany
+from node.session.delivery.consumer import ClientConsumer, Consumers
+from node.session.delivery.shared_slices import SharedRecords, SharedSlices
+
+TURN_WRITES_MAX = 256
+"""Consumers that are served in one turn, if each gets a small message."""
+WRITE_MESSAGES: Final = 16
+WRITE_BYTES: Final = 16 << 10
+"""So many messages or bytes count as a further write."""
+SLICES_MAX = 256
+"""A consumer for which so many wait is served at once. So deliveries cannot fall behind without bound."""
+
+
+class Fanouts:
+    """One for each node. It serves `Consumers.due` in order."""
+
+    __slots__ = ("_consumers", "_extended", "_latest")
+
+    def __init__(self, consumers: Consumers) -> None:
+        self._consumers = consumers
+        self._latest: SharedSlices | None = None  # the next effect may have the same slices
+        self._extended: dict[SharedSlices, SharedSlices] = {}  # earlier ones, with the latest behind them
+
+    def assign(self, group: int, effect: DeliverMany) -> None:
+        """Put the messages into the buffers of their consumers."""
+        consumers, new = self._consumers, self._latest
+        if new is None or new.group != group or new.slices != effect.slices:
+            new = self._latest = SharedSlices(group, effect.slices)
+            self._extended = {}
+        by_id, fed, due, extended = consumers.by_id, consumers.fed, consumers.due, self._extended
+        overdue = []
+        for number, first_id in zip(effect.consumers, effect.first_ids, strict=True):
+            consumer = by_id.get(number)
+            if consumer is None:
+                continue
+            fed[consumer], consumer.is_ordered = None, False
+            buffer = consumer.read_ahead
+            earlier = buffer.shared
+            if earlier is not None and buffer.end_id == first_id:
+                if earlier not in extended:
+                    extended[earlier] = earlier.followed_by(new)
+                buffer.share(extended[earlier], first_id, new)
+                if len(earlier.slices) >= SLICES_MAX:
+                    overdue.append(consumer)
+            elif not buffer.count and consumer.takes_shared():
+                buffer.share(new, first_id, new)
+                due[consumer] = None
+            else:
+                try:
+                    consumer.deliver(new.numbered(first_id), is_late=False)
+                except Exception as error:  # noqa: BLE001 - it is not the fault of the other consumers
+                    self._contain(consumer, error)
+        if overdue:
+            self._serve(overdue, writes_max=None)
+
+    def step(self) -> None:
+        """Serve those that have waited longest."""
+        self._serve(list(islice(self._consumers.due, TURN_WRITES_MAX)), writes_max=TURN_WRITES_MAX)
+
+    def _serve(self, served: list[ClientConsumer], *, writes_max: int | None) -> None:
+        consumers, writes = self._consumers, 0
+        locator, due, now_ms = consumers.locator, consumers.due, consumers.stopwatch.now_ms()
+        read: dict[SharedSlices, SharedRecords | None] = {}
+        for consumer in served:
+            due.pop(consumer, None)
+            if consumer.writer is None:
+                continue
+            shared = consumer.read_ahead.shared
+            try:
+                if shared is not None and shared not in read:
+                    if not locator.is_leased(shared.group):
+                        consumers.awaiting[consumer.id] = consumer
+                        continue
+                    read[shared] = shared.read(locator, now_ms, consumers.stopwatch.clock.ahead_ms)
+                    writes += len(shared.slices) // WRITE_MESSAGES
+                records = shared and read[shared]
+                if records is not None and consumer.send_shared(records, now_ms):
+                    writes += 1 + records.count // WRITE_MESSAGES + len(records.data) // WRITE_BYTES
+                else:
+                    writes += consumer.read_ahead.slice_count
+                    consumer.catch_up()
+                    consumer.flush()
+            except Exception as error:  # noqa: BLE001 - it is not the fault of the other consumers
+                self._contain(consumer, error)
+            if writes_max is not None and writes >= writes_max:
+                break
+        if not due:
+            due.clear()  # an emptied dict keeps its table
+            self._latest, self._extended = None, {}
+
+    def _contain(self, consumer: ClientConsumer, error: Exception) -> None:
+        self._consumers.faults.contain(consumer.writer and consumer.writer.session, error)
