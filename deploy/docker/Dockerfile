@@ -40,6 +40,7 @@ WORKDIR /opt/warren/src
 COPY pyproject.toml LICENSE ./
 COPY node/__init__.py node/
 COPY cluster/transport/_codec.pyx cluster/transport/
+COPY node/broker/metadata/_fields.pyx node/broker/metadata/
 COPY node/message/_codec.pyx node/message/_stored_form.pxi node/message/
 COPY node/protocols/amqp091/wire/_codec.pyx node/protocols/amqp091/wire/
 COPY node/protocols/amqp10/wire/_codec.pyx node/protocols/amqp10/wire/*.pxi node/protocols/amqp10/wire/
@@ -51,10 +52,10 @@ COPY node/storage/journal/_blocks.pyx node/storage/journal/_record.pyx node/stor
 # Of websockets, a node imports only the sans-IO layer, and of ldap3 none of the servers' schemas.
 RUN touch README.md cluster/__init__.py cluster/transport/__init__.py node/message/__init__.py node/protocols/__init__.py node/protocols/amqp091/__init__.py node/protocols/amqp091/wire/__init__.py \
         node/protocols/amqp10/__init__.py node/protocols/amqp10/wire/__init__.py node/protocols/stream/__init__.py node/protocols/stream/wire/__init__.py \
-        node/session/__init__.py node/session/publishing/__init__.py node/storage/__init__.py node/storage/journal/__init__.py \
+        node/broker/__init__.py node/broker/metadata/__init__.py node/session/__init__.py node/session/publishing/__init__.py node/storage/__init__.py node/storage/journal/__init__.py \
     && /opt/warren/bin/pip install --quiet --no-deps --no-build-isolation --editable . \
     && /opt/warren/bin/pip uninstall --quiet --yes cython pip setuptools \
-    && rm -rf README.md pyproject.toml ./*.egg-info cluster/transport/_codec.c node/message/_codec.c node/protocols/*/wire/_codec.c node/session/publishing/_sorter.c node/storage/journal/_*.c \
+    && rm -rf README.md pyproject.toml ./*.egg-info cluster/transport/_codec.c node/broker/metadata/_fields.c node/message/_codec.c node/protocols/*/wire/_codec.c node/session/publishing/_sorter.c node/storage/journal/_*.c \
     && find /opt/warren -name '*.so*' -type f -exec strip --strip-unneeded {} + \
     && find /opt/warren -name __pycache__ -prune -exec rm -rf {} + \
     && find /opt/warren/lib/*/site-packages/botocore/data -mindepth 1 -maxdepth 1 -type d \

@@ -61,12 +61,18 @@ def decode_table(data: bytes) -> Arguments:
     return _decode_cached(data) if len(data) <= CACHED_BYTES_MAX else _decode(data)
 
 
+def share_table(data: bytes) -> bytes:
+    """An equal table, to be kept. Many queues and bindings have the same few, which are then in memory once."""
+    return _recent(data) if len(data) <= CACHED_BYTES_MAX else data
+
+
 def _decode(data: bytes) -> Arguments:
     table, end = codec.read_table(data, 0, "strict")
     field_types.Reader(data, end).finish()
     return table
 
 
+_recent = lru_cache(CACHED_TABLES_MAX)(bytes)
 _decode_cached = lru_cache(CACHED_TABLES_MAX)(_decode)
 
 

@@ -52,7 +52,7 @@ def _matches_topic(topic_filter: str, routing_key: str, topic: str) -> bool:
 
 def _key_matcher(pattern: str) -> Callable[[str, str], bool]:
     trie = TopicTrie[None]()
-    trie.add(pattern, 0, None)
+    trie.add(pattern, None)
 
     @lru_cache(CACHED_KEYS_MAX)
     def is_bound(routing_key: str) -> bool:

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Hashable, Sequence
 
 from node.broker.argument_tables import Arguments
+from node.broker.compact import SmallSet, with_item, without_item
 from node.broker.exchanges.exchange_type import BindingT, ExchangeType, KeyIndex, mark_of
 from node.broker.exchanges.routable import RoutableMessage
 
@@ -12,25 +13,24 @@ class Direct(ExchangeType[BindingT], name="direct"):
 
     def __init__(self, arguments: Arguments, bindings: Collection[BindingT]) -> None:
         super().__init__(arguments, bindings)
-        self._by_key: dict[str, dict[int, BindingT]] = {}
+        self._by_key: dict[str, SmallSet[BindingT]] = {}
         self._marks: dict[str, Hashable] = {}
 
     def add(self, binding: BindingT) -> None:
-        bound = self._by_key.setdefault(binding.routing_key, {})
-        bound[binding.uid] = binding
-        self._marks[binding.routing_key] = mark_of(binding.routing_key, bound.values())
+        key = binding.routing_key
+        bound = self._by_key[key] = with_item(self._by_key.get(key, ()), binding)
+        self._marks[key] = mark_of(key, bound)
 
     def remove(self, binding: BindingT) -> None:
-        bound = self._by_key[binding.routing_key]
-        del bound[binding.uid]
-        if bound:
-            self._marks[binding.routing_key] = mark_of(binding.routing_key, bound.values())
+        key = binding.routing_key
+        if bound := without_item(self._by_key[key], binding):
+            self._by_key[key], self._marks[key] = bound, mark_of(key, bound)
         else:
-            del self._by_key[binding.routing_key], self._marks[binding.routing_key]
+            del self._by_key[key], self._marks[key]
 
     def key_indexes(self) -> tuple[KeyIndex, ...]:
         return (self._marks,)
 
     def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
         by_key = self._by_key
-        return [binding for key in routing_keys if key in by_key for binding in by_key[key].values()]
+        return [binding for key in routing_keys if key in by_key for binding in by_key[key]]

@@ -20,12 +20,12 @@ class Topic(ExchangeType[BindingT], name="topic"):
         self.trie: TopicTrie[BindingT] = TopicTrie()
 
     def add(self, binding: BindingT) -> None:
-        node = self.trie.add(binding.routing_key, binding.uid, binding)
-        node.mark = mark_of(binding.routing_key, node.bound.values())
+        node = self.trie.add(binding.routing_key, binding)
+        node.mark = mark_of(binding.routing_key, node.bound)
 
     def remove(self, binding: BindingT) -> None:
-        node = self.trie.remove(binding.routing_key, binding.uid)
-        node.mark = mark_of(binding.routing_key, node.bound.values())
+        node = self.trie.remove(binding.routing_key, binding)
+        node.mark = mark_of(binding.routing_key, node.bound)
 
     def key_indexes(self) -> tuple[KeyIndex, ...] | None:
         return (self.trie,)
@@ -33,7 +33,7 @@ class Topic(ExchangeType[BindingT], name="topic"):
     def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
         """The bindings whose pattern matches one of the routing keys, each once."""
         nodes = dict.fromkeys([node for key in routing_keys for node in self._reached(key)])
-        return [binding for node in nodes for binding in node.bound.values()]
+        return [binding for node in nodes for binding in node.bound]
 
     def _reached(self, routing_key: str) -> Collection[TrieNode[BindingT]]:
         return self.trie.reached(routing_key)

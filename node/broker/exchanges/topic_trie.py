@@ -6,11 +6,15 @@ exponential in the number of `#`. `node/session/publishing/_sorter.pyx` walks th
 
 import sys
 from collections.abc import Collection, Hashable
-from typing import Generic, TypeVar
+from typing import Any, Final, Generic, TypeVar
 
+from node.broker.compact import SmallSet, share_text, with_item, without_item
 from node.sizes import CountedByOwner
 
 T = TypeVar("T")
+
+_NO_CHILDREN: Final[dict[str, Any]] = {}
+"""All leaves share it, so it stays empty."""
 
 
 class TrieNode(CountedByOwner, Generic[T]):
@@ -19,8 +23,8 @@ class TrieNode(CountedByOwner, Generic[T]):
     __slots__ = ("bound", "children", "is_hash", "mark")
 
     def __init__(self, *, is_hash: bool = False) -> None:
-        self.children: dict[str, TrieNode[T]] = {}
-        self.bound: dict[int, T] = {}
+        self.children: dict[str, TrieNode[T]] = _NO_CHILDREN
+        self.bound: SmallSet[T] = ()
         self.is_hash = is_hash
         self.mark: Hashable = None
 
@@ -31,25 +35,27 @@ class TopicTrie(Generic[T]):
     def __init__(self) -> None:
         self.root: TrieNode[T] = TrieNode()
 
-    def add(self, pattern: str, uid: int, bound: T) -> TrieNode[T]:
-        """Bind `bound` to a pattern, and return the pattern's node. `remove` finds it by `uid`."""
+    def add(self, pattern: str, bound: T) -> TrieNode[T]:
+        """Bind `bound` to a pattern, and return the pattern's node."""
         node = self.root
         for word in split_words(pattern):
             child = node.children.get(word)
             if child is None:
-                child = node.children[word] = TrieNode(is_hash=word == "#")
+                if node.children is _NO_CHILDREN:
+                    node.children = {}
+                child = node.children[share_text(word)] = TrieNode(is_hash=word == "#")
             node = child
-        node.bound[uid] = bound
+        node.bound = with_item(node.bound, bound)
         return node
 
-    def remove(self, pattern: str, uid: int) -> TrieNode[T]:
+    def remove(self, pattern: str, bound: T) -> TrieNode[T]:
         """Undo `add`, and prune the nodes that become empty."""
         path: list[tuple[TrieNode[T], str]] = []
         node = self.root
         for word in split_words(pattern):
             path.append((node, word))
             node = node.children[word]
-        del node.bound[uid]
+        node.bound = without_item(node.bound, bound)
         for parent, word in reversed(path):
             child = parent.children[word]
             if child.bound or child.children:

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Final
 
-from node.broker.metadata.changes import pack_fields
+from node.broker.metadata.fields import pack_fields
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.policies.parameter import write_value
 from node.broker.metadata.rows import FIELDS, RowKind

@@ -19,6 +19,7 @@ from node.broker.errors import UnknownCommand
 from node.broker.metadata.accounts.limits import check_limits
 from node.broker.metadata.accounts.permissions import check_pattern
 from node.broker.metadata.accounts.topic_patterns import check_topic_pattern
+from node.broker.metadata.fields import pack_fields, unpack_fields
 from node.broker.metadata.policies.definition import check_definition
 from node.broker.metadata.policies.parameter import write_value
 from node.broker.metadata.policies.policy import check_apply_to
@@ -156,7 +157,6 @@ NO_COUNT = (1 << 64) - 1
 
 _HEAD = struct.Struct(">BI")
 _LONG = struct.Struct(">Q")
-_SIZE = struct.Struct(">I")
 
 
 def strip_name(name: str) -> str:
@@ -537,37 +537,6 @@ def command(kind: ChangeKind, *values: Any) -> Parts:
 def request_id_of(encoded: bytes) -> int:
     request_id: int = _LONG.unpack_from(encoded, _HEAD.size)[0]
     return request_id
-
-
-def pack_fields(fields: str, values: tuple[Any, ...]) -> bytes:
-    """Encode values one after the other. `fields` has a letter for each value; see `FIELDS`."""
-    parts = []
-    for shape, value in zip(fields, values, strict=True):
-        if shape == "Q":
-            parts.append(_LONG.pack(value))
-        elif shape == "B":
-            parts.append(b"\x01" if value else b"\x00")
-        else:
-            raw = value.encode("utf-8", "surrogateescape") if shape == "s" else value
-            parts.append(_SIZE.pack(len(raw)) + raw)
-    return b"".join(parts)
-
-
-def unpack_fields(fields: str, data: bytes, offset: int) -> list[Any]:
-    values: list[Any] = []
-    for shape in fields:
-        if shape == "Q":
-            values.append(_LONG.unpack_from(data, offset)[0])
-            offset += 8
-        elif shape == "B":
-            values.append(data[offset] == 1)
-            offset += 1
-        else:
-            start = offset + 4
-            offset = start + _SIZE.unpack_from(data, offset)[0]
-            raw = data[start:offset]
-            values.append(raw.decode("utf-8", "surrogateescape") if shape == "s" else raw)
-    return values
 
 
 def decode_commands(data: bytes, offset: int) -> list[tuple[int, list[Any]]]:

@@ -4,7 +4,16 @@
 yet. These are checked, kept and compared like the others. Unknown arguments are kept, but not compared.
 """
 
-from node.broker.argument_tables import Arguments, decode_table, is_same, show
+from functools import lru_cache
+
+from node.broker.argument_tables import (
+    CACHED_BYTES_MAX,
+    CACHED_TABLES_MAX,
+    Arguments,
+    decode_table,
+    is_same,
+    show,
+)
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata.records import ExchangeRecord, Owner, QueueRecord
 from node.broker.queue_arguments import (
@@ -16,7 +25,7 @@ from node.broker.queue_arguments import (
     unsupported_version,
 )
 from node.broker.version import NEWEST, Behaviour
-from node.errors import PreconditionFailed, ResourceLocked
+from node.errors import AmqpError, PreconditionFailed, ResourceLocked
 from node.message.field_types import type_name
 
 NAME_PREFIX_BYTES_MAX = 64
@@ -42,6 +51,21 @@ def describe_queue(vhost: str, name: str) -> str:
 
 def describe_exchange(vhost: str, name: str) -> str:
     return f"exchange '{name}' in vhost '{vhost}'"
+
+
+def are_plain(table: bytes, version: int, *, durable: bool, exclusive: bool) -> bool:
+    """Whether encoded arguments pass all checks of a new queue, and are kept as they are. False: check them."""
+    return len(table) <= CACHED_BYTES_MAX and _are_plain(table, version, durable, exclusive)
+
+
+@lru_cache(CACHED_TABLES_MAX)
+def _are_plain(table: bytes, version: int, durable: bool, exclusive: bool) -> bool:
+    try:
+        arguments = decode_table(table)
+        check_queue_arguments("", "", arguments, durable=durable, exclusive=exclusive, version=version)
+    except AmqpError:
+        return False
+    return "x-name-prefix" not in arguments and not declares_stream(arguments)
 
 
 def check_queue_arguments(

@@ -6,7 +6,7 @@ whichever node dies. A cluster whose version has no audit trail keeps the row un
 
 from typing import Final, Literal, NamedTuple
 
-from node.broker.metadata.changes import pack_fields
+from node.broker.metadata.fields import pack_fields
 from node.broker.metadata.policies.parameter import write_value
 from node.broker.metadata.rows import FIELDS, RowKind
 

@@ -3,6 +3,7 @@
 vhost.py follows the bindings for a message, and caches the routes.
 """
 
+from node.broker.compact import SmallSet
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata.records import ExchangeRecord, QueueRecord
 from node.sizes import CountedByOwner
@@ -19,8 +20,8 @@ class QueueNode(CountedByOwner):
 
     def __init__(self, record: QueueRecord) -> None:
         self.record = record
-        self.incoming: dict[int, Binding] = {}
-        self.route = (record,)
+        self.incoming: SmallSet[Binding] = ()
+        self.route: tuple[QueueRecord, ...] = ()  # by the default exchange, once a message has taken it
 
 
 class ExchangeNode(CountedByOwner):
@@ -38,7 +39,7 @@ class ExchangeNode(CountedByOwner):
         self.matcher: ExchangeType[Binding] = ExchangeType.by_name[record.type].matcher(
             record.arguments, self.outgoing.values()
         )
-        self.incoming: dict[int, Binding] = {}
+        self.incoming: SmallSet[Binding] = ()
         self.links: dict[ExchangeNode, int] = {}
         self.routes: dict[str, tuple[QueueRecord, ...]] = {}
 

@@ -9,6 +9,8 @@ A new cluster starts with the vhost `/` and the user guest (password guest, all 
 from collections.abc import Container, Hashable, Iterable, Mapping
 from typing import Any
 
+from cluster.replication.steps import Steps, finish
+
 from cluster.replication.state_machine import LiveEntries, Meta, Row
 from node.broker.effects import Reply
 from node.broker.errors import UnknownCommand
@@ -90,7 +92,7 @@ class MetadataMachine(MetadataParts):
     @property
     def revision(self) -> int:
         """The highest uid so far. It rises with every change of a queue's effective arguments, whatever caused it."""
-        return self._context.last_uid
+        return self._context.rows.last_uid
 
     @property
     def change_count(self) -> Hashable:
@@ -128,20 +130,24 @@ class MetadataMachine(MetadataParts):
         return are_valid(data, offset)
 
     def apply(self, meta: Meta, data: bytes, offset: int) -> list[Any]:
+        return finish(self.apply_in_steps(meta, data, offset))
+
+    def apply_in_steps(self, meta: Meta, data: bytes, offset: int) -> Steps[list[Any]]:
         """Run the commands in `data[offset:]`. Raises UnknownCommand before any of them has run."""
         context, audit, is_local = self._context, self.audit, meta.origin == self._local_node
         context.version, context.effects = self.version, []
         if self._changed_index is None:
             self._changed_index = meta.index - 1
-        for kind, (request_id, *fields) in decode_commands(data, offset):
+        for kind, fields in decode_commands(data, offset):
+            request_id, fields[0] = fields[0], meta
             if kind in PREFIXES:
-                self._handlers[kind](meta, *fields)
+                self._handlers[kind](*fields)
                 continue
             change_count, context.found_uid = context.rows.change_count, 0
             if audit.actor or (is_local and (kind in _BINDS or self.topology.has_event_bindings)):
                 context.rows.change_log = []
             try:
-                value = self._handlers[kind](meta, *fields)
+                value = self._handlers[kind](*fields)
             except AmqpError as error:
                 error.class_id, error.method_id = METHODS.get(kind, (0, 0))
                 value = error.with_traceback(None)
@@ -153,15 +159,19 @@ class MetadataMachine(MetadataParts):
                 self._changed_index = meta.index
             if request_id and is_local:
                 context.effects.append(Reply(request_id, value))
-                is_idle_close = kind == ChangeKind.CLOSE_SESSION and not has_changed
+                is_idle_close = not has_changed and kind == ChangeKind.CLOSE_SESSION
                 if not (kind in _UNAWAITED or is_idle_close or isinstance(value, AmqpError)):
                     # What changes nothing may repeat a change that is not answered yet.
                     found = context.found_uid
                     self.dependencies[request_id] = self.index_of(found) if found else self._changed_index
+            yield
         audit.forget_prefixes()
         return self._take_effects()
 
     def origin_gone(self, meta: Meta) -> list[Any]:
+        return finish(self.origin_gone_in_steps(meta))
+
+    def origin_gone_in_steps(self, meta: Meta) -> Steps[list[Any]]:
         """End all sessions of `meta.origin`."""
         self._context.version = self.version
         self._context.rows.change_log = []
@@ -170,6 +180,7 @@ class MetadataMachine(MetadataParts):
             part.drop_node(meta.origin)
         if self._context.rows.change_count != change_count:
             self._changed_index = meta.index
+        yield
         self.audit.record_loss(meta, self._take_row_changes(meta, 0, is_told=True, is_everywhere=True))
         return self._take_effects()
 
@@ -201,26 +212,26 @@ class MetadataMachine(MetadataParts):
 
     def restore(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
         """Replace the state by what the rows describe. No rows stand for the state of a new cluster."""
-        decoded, context = decode_rows(rows), self._context
+        context = self._context
         context.clear()
         self._changed_index = None
         for part in self._parts:
             part.clear()
         restorers = {kind: part.restore_row for part in self._parts for kind in part.ROW_KINDS}
-        for kind, uid, fields in decoded:
-            if kind is RowKind.HEADER:
-                self._restore_header(HeaderRow(*fields))
-            else:
-                restorers[kind](kind, uid, fields)
-        context.rows.mark_restored()
-        if not decoded:
+        restorers[RowKind.HEADER] = self._restore_header
+        kind = None
+        for kind, uid, fields in decode_rows(rows):
+            restorers[kind](kind, uid, fields)
+        if kind is None:
             self._create_defaults()
+        else:
+            context.rows.mark_restored()
 
-    def _restore_header(self, header: HeaderRow) -> None:
+    def _restore_header(self, kind: RowKind, uid: int, fields: list[Any]) -> None:  # noqa: ARG002 - as `restore_row`
+        header = HeaderRow(*fields)
         if header.format_version > FORMAT_VERSION:
             raise UnknownCommand(f"metadata rows of version {header.format_version}")
-        self._context.last_uid = header.last_uid
-        self._context.rows.put(RowKind.HEADER, 0, header)
+        self._context.rows.last_uid = header.last_uid
 
     def _create_defaults(self) -> None:
         start = Meta(0, 0, 0)

@@ -35,9 +35,9 @@ class Owner(NamedTuple):
     session: int
 
 
-@dataclass(slots=True, frozen=True)
+@dataclass(slots=True, unsafe_hash=True)
 class QueueRecord(CountedByOwner):
-    """A queue.
+    """A queue. Do not change a record. It is not frozen only because that makes it several times slower to build.
 
     Args:
         uid: its number. Each new queue gets a higher one, also if it has the name of a deleted queue.

@@ -1,6 +1,6 @@
 """A restore from a backup pauses all links."""
 
-from node.broker.metadata.changes import pack_fields, unpack_fields
+from node.broker.metadata.fields import pack_fields, unpack_fields
 from node.broker.metadata.records import LinkRecord
 from node.broker.metadata.rows import FIELDS, RowKind
 

@@ -6,10 +6,11 @@ they change. So an object that comes and goes between two checkpoints costs noth
 """
 
 import zlib
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from enum import IntEnum
 from gc import get_referents
 from itertools import islice
+from operator import attrgetter
 from sys import getsizeof
 from typing import Any, NamedTuple
 
@@ -17,7 +18,8 @@ from cluster.replication.state_machine import Row
 from node.broker.argument_tables import decode_table, encode_table
 from node.broker.exchanges.headers import Headers
 from node.broker.exchanges.topic import Topic
-from node.broker.metadata.changes import PRIORITY_BIAS, pack_fields, unpack_fields
+from node.broker.metadata.changes import PRIORITY_BIAS
+from node.broker.metadata.fields import pack_fields, unpack_fields
 from node.broker.metadata.graph import Binding
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import (
@@ -31,6 +33,7 @@ from node.broker.metadata.records import (
     UserRecord,
     VhostMetadata,
 )
+from node.broker.topics.subscriptions import SubscriberQueue
 from node.message.nesting import decoded_bytes
 from node.sizes import NUMBER_BYTES, Holder, Sizes
 
@@ -91,6 +94,16 @@ BOOKKEEPING = frozenset(
     )
 )
 """No node routes or checks a right by these rows."""
+SILENT = BOOKKEEPING | {
+    RowKind.AUTHOR,
+    RowKind.HOME_SHARDS,
+    RowKind.SUBSCRIBER_NODE,
+    RowKind.SUBSCRIBER_QUEUE,
+    RowKind.SUBSCRIPTION,
+    RowKind.CLEARED_RETIREMENT,
+    RowKind.STANDBY_TAG,
+}
+"""Changes of these rows have neither an event nor an audit record."""
 
 
 class HeaderRow(NamedTuple):
@@ -154,6 +167,16 @@ FORMAT_VERSION = 1
 _KIND_SHIFT = 64
 """In memory a key is one number, with the kind above the uid."""
 _UID_MASK = (1 << _KIND_SHIFT) - 1
+_HEADER_KEY = RowKind.HEADER << _KIND_SHIFT
+_KINDS_BY_TYPE: dict[type, int] = {
+    QueueRecord: RowKind.QUEUE,
+    Binding: RowKind.BINDING,
+    SubscriberQueue: RowKind.SUBSCRIBER_QUEUE,
+    tuple: RowKind.SUBSCRIPTION,
+}
+_NUMEROUS = frozenset(_KINDS_BY_TYPE.values())
+"""The entities of these kinds are filed under their bare uids, which saves a number for each."""
+_new = tuple.__new__
 
 FIELDS: dict[int, str] = {
     RowKind.HEADER: "QQ",
@@ -248,8 +271,10 @@ _VALUES: dict[int, Callable[[Any], tuple[Any, ...]]] = {
     RowKind.TRACING: lambda vhost: (vhost,),
     RowKind.POLICY: _policy,
     RowKind.PARAMETER: lambda parameter: parameter[1:],
-    RowKind.AUDIT_MIXED_TALLY: lambda tally: tally[:-2],
-    RowKind.AUDIT_MAKER: lambda made: made[1:],
+    RowKind.SUBSCRIBER_QUEUE: attrgetter("uid", "client_id", "session", "generation"),
+    RowKind.AUDIT_MIXED_TALLY: lambda tally: tally.fields[:-2],
+    RowKind.AUDIT_TALLY: attrgetter("fields"),
+    RowKind.AUDIT_MAKER: lambda made: (made.first, made.last, made.left, *made.maker),
 }
 """Any other entity is the tuple of its fields."""
 
@@ -275,86 +300,111 @@ _WORD_BYTES = 450
 class MetadataRows:
     """All persistent entities, and which of them are dirty since the last checkpoint.
 
-    `_entities` is in uid order, which is the same on all replicas. `_dirty` maps the key of each dirty entity to
-    whether the store has a row for it. An entity that came and went since the last checkpoint is in neither: the
-    next checkpoint may be hours away.
+    `_entities` is in uid order, which is the same on all replicas. Those above `_saved_uid` are new since the last
+    checkpoint. `_dirty` maps the key of each other dirty entity to whether the store has a row for it. An entity that
+    came and went since the last checkpoint is in neither: the next checkpoint may be hours away.
 
     Attributes:
-        change_log: collects each change for the events (events.py) and the audit trail. None if neither needs it.
-        change_counts: by kind. Not replicated.
-        change_count: of all kinds but `BOOKKEEPING`.
+        last_uid: the highest that was given out. It is stored in the header.
+        change_log: collects each change but the `SILENT` ones, for the events (events.py) and the audit trail. None if
+            neither needs it.
+        change_count: of all kinds but `BOOKKEEPING`. Not replicated.
+        change_counts: the same, by kind.
     """
 
-    __slots__ = ("_dirty", "_entities", "change_count", "change_counts", "change_log")
+    __slots__ = (
+        "_dirty",
+        "_entities",
+        "_saved_uid",
+        "change_count",
+        "change_counts",
+        "change_log",
+        "last_uid",
+    )
 
     def __init__(self) -> None:
-        self._entities: dict[int, Any] = {}
+        self._entities: dict[int, Any] = {_HEADER_KEY: HeaderRow(FORMAT_VERSION, 0)}
         self._dirty: dict[int, bool] = {}
+        self._saved_uid = -1
         self.change_log: list[RowChange] | None = None
-        self.change_count = 0
+        self.change_count = self.last_uid = 0
         self.change_counts = dict.fromkeys(RowKind, 0)
 
     def put(self, kind: RowKind, uid: int, entity: Any) -> None:
-        key = kind << _KIND_SHIFT | uid
-        if self.change_log is not None:
-            self.change_log.append(RowChange(kind, self._entities.get(key), entity))
-        if key not in self._dirty:
-            self._dirty[key] = key in self._entities
-        self._entities[key] = entity
-        self.change_counts[kind] += 1
-        self.change_count += kind not in BOOKKEEPING
+        """Add or replace an entity. One that has changed in place is put again."""
+        place = uid if kind in _NUMEROUS else kind << _KIND_SHIFT | uid
+        if kind not in BOOKKEEPING:
+            self.change_counts[kind] += 1
+            self.change_count += 1
+            if self.change_log is not None and kind not in SILENT:
+                self.change_log.append(_new(RowChange, (kind, self._entities.get(place), entity)))
+        if uid <= self._saved_uid:
+            self._dirty.setdefault(kind << _KIND_SHIFT | uid, place in self._entities)
+        self._entities[place] = entity
 
     def drop(self, kind: RowKind, uid: int) -> None:
         key = kind << _KIND_SHIFT | uid
-        entity = self._entities.pop(key)
-        self.change_counts[kind] += 1
-        self.change_count += kind not in BOOKKEEPING
-        if self.change_log is not None:
-            self.change_log.append(RowChange(kind, entity, None))
-        if self._dirty.get(key, True):
-            self._dirty[key] = True
-        else:
+        entity = self._entities.pop(uid if kind in _NUMEROUS else key)
+        if kind not in BOOKKEEPING:
+            self.change_counts[kind] += 1
+            self.change_count += 1
+            if self.change_log is not None and kind not in SILENT:
+                self.change_log.append(_new(RowChange, (kind, entity, None)))
+        if uid <= self._saved_uid and not self._dirty.setdefault(key, True):
             del self._dirty[key]
 
     def all(self) -> list[Row]:
         """Every row, in the order of the keys. It does not count as a checkpoint: the rows may go to another member."""
-        return [(_key(key), _encode(key, self._entities[key])) for key in sorted(self._entities)]
+        self._update_header()
+        return sorted([_row(_key_of(*item), item[1]) for item in self._entities.items()])
 
     def take_changes(self) -> list[Row]:
         """The rows that have changed since the last call, in the order of the keys. A deleted row has no value."""
-        entities = self._entities
-        changes: list[Row] = [
-            (_key(key), _encode(key, entities[key]) if key in entities else None)
-            for key in sorted(self._dirty)
-        ]
-        self._dirty.clear()
-        return changes
+        self._update_header()
+        entities, dirty, saved_uid = self._entities, self._dirty, self._saved_uid
+        changes = [_row(key, entities.get(_place_of(key))) for key in dirty]
+        for place, entity in reversed(entities.items()):
+            key, uid = _key_of(place, entity), place & _UID_MASK
+            if uid > saved_uid:
+                changes.append(_row(key, entity))
+                self._saved_uid = max(self._saved_uid, uid)
+            elif key not in dirty:
+                break
+        dirty.clear()
+        return sorted(changes)
 
     def mark_restored(self) -> None:
         """End a restore: bring the entities, which came kind by kind, into uid order, and mark all as clean."""
+        self._update_header()
         self.sort()
-        self._dirty.clear()
+        self._saved_uid = next(reversed(self._entities)) & _UID_MASK
 
     def sort(self) -> None:
         """Restore the uid order, after an entity has come that has not the highest uid."""
-        self._entities = dict(sorted(self._entities.items(), key=lambda item: item[0] & _UID_MASK))
+        entities = self._entities
+        self._entities = {place: entities[place] for place in sorted(entities, key=_UID_MASK.__and__)}
 
     def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:
         """Checksums of `size` rows, from row number `start` on; see `StateMachine.checksums`."""
-        end = start + size
-        part = islice(self._entities.items(), start, end)
-        checksums = {
-            key & _UID_MASK: zlib.crc32(_encode(key, entity), key >> _KIND_SHIFT) for key, entity in part
-        }
+        self._update_header()
+        end, checksums = start + size, {}
+        for place in islice(self._entities, start, end):
+            entity = self._entities[place]
+            kind = _key_of(place, entity) >> _KIND_SHIFT
+            checksums[place & _UID_MASK] = zlib.crc32(_encode(kind, entity), kind)
         return checksums, end if end < len(self._entities) else 0
+
+    def _update_header(self) -> None:
+        if self._entities[_HEADER_KEY].last_uid != self.last_uid:
+            self.put(RowKind.HEADER, 0, HeaderRow(FORMAT_VERSION, self.last_uid))
 
     def count_memory(self, sizes: Sizes) -> None:
         sizes.add(Holder.DEFINITIONS, NUMBER_BYTES * len(self._dirty))
         sizes.count_each(self._entities, self._count_row)
 
-    def _count_row(self, key: int, sizes: Sizes) -> None:
-        if (entity := self._entities.get(key)) is not None:
-            holder, size_bytes = _SIZES.get(key >> _KIND_SHIFT, _OTHER_SIZE)
+    def _count_row(self, place: int, sizes: Sizes) -> None:
+        if (entity := self._entities.get(place)) is not None:
+            holder, size_bytes = _SIZES.get(_key_of(place, entity) >> _KIND_SHIFT, _OTHER_SIZE)
             sizes.add(holder, size_bytes + _varying_bytes(entity))
 
 
@@ -377,20 +427,26 @@ def _varying_bytes(entity: object) -> int:
     return size_bytes
 
 
-def _key(key: int) -> bytes:
-    return key.to_bytes(9, "big")
+def _key_of(place: int, entity: object) -> int:
+    return place if place > _UID_MASK else _KINDS_BY_TYPE[type(entity)] << _KIND_SHIFT | place
 
 
-def _encode(key: int, entity: Any) -> bytes:
-    kind = key >> _KIND_SHIFT
+def _place_of(key: int) -> int:
+    return key & _UID_MASK if key >> _KIND_SHIFT in _NUMEROUS else key
+
+
+def _row(key: int, entity: object) -> Row:
+    return key.to_bytes(9, "big"), None if entity is None else _encode(key >> _KIND_SHIFT, entity)
+
+
+def _encode(kind: int, entity: Any) -> bytes:
     return pack_fields(FIELDS[kind], _VALUES[kind](entity) if kind in _VALUES else entity)
 
 
-def decode_rows(rows: Iterable[tuple[bytes, bytes]]) -> list[tuple[RowKind, int, list[Any]]]:
+def decode_rows(rows: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[RowKind, int, list[Any]]]:
     """Decode rows as (kind, uid, fields). The header comes first, and each row comes after those that it needs."""
-    decoded = []
-    for key, value in rows:
-        kind = RowKind(key[0])
-        decoded.append((kind, int.from_bytes(key[1:], "big"), unpack_fields(FIELDS[kind], value, 0)))
-    decoded.sort(key=lambda row: row[:2])
-    return decoded
+    kind = RowKind.HEADER
+    for key, value in sorted(rows):
+        if key[0] != kind:
+            kind = RowKind(key[0])
+        yield kind, int.from_bytes(key[1:]), unpack_fields(FIELDS[kind], value, 0)

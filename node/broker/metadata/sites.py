@@ -2,7 +2,7 @@
 
 from typing import Final, NamedTuple
 
-from node.broker.metadata.changes import pack_fields, unpack_fields
+from node.broker.metadata.fields import pack_fields, unpack_fields
 from node.broker.metadata.rows import FIELDS, RowKind
 
 STANDBY_TAG: Final = "standby"

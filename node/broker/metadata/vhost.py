@@ -8,7 +8,8 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from sys import getsizeof
 
-from node.broker.argument_tables import EMPTY
+from node.broker.argument_tables import EMPTY, share_table
+from node.broker.compact import with_item, without_item
 from node.broker.events import EXCHANGES_SINCE, is_event_exchange
 from node.broker.exchanges.exchange_type import KeyIndex
 from node.broker.exchanges.routable import RoutableMessage
@@ -116,7 +117,7 @@ class Vhost:
 
     def change_queue(self, node: QueueNode, record: QueueRecord) -> None:
         """Give a queue a new record, also in the cached routes."""
-        node.record, node.route = record, (record,)
+        node.record, node.route = record, ()
         self.invalidate_routes()
 
     def invalidate_routes(self) -> None:
@@ -136,7 +137,7 @@ class Vhost:
         self._rows.drop(RowKind.QUEUE, node.record.uid)
         self._invalidate(None)
         if node.incoming:
-            bindings = list(node.incoming.values())
+            bindings = list(node.incoming)
             for binding in bindings:
                 self._remove_binding(binding)
             self._auto_delete(bindings)
@@ -162,7 +163,7 @@ class Vhost:
         for name, node in list(self.exchanges.items()):
             # Nothing is left in a cycle, so the memory is free at once.
             node.outgoing.clear()
-            node.incoming.clear()
+            node.incoming = ()
             node.links.clear()
             del node.matcher
             if node.record.uid:
@@ -179,11 +180,10 @@ class Vhost:
         arguments: bytes,
     ) -> bool:
         """Add a binding. Returns False if it exists already."""
-        binding = Binding(uid, source, destination, key, arguments)
-        if binding.key in source.outgoing:
+        binding = Binding(uid, source, destination, key, share_table(arguments))
+        if source.outgoing.setdefault(binding.key, binding) is not binding:
             return False
-        source.outgoing[binding.key] = binding
-        destination.incoming[uid] = binding
+        destination.incoming = with_item(destination.incoming, binding)
         source.matcher.add(binding)
         if isinstance(destination, ExchangeNode):
             self._links += 1
@@ -203,7 +203,11 @@ class Vhost:
         """The queues that a message reaches, each once, in the order of their uids. None: there is no such exchange."""
         if not exchange:
             queue = self.queues.get(routing_key)
-            return queue.route if queue is not None else ()
+            if queue is None:
+                return ()
+            if not queue.route:
+                queue.route = (queue.record,)
+            return queue.route
         node = self.exchanges.get(exchange)
         if node is None:
             return None
@@ -349,7 +353,7 @@ class Vhost:
 
     def _remove_binding(self, binding: Binding) -> None:
         del binding.source.outgoing[binding.key]
-        del binding.destination.incoming[binding.uid]
+        binding.destination.incoming = without_item(binding.destination.incoming, binding)
         binding.source.matcher.remove(binding)
         self._rows.drop(RowKind.BINDING, binding.uid)
         self._invalidate(binding.source)
@@ -364,7 +368,7 @@ class Vhost:
         """Remove an exchange and its bindings. Returns those that led to it."""
         for binding in list(node.outgoing.values()):
             self._remove_binding(binding)
-        bindings = list(node.incoming.values())
+        bindings = list(node.incoming)
         for binding in bindings:
             self._remove_binding(binding)
         self._invalidate(node)

@@ -4,10 +4,12 @@ from collections.abc import ItemsView, Iterator, Mapping, ValuesView
 from typing import Generic, TypeVar
 
 from node.broker.topics import radix
-from node.broker.topics.names import has_wildcards
 
 K = TypeVar("K")
 V = TypeVar("V")
+
+PREFIX_LEVELS_MAX = 8
+"""A topic is looked up once for each number of levels that a prefix filter has before its `#`."""
 
 
 class _Single(Mapping[K, V]):
@@ -41,38 +43,46 @@ class _Single(Mapping[K, V]):
 
 
 class FilterTrie(Generic[K, V]):
-    """Valid filters without a `$share` prefix, each with values by key."""
+    """Valid filters without a `$share` prefix, each with values by key.
 
-    __slots__ = ("_exact", "_root")
+    Most filters are a topic, or a prefix such as `devices/17/#`. These are found by their text, which takes less memory
+    and time than the tree that holds the others.
+    """
+
+    __slots__ = ("_by_text", "_prefix_levels", "_root")
 
     def __init__(self) -> None:
-        self._exact: dict[str, Mapping[K, V]] = {}
-        self._root: radix.Node[Mapping[K, V]] = radix.Node()  # the filters with wildcards
+        self._by_text: dict[str, Mapping[K, V]] = {}
+        self._prefix_levels = 0  # bit n - 1 is set if a prefix of n levels was added
+        self._root: radix.Node[Mapping[K, V]] = radix.Node()
 
     def __len__(self) -> int:
-        return len(self._exact) + self._root.count
+        return len(self._by_text) + self._root.count
 
     def filters(self) -> Iterator[str]:
         """In no particular order."""
-        yield from self._exact
+        yield from self._by_text
         yield from radix.paths(self._root)
 
     def get(self, topic_filter: str) -> Mapping[K, V] | None:
-        if has_wildcards(topic_filter):
+        if _is_in_tree(topic_filter):
             return radix.get(self._root, topic_filter)
-        return self._exact.get(topic_filter)
+        return self._by_text.get(topic_filter)
 
     def add(self, topic_filter: str, key: K, value: V) -> bool:
         """Set the key's value. Returns whether the filter is new."""
-        old = self.get(topic_filter)
+        is_in_tree = _is_in_tree(topic_filter)
+        old = radix.get(self._root, topic_filter) if is_in_tree else self._by_text.get(topic_filter)
         if isinstance(old, dict):
             old[key] = value
             return False
         new = _Single(key, value) if old is None or key in old else {**old, key: value}
-        if has_wildcards(topic_filter):
+        if is_in_tree:
             radix.put(self._root, topic_filter, new)
         else:
-            self._exact[topic_filter] = new
+            self._by_text[topic_filter] = new
+            if "#" in topic_filter:
+                self._prefix_levels |= 1 << topic_filter.count("/") - 1
         return old is None
 
     def remove(self, topic_filter: str, key: K) -> bool:
@@ -83,16 +93,24 @@ class FilterTrie(Generic[K, V]):
         if isinstance(old, dict) and len(old) > 1:
             del old[key]
             return False
-        if has_wildcards(topic_filter):
+        if _is_in_tree(topic_filter):
             radix.pop(self._root, topic_filter)
         else:
-            del self._exact[topic_filter]
+            del self._by_text[topic_filter]
         return True
 
     def matching(self, topic: str) -> list[Mapping[K, V]]:
         """The values of each filter that matches. They are valid until the trie changes."""
-        exact = self._exact.get(topic)
+        exact = self._by_text.get(topic)
         found = [] if exact is None else [exact]
+        lengths, end = self._prefix_levels, -1
+        while lengths and end < len(topic):
+            if (end := topic.find("/", end + 1)) < 0:
+                end = len(topic)
+            if lengths & 1 and (below := self._by_text.get(topic[:end] + "/#", exact)) is not exact:
+                assert below is not None
+                found.append(below)
+            lengths >>= 1
         first = self._root.branches
         if not first:
             return found
@@ -116,6 +134,12 @@ class FilterTrie(Generic[K, V]):
                     if levels[at] in branches:
                         stack.append((branches[levels[at]], at + 1))
         return found
+
+
+def _is_in_tree(topic_filter: str) -> bool:
+    return "+" in topic_filter or (
+        "#" in topic_filter and not 0 < topic_filter.count("/") <= PREFIX_LEVELS_MAX
+    )
 
 
 def _follow(tail: str, levels: list[str], at: int) -> int:

@@ -3,6 +3,7 @@
 import hashlib
 import re
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Final, NamedTuple
 
 from node.broker.topics.names import SHARE_PREFIX
@@ -10,6 +11,8 @@ from node.limits import NAME_BYTES_MAX
 
 IDENTIFIER_MAX: Final = (1 << 28) - 1
 """The highest subscription identifier that a packet can hold."""
+SHARED_OPTIONS_MAX: Final = 256
+"""So many different options are in memory once, however many subscriptions have them."""
 
 SESSION_QUEUE_PREFIX: Final = "mqtt-subscription-"
 SHARE_QUEUE_PREFIX: Final = "mqtt-share-"
@@ -34,6 +37,7 @@ class Subscription(NamedTuple):
         return self.identifier << 4 | self.retain_as_published << 3 | self.no_local << 2 | self.qos
 
     @staticmethod
+    @lru_cache(SHARED_OPTIONS_MAX)
     def unpack(bits: int) -> "Subscription":
         return Subscription(bits & 3, bool(bits & 4), bool(bits & 8), bits >> 4)
 
@@ -48,6 +52,8 @@ class SubscriberQueue:
         session: the session's uid in its home shard; 0 for a shared subscription.
         filters: as the client wrote them, oldest first.
         generation: of the newest connection that has written them. Older ones may not any more.
+        row_uid: of its row in the metadata.
+        filter_uids: of the rows of the filters, in their order. While they are few, a tuple saves memory.
     """
 
     uid: int
@@ -56,6 +62,8 @@ class SubscriberQueue:
     session: int
     filters: dict[str, Subscription] = field(default_factory=dict)
     generation: int = 0
+    row_uid: int = 0
+    filter_uids: tuple[int, ...] | dict[str, int] = ()
 
 
 class SubscriptionsChanged(NamedTuple):

@@ -28,12 +28,12 @@ class Matcher:
 
     def __init__(self, rules: tuple[Rule, ...]) -> None:
         self._exchanges = TopicTrie[str | None]()
-        for number, rule in enumerate(rules):
-            self._exchanges.add(rule.routing_key, number, rule.exchange)
+        for rule in rules:
+            self._exchanges.add(rule.routing_key, rule.exchange)
 
     def matches(self, exchange: str, routing_key: str) -> bool:
         nodes = self._exchanges.reached(routing_key)
-        return any(wanted in (None, exchange) for node in nodes for wanted in node.bound.values())
+        return any(wanted in (None, exchange) for node in nodes for wanted in node.bound)
 
 
 matcher_of: Final = lru_cache(MATCHERS_MAX)(Matcher)

@@ -11,7 +11,7 @@ from tests.counting import counted
 
 
 def bound(trie: TopicTrie[Any], key: str) -> list[Any]:
-    return [each for node in trie.reached(key) for each in node.bound.values()]
+    return [each for node in trie.reached(key) for each in node.bound]
 
 
 def naive_match(pattern: list[str], words: list[str]) -> bool:
@@ -25,7 +25,7 @@ def naive_match(pattern: list[str], words: list[str]) -> bool:
 
 def matches(pattern: str, key: str) -> bool:
     trie: TopicTrie[str] = TopicTrie()
-    trie.add(pattern, 1, "bound")
+    trie.add(pattern, "bound")
     return bound(trie, key) == ["bound"]
 
 
@@ -75,7 +75,7 @@ def test_trie_agrees_with_definition_while_bindings_come_and_go(
     """Whatever was added and removed, the trie finds what the definition finds, each once."""
     trie: TopicTrie[int] = TopicTrie()
     for uid, pattern in enumerate(patterns):
-        trie.add(pattern, uid, uid)
+        trie.add(pattern, uid)
     remaining = dict(enumerate(patterns))
     for uid in data.draw(st.lists(st.sampled_from(sorted(remaining)), unique=True)) if remaining else []:
         trie.remove(remaining.pop(uid), uid)
@@ -89,7 +89,7 @@ def test_trie_is_empty_when_all_is_removed(patterns: list[str]) -> None:
     """No node stays behind: a client that binds and unbinds for ever leaks nothing."""
     trie: TopicTrie[int] = TopicTrie()
     for uid, pattern in enumerate(patterns):
-        trie.add(pattern, uid, uid)
+        trie.add(pattern, uid)
     for uid, pattern in enumerate(patterns):
         trie.remove(pattern, uid)
     assert not trie.root.children and not trie.root.bound
@@ -98,7 +98,7 @@ def test_trie_is_empty_when_all_is_removed(patterns: list[str]) -> None:
 def test_many_hashes_do_not_explode() -> None:
     """A pattern of 60 hashes against 120 words takes a few steps for each pair, where backtracking takes for ever."""
     trie: TopicTrie[int] = TopicTrie()
-    trie.add(".".join(["#", "a"] * 60 + ["b"]), 1, 1)
+    trie.add(".".join(["#", "a"] * 60 + ["b"]), 1)
     with counted() as work:
         assert bound(trie, ".".join(["a"] * 120)) == []
     assert work.lines < 50 * 60 * 120

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from cluster.replication.state_machine import Meta
 from node.broker.errors import UnknownCommand
 from node.broker.metadata import changes as commands
-from node.broker.metadata.changes import pack_fields
+from node.broker.metadata.fields import pack_fields
 from node.broker.metadata.machine import MetadataMachine
 from tests.broker.metadata.driver import NODE, MetadataDriver, exchange, queue
 

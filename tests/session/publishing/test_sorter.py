@@ -109,10 +109,10 @@ def test_queues_get_what_uncached_routes_give_them_with_either_sorter(
 @pytest.mark.parametrize("seed", range(20))
 def test_compiled_key_class_is_that_of_the_reference(seed: int) -> None:
     """Also for keys of any bytes, and for patterns that open more paths than it follows."""
-    draw, trie = random.Random(seed), TopicTrie[None]()
+    draw, trie = random.Random(seed), TopicTrie[int]()
     for uid in range(draw.choice((0, 3, 30, 300))):
         pattern = _key(draw, 6)
-        trie.add(pattern, uid, None).mark = pattern
+        trie.add(pattern, uid).mark = pattern
     indexes: Any = {b"e": (trie, {"a": "marked"}, trie, str.isascii), b"": None, b"f": ()}
     for _ in range(200):
         key = _key(draw, 8).encode()
@@ -126,7 +126,7 @@ def test_compiled_key_class_is_that_of_the_reference(seed: int) -> None:
 @pytest.mark.parametrize("hashes", range(sorter_reference.PATHS_MAX - 2, sorter_reference.PATHS_MAX + 2))
 def test_key_that_follows_too_many_paths_has_no_class(module: ModuleType, hashes: int) -> None:
     trie = TopicTrie[None]()
-    trie.add(".".join("#" * hashes), 1, None).mark = "marked"
+    trie.add(".".join("#" * hashes), None).mark = "marked"
     found = module.key_class(_args(b"e", b".".join([b"a"] * 128)), {b"e": (trie,)})
     assert found == ((b"e", "marked", None) if hashes < sorter_reference.PATHS_MAX else None)
 

@@ -66,6 +66,7 @@ def detailed(detail: Detail) -> Parts:
     return changes.command(ChangeKind.DETAIL, 0, _joined(detail[:-1]), detail.messages)
 
 
+@lru_cache(ACTORS_MAX)
 def read_actor(joined: str) -> Actor:
     return Actor(*joined.split(_SEPARATOR)[: len(Actor._fields)])
 

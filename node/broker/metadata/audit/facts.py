@@ -8,30 +8,23 @@ from typing import Any, Final, NamedTuple
 
 from node.broker.argument_tables import decode_table
 from node.broker.metadata.audit.commands import SUBSCRIBER_PREFIXES
-from node.broker.metadata.audit.redaction import redacted
+from node.broker.metadata.audit.redaction import redacted, redacted_table
 from node.broker.metadata.changes import ChangeKind
 from node.broker.metadata.founding import FOUNDING
 from node.broker.metadata.graph import Binding
 from node.broker.metadata.policies.parameter import Parameter
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import RESERVED_PREFIX, ExchangeRecord, LinkRecord, QueueRecord, Scope
-from node.broker.metadata.rows import BOOKKEEPING, RowChange, RowKind
+from node.broker.metadata.rows import RowChange, RowKind
 from node.broker.metadata.state.topology import Topology
 
 SINGLE_MAX: Final = 20
 """Things of a kind that go with something else, and still get a record each."""
 NAMES_MAX: Final = 200
 """Names in a record for many things."""
-SILENT: Final = BOOKKEEPING | {
-    RowKind.AUTHOR,
-    RowKind.HOME_SHARDS,
-    RowKind.SUBSCRIBER_NODE,
-    RowKind.SUBSCRIBER_QUEUE,
-    RowKind.SUBSCRIPTION,
-    RowKind.CLEARED_RETIREMENT,
-    RowKind.STANDBY_TAG,
-}
-"""Rows of any other kind are audited, also if `_SUBJECTS` does not know them."""
+MADE_KINDS: Final = {RowKind.QUEUE: "queue", RowKind.EXCHANGE: "exchange", RowKind.BINDING: "binding"}
+"""The things that have a maker, with their kinds in a record."""
+_NAMED_BY_NODE: Final = (RESERVED_PREFIX, *SUBSCRIBER_PREFIXES)
 _TARGETS: Final[dict[int, tuple[RowKind | None, str]]] = {
     ChangeKind.DELETE_QUEUE: (RowKind.QUEUE, "its queue was deleted"),
     ChangeKind.DELETE_EXCHANGE: (RowKind.EXCHANGE, "its exchange was deleted"),
@@ -73,7 +66,7 @@ class Fact(NamedTuple):
 
 def facts_of(command: int, changed: Sequence[RowChange], topology: Topology) -> list[Fact]:
     """The fact that the command aims at comes first. A row that is put again as it was is no change."""
-    rows = [row for row in changed if row.kind not in SILENT and (row.new is None or row.old != row.new)]
+    rows = [row for row in changed if row.new is None or row.old != row.new]
     target, cause = _TARGETS.get(command, (None, ""))
     if command == ChangeKind.CHANGE_QUEUE:
         return [_arguments_changed(rows, topology)] if rows else []
@@ -101,11 +94,16 @@ def facts_of(command: int, changed: Sequence[RowChange], topology: Topology) -> 
 def is_temporary(entity: object) -> bool:
     """Whether it is of the things that clients make and leave all day."""
     if isinstance(entity, QueueRecord):
-        is_named_by_node = entity.name.startswith((RESERVED_PREFIX, *SUBSCRIBER_PREFIXES))
-        return entity.auto_delete or not entity.durable or is_named_by_node
+        return entity.auto_delete or not entity.durable or entity.name.startswith(_NAMED_BY_NODE)
     if isinstance(entity, Binding):
         return is_temporary(entity.destination.record) or is_temporary(entity.source.record)
     return isinstance(entity, ExchangeRecord) and (entity.auto_delete or not entity.durable)
+
+
+def creation_of(row: RowChange) -> Fact:
+    """The fact of a new queue, exchange or binding."""
+    kind, vhost, name, view = _SUBJECTS[row.kind](row.new)
+    return Fact(kind, "created", vhost, name, None, view, row.new.uid, is_temporary(row.new))
 
 
 def _fact(row: RowChange) -> Fact:
@@ -126,7 +124,7 @@ def _fact(row: RowChange) -> Fact:
             action = "restarted"
     if kind is RowKind.TRACING:
         action = "stopped" if new is None else "started"
-    uid = (new or old).uid if kind in (RowKind.QUEUE, RowKind.EXCHANGE, RowKind.BINDING) else 0
+    uid = (new or old).uid if kind in MADE_KINDS else 0
     return Fact(names[0], action, names[1], names[2], before, after, uid, is_temporary(new or old))
 
 
@@ -165,7 +163,7 @@ Subject = tuple[str, str, str, View]
 def _queue(record: QueueRecord) -> Subject:
     """Without `online`: whether the record in a row has that differs between replicas."""
     flags = {"durable": record.durable, "auto_delete": record.auto_delete, "exclusive": record.exclusive}
-    arguments = redacted(record.arguments if record.table else {})
+    arguments = redacted_table(record.table)
     return "queue", record.vhost, record.name, {"type": record.type, **flags, "arguments": arguments}
 
 
@@ -180,7 +178,7 @@ def _binding(binding: Binding) -> Subject:
         "source": binding.source.record.name,
         "destination_type": "exchange" if binding.to_exchange else "queue",
         "routing_key": binding.routing_key,
-        "arguments": redacted(decode_table(binding.arguments)),
+        "arguments": redacted_table(binding.arguments),
     }
     return "binding", binding.source.record.vhost, binding.destination.record.name, view
 
@@ -245,3 +243,4 @@ _SUBJECTS: Final[dict[RowKind, Callable[[Any], Subject]]] = {
         dict(row.limits),
     ),
 }
+"""Rows of any other kind are audited too, unless they are `SILENT`."""

@@ -3,8 +3,10 @@
 import json
 import re
 from collections.abc import Mapping
+from functools import lru_cache
 from typing import Any, Final
 
+from node.broker.argument_tables import CACHED_BYTES_MAX, CACHED_TABLES_MAX, EMPTY, decode_table
 from node.broker.metadata.policies.parameter import JsonText
 from node.message.field_types import shown
 from node.message.nesting import has_more_values
@@ -24,6 +26,18 @@ _URI: Final = re.compile(
     r"([a-z]{1,9}://)(?:[^/?#@\s]*@)?((?:\[[0-9a-f:.]+\]|[\w.-]*)(?::[0-9]{1,5})?)(/[^?#@\s]*)?(?:\?[^@]*)?",
     re.IGNORECASE | re.ASCII,
 )
+
+
+def redacted_table(table: bytes) -> Any:
+    """For encoded arguments. Callers share the result: do not change it."""
+    return (
+        _redacted_short(table or EMPTY) if len(table) <= CACHED_BYTES_MAX else redacted(decode_table(table))
+    )
+
+
+@lru_cache(CACHED_TABLES_MAX)
+def _redacted_short(table: bytes) -> Any:
+    return redacted(decode_table(table))
 
 
 def redacted(value: Any, name: str = "") -> Any:

@@ -39,6 +39,7 @@ class Owner(NamedTuple):
     user: str
 
 
+_TIER_COUNT: Final = len(Tier)
 BROKER: Final = Owner(UserClass.ADMINISTRATOR, "")
 
 
@@ -55,15 +56,15 @@ class Section(NamedTuple):
 
     @property
     def owner(self) -> Owner:
-        return Owner((self.stream - len(MIXED_STREAMS)) // SECTIONS_MAX // len(Tier) + 1, self.user)
+        return Owner((self.stream - len(MIXED_STREAMS)) // SECTIONS_MAX // _TIER_COUNT + 1, self.user)
 
     @property
     def tier(self) -> int:
-        return (self.stream - len(MIXED_STREAMS)) // SECTIONS_MAX % len(Tier)
+        return (self.stream - len(MIXED_STREAMS)) // SECTIONS_MAX % _TIER_COUNT
 
 
 def streams_of(user_class: int, tier: int) -> range:
-    first = len(MIXED_STREAMS) + ((user_class - 1) * len(Tier) + tier) * SECTIONS_MAX
+    first = len(MIXED_STREAMS) + ((user_class - 1) * _TIER_COUNT + tier) * SECTIONS_MAX
     return range(first, first + SECTIONS_MAX)
 
 
@@ -84,14 +85,15 @@ class Shares:
 
     def add(self, section: Section, size_bytes: int) -> None:
         """A negative size takes bytes away."""
-        owner, before = section.owner, self._owner_bytes[section.owner]
+        owner, tier = section.owner, section.tier
+        before = self._owner_bytes[owner]
         self.total_bytes += size_bytes
         self._borrowed_bytes += max(before + size_bytes, self._share_bytes) - max(before, self._share_bytes)
         tiers = self._by_owner.setdefault(owner, {})
-        tiers[section.tier] = (section.stream, tiers.get(section.tier, (0, 0))[1] + size_bytes)
+        tiers[tier] = (section.stream, tiers.get(tier, (0, 0))[1] + size_bytes)
         self._owner_bytes[owner] = before + size_bytes
-        if not tiers[section.tier][1]:
-            del tiers[section.tier]
+        if not tiers[tier][1]:
+            del tiers[tier]
         if not tiers:
             del self._by_owner[owner], self._owner_bytes[owner]
 

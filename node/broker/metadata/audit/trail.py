@@ -9,11 +9,20 @@ of records for each kind of harmless change in a window of time. Further ones ar
 import json
 from collections import Counter
 from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
 from cluster.replication.state_machine import Meta
-from node.broker.metadata.audit.commands import ADMINISTRATOR, Actor, Detail, read_actor, read_detail
-from node.broker.metadata.audit.facts import Fact, facts_of, is_temporary
+from node.broker.metadata.audit.commands import (
+    ACTORS_MAX,
+    ADMINISTRATOR,
+    Actor,
+    Detail,
+    read_actor,
+    read_detail,
+)
+from node.broker.metadata.audit.facts import MADE_KINDS, Fact, creation_of, facts_of, is_temporary
 from node.broker.metadata.audit.makers import Made, Makers
 from node.broker.metadata.audit.outboxes import Outboxed, Outboxes
 from node.broker.metadata.audit.sections import (
@@ -26,6 +35,7 @@ from node.broker.metadata.audit.sections import (
     UserClass,
 )
 from node.broker.metadata.changes import NO_COUNT, ChangeKind
+from node.broker.metadata.graph import Binding
 from node.broker.metadata.records import UID_INDEX_SHIFT
 from node.broker.metadata.rows import RowChange, RowKind
 from node.broker.metadata.state.accounts import Accounts
@@ -53,17 +63,35 @@ MIXED_BYTES_MAX: Final = 8 << 20
 Record = dict[str, Any]
 """As `/api/audit` shows it, without the fields that are empty."""
 _NO_DETAIL: Final = Detail()
+_DECLARING: Final = frozenset(
+    (
+        *(
+            ChangeKind.DECLARE_QUEUE,
+            ChangeKind.DECLARE_EXCHANGE,
+            ChangeKind.BIND_QUEUE,
+            ChangeKind.BIND_EXCHANGE,
+        ),
+        *(ChangeKind.SUBSCRIBE, ChangeKind.DECLARE_SHARE),
+    )
+)
+"""If one of these commands changes a single audited row, that is a new one of the `MADE_KINDS`."""
+_RECORDS_SINCE: Final = Behaviour.RELEASE_1_0
+_SECTIONS_SINCE: Final = Behaviour.RELEASE_1_1
+_owner: Final = lru_cache(ACTORS_MAX)(Owner)
 
 
-class Tally(NamedTuple):
+@dataclass(slots=True)
+class Tally:
     """The changes of one kind that one user has made in a window.
 
     Args:
+        uid: of its row.
         recorded: how many have a record.
         summary_id: a uid from when the first had none; 0: all have one. The next fields are about those without.
         is_by_broker: the broker has made them, to things of that user.
     """
 
+    uid: int
     user: str
     kind: str
     action: str
@@ -83,11 +111,19 @@ class Tally(NamedTuple):
 
     @property
     def key(self) -> tuple[object, ...]:
-        return self[:4] + self[-2:]
+        return (self.user, self.kind, self.action, self.is_temporary, self.user_class, self.is_by_broker)
+
+    @property
+    def fields(self) -> tuple[Any, ...]:
+        return tuple([getattr(self, name) for name in self.__match_args__[1:]])
 
     @property
     def summary(self) -> Record:
-        fields = {"id": self.summary_id, "count": self.total, **self._asdict()}
+        fields = {
+            "id": self.summary_id,
+            "count": self.total,
+            **dict(zip(self.__match_args__[1:], self.fields, strict=True)),
+        }
         hidden = {"window", "recorded", "summary_id", "total", "user_class", "is_by_broker"}
         hidden |= {"user"} if self.is_by_broker else set()
         return {
@@ -130,16 +166,17 @@ class AuditTrail(MetadataPart):
         self.effects: list[Audited] = []
         self.outboxes = Outboxes(context)
         self._makers = Makers(context)
-        self._tallies: dict[tuple[object, ...], tuple[int, Tally]] = {}  # with the uids of their rows
+        self._tallies: dict[tuple[object, ...], Tally] = {}
+        self._oldest: Tally | None = None
         self._tally_counts: Counter[int] = Counter()  # by class
 
     def summaries(self) -> list[Record]:
         """Those that are still counting."""
-        return [tally.summary for _, tally in self._tallies.values() if tally.summary_id]
+        return [tally.summary for tally in self._tallies.values() if tally.summary_id]
 
     def has_summary_due(self, now_ms: int) -> bool:
         """Whether `drop_archived` would turn a summary into a record."""
-        return self._is_window_over(now_ms) and any(tally.summary_id for _, tally in self._tallies.values())
+        return self._is_window_over(now_ms) and any(tally.summary_id for tally in self._tallies.values())
 
     # -- for the machine
 
@@ -153,7 +190,7 @@ class AuditTrail(MetadataPart):
         }
 
     def _apply_actor(self, meta: Meta, joined: str) -> None:
-        if self._context.version >= Behaviour.RELEASE_1_0:
+        if self._context.version >= _RECORDS_SINCE:
             self.actor = read_actor(joined)
 
     def _apply_detail(self, meta: Meta, joined: str, messages: int) -> None:
@@ -161,7 +198,7 @@ class AuditTrail(MetadataPart):
 
     def _apply_drop_archived(self, meta: Meta, stream: int, last_id: int) -> None:
         self.outboxes.drop_archived(meta, stream, last_id)
-        self.effects += self._end_window(meta)
+        self._end_window(meta)
 
     def _apply_note_displaced(self, meta: Meta, stream: int, until_ms: int) -> None:
         self.outboxes.note_displaced(stream, until_ms)
@@ -175,6 +212,9 @@ class AuditTrail(MetadataPart):
         self.forget_prefixes()
         if actor is None:
             return
+        if len(changed) == 1 and command in _DECLARING and self._context.version >= _SECTIONS_SINCE:
+            self._add_creation(meta, actor, detail, changed[0])
+            return
         facts = facts_of(command, changed, self._topology) if changed else []
         text = "" if facts else detail.text
         if detail.kind and not facts:
@@ -182,10 +222,13 @@ class AuditTrail(MetadataPart):
             facts = [Fact(*detail[:4], uid=queue.uid if queue else 0, is_temporary=is_temporary(queue))]
         if not facts:
             return
-        self.effects += self._end_window(meta)
+        self._end_window(meta)
         details = [detail, *[Detail(cause=detail.cause)] * (len(facts) - 1)]
-        if self._context.version >= Behaviour.RELEASE_1_1:
-            owner = self._owner_of(actor, command, changed)
+        if self._context.version >= _SECTIONS_SINCE:
+            links = (
+                [row for row in changed if row.kind is RowKind.LINK] if command == ChangeKind.END_LINK else []
+            )
+            owner = self._owner_of(links[0].old.creator if links else actor.user, actor.tag)
             filings = self._file(owner, facts, details)
             self._makers.follow(meta, owner, changed)
         else:
@@ -194,25 +237,38 @@ class AuditTrail(MetadataPart):
             if record := self._add(meta, actor, fact, own._replace(text=text), filing):
                 self.effects.append(Audited(record, own.text))
 
+    def _add_creation(self, meta: Meta, actor: Actor, detail: Detail, row: RowChange) -> None:
+        """The same for the most frequent change. One that is only counted needs no fact."""
+        kind, _, new = row
+        self._end_window(meta)
+        owner = self._owner_of(actor.user, actor.tag)
+        self._makers.add(meta, owner, new.uid)
+        tally = self._tally_for(meta, actor, owner, (MADE_KINDS[kind], "created", is_temporary(new)))
+        if tally.summary_id:
+            named = new.destination.record if isinstance(new, Binding) else new
+            tally.total, tally.vhost, tally.name = tally.total + 1, named.vhost, named.name
+            self._extend_summary(meta, actor, detail, tally)
+            return
+        stored = detail._replace(text="") if detail.text else detail
+        if record := self._add(meta, actor, creation_of(row), stored, _Filing(owner)):
+            self.effects.append(Audited(record, detail.text))
+
     def forget_prefixes(self) -> None:
         """They are in no row, so they must not outlast their entry."""
         self.actor, self._detail = None, _NO_DETAIL
 
     def record_loss(self, meta: Meta, changed: Sequence[RowChange]) -> None:
         """Record what has ended with a node."""
-        if self._context.version >= Behaviour.RELEASE_1_0:
+        if self._context.version >= _RECORDS_SINCE:
             self.actor, self._detail = Actor(), Detail(cause="the node of its connection has ended")
             self.end_command(meta, 0, changed)
             self.effects.clear()
 
-    def _owner_of(self, actor: Actor, command: int, changed: Sequence[RowChange]) -> Owner:
-        user = actor.user
-        if command == ChangeKind.END_LINK:
-            user = next((row.old.creator for row in changed if row.kind is RowKind.LINK), user)
+    def _owner_of(self, user: str, tag: str) -> Owner:
         stored = self._accounts.user(user)
-        if not user or actor.tag == ADMINISTRATOR or (stored is not None and ADMINISTRATOR in stored.tags):
-            return Owner(UserClass.ADMINISTRATOR, user)
-        return Owner(UserClass.EXTERNAL if stored is None else UserClass.STORED, user)
+        if not user or tag == ADMINISTRATOR or (stored is not None and ADMINISTRATOR in stored.tags):
+            return _owner(UserClass.ADMINISTRATOR, user)
+        return _owner(UserClass.EXTERNAL if stored is None else UserClass.STORED, user)
 
     def _file(self, owner: Owner, facts: list[Fact], details: list[Detail]) -> list[_Filing]:
         """What the broker deletes takes the room of its maker, or any user could flood the broker's sections."""
@@ -234,41 +290,48 @@ class AuditTrail(MetadataPart):
 
     def _add(self, meta: Meta, actor: Actor, fact: Fact, detail: Detail, filing: _Filing) -> Record | None:
         """Returns the record, or the summary if this change begins one."""
-        uid, tally = self._tally_for(meta, actor, fact, filing.owner)
+        tally = self._tally_for(meta, actor, filing.owner, (fact.kind, fact.action, fact.is_temporary))
         if tally.user_class == MIXED:
-            window_uid = next(iter(self._tallies.values()))[0] if self._tallies else uid
+            window_uid = (self._oldest or tally).uid
             stream = MIXED_ROUTINE if fact.is_temporary or _is_made_since(fact, window_uid) else MIXED_LASTING
             if self._has_allowance(tally, fact) and self.outboxes.sizes.get(stream, 0) < MIXED_BYTES_MAX:
-                self._put_tally(uid, tally._replace(recorded=tally.recorded + 1))
+                self._count_record(tally)
                 return self._append(meta, stream, {"at_ms": meta.ts, **stored_fields(fact, actor, detail)})
         elif not filing.is_limited or self._has_allowance(tally, fact):
-            self._put_tally(uid, tally._replace(recorded=tally.recorded + 1))
             is_busy = tally.recorded >= BUSY_RECORDS and tally.user != OTHER_USERS
+            self._count_record(tally)
             stream = self.outboxes.stream_for(meta, filing.owner, filing.tier, is_busy=is_busy)
             return self._append(meta, stream, {"at_ms": meta.ts, **stored_fields(fact, actor, detail)})
         is_first = not tally.summary_id
         if is_first:
-            tally = tally._replace(summary_id=self._context.new_uid(meta), at_ms=meta.ts)
-        tally = tally._replace(
-            until_ms=meta.ts,
-            total=tally.total + fact.total,
-            messages=min(tally.messages + detail.messages % NO_COUNT, NO_COUNT),
-            vhost=fact.vhost,
-            name=fact.name,
-            address=actor.address,
-        )
-        self._put_tally(uid, tally)
+            tally.summary_id, tally.at_ms = self._context.new_uid(meta), meta.ts
+        tally.total, tally.vhost, tally.name = tally.total + fact.total, fact.vhost, fact.name
+        self._extend_summary(meta, actor, detail, tally)
         return tally.summary if is_first else None
 
-    def _tally_for(self, meta: Meta, actor: Actor, fact: Fact, owner: Owner) -> tuple[int, Tally]:
-        tally = Tally(
-            *(owner.user, fact.kind, fact.action, fact.is_temporary, meta.ts // WINDOW_MS),
-            user_class=owner.user_class,
-            is_by_broker=owner.user != actor.user,
-        )
-        if tally.key not in self._tallies and self._tally_counts[owner.user_class] >= TALLIES_MAX:
-            tally = tally._replace(user=OTHER_USERS)
-        return self._tallies.get(tally.key) or (self._context.new_uid(meta), tally)
+    def _count_record(self, tally: Tally) -> None:
+        tally.recorded += 1
+        self._context.rows.put(_row_kind(tally), tally.uid, tally)
+
+    def _extend_summary(self, meta: Meta, actor: Actor, detail: Detail, tally: Tally) -> None:
+        tally.until_ms, tally.address = meta.ts, actor.address
+        if detail.messages != NO_COUNT:
+            tally.messages = min(tally.messages + detail.messages, NO_COUNT)
+        self._context.rows.put(_row_kind(tally), tally.uid, tally)
+
+    def _tally_for(self, meta: Meta, actor: Actor, owner: Owner, change: tuple[str, str, bool]) -> Tally:
+        """`change`: its kind, its action, and whether the thing is temporary."""
+        (user_class, user), (kind, action, is_minor) = owner, change
+        is_by_broker = user != actor.user
+        tally = self._tallies.get((user, kind, action, is_minor, user_class, is_by_broker))
+        if tally is None and self._tally_counts[user_class] >= TALLIES_MAX:
+            user = OTHER_USERS
+            tally = self._tallies.get((user, kind, action, is_minor, user_class, is_by_broker))
+        if tally is None:
+            uid, window = self._context.new_uid(meta), meta.ts // WINDOW_MS
+            tally = Tally(uid, user, *change, window, user_class=user_class, is_by_broker=is_by_broker)
+            self._add_tally(tally)
+        return tally
 
     def _has_allowance(self, tally: Tally, fact: Fact) -> bool:
         """What was declared without a record goes without one. So a loop leaves the allowance for older things."""
@@ -277,25 +340,24 @@ class AuditTrail(MetadataPart):
         if fact.uid and fact.action in ("created", "purged"):
             return tally.recorded < DECLARED_MAX
         declared = self._tallies.get((tally.user, fact.kind, "created", False, tally.user_class, False))
-        is_of_loop = declared is not None and _is_made_since(fact, declared[1].summary_id)
+        is_of_loop = declared is not None and _is_made_since(fact, declared.summary_id)
         return tally.recorded < OTHERS_MAX and not is_of_loop
 
     def _is_window_over(self, now_ms: int) -> bool:
         """It lasts while a mixed outbox is full: its summaries would add to that."""
-        is_past = bool(self._tallies) and next(iter(self._tallies.values()))[1].window < now_ms // WINDOW_MS
+        is_past = self._oldest is not None and self._oldest.window < now_ms // WINDOW_MS
         return is_past and all(self.outboxes.sizes.get(each, 0) < MIXED_BYTES_MAX for each in MIXED_STREAMS)
 
-    def _end_window(self, meta: Meta) -> list[Audited]:
+    def _end_window(self, meta: Meta) -> None:
         if not self._is_window_over(meta.ts):
-            return []
-        summaries = []
-        for uid, tally in self._tallies.values():
-            self._context.rows.drop(_row_kind(tally), uid)
+            return
+        for tally in self._tallies.values():
+            self._context.rows.drop(_row_kind(tally), tally.uid)
             if tally.summary_id:
-                summaries.append(self._append(meta, self._summary_stream(meta, tally), tally.summary))
-        self._tallies.clear()
-        self._tally_counts.clear()
-        return list(map(Audited, summaries))
+                self.effects.append(
+                    Audited(self._append(meta, self._summary_stream(meta, tally), tally.summary))
+                )
+        self._clear_tallies()
 
     def _summary_stream(self, meta: Meta, tally: Tally) -> int:
         if tally.user_class == MIXED:
@@ -308,10 +370,16 @@ class AuditTrail(MetadataPart):
         self.outboxes.append(record["id"], Outboxed(stream, meta.ts, _ENCODE(record)))
         return record
 
-    def _put_tally(self, uid: int, tally: Tally) -> None:
-        self._tally_counts[tally.user_class] += tally.key not in self._tallies
-        self._tallies[tally.key] = (uid, tally)
-        self._context.rows.put(_row_kind(tally), uid, tally)
+    def _add_tally(self, tally: Tally) -> None:
+        self._tally_counts[tally.user_class] += 1
+        self._tallies[tally.key] = tally
+        self._oldest = self._oldest or tally
+        self._context.rows.put(_row_kind(tally), tally.uid, tally)
+
+    def _clear_tallies(self) -> None:
+        self._tallies.clear()
+        self._tally_counts.clear()
+        self._oldest = None
 
     def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
         if kind is RowKind.AUDIT_SECTION:
@@ -319,13 +387,13 @@ class AuditTrail(MetadataPart):
         elif kind is RowKind.AUDIT_RECORD:
             self.outboxes.put_record(uid, Outboxed(*fields))
         elif kind is RowKind.AUDIT_MAKER:
-            self._makers.restore(Made(uid, *fields))
+            first, last, left, user_class, user = fields
+            self._makers.restore(Made(uid, first, last, left, _owner(user_class, user)))
         else:
-            self._put_tally(uid, Tally(*fields))
+            self._add_tally(Tally(uid, *fields))
 
     def clear(self) -> None:
-        self._tallies.clear()
-        self._tally_counts.clear()
+        self._clear_tallies()
         self._makers.clear()
         self.outboxes = Outboxes(self._context)
 
@@ -366,7 +434,11 @@ def stored_fields(fact: Fact, actor: Actor, detail: Detail) -> Record:
         "action": fact.action,
         "vhost": fact.vhost,
         "name": fact.name,
-        **actor._replace(tag="")._asdict(),
+        "node": actor.node,
+        "user": actor.user,
+        "address": actor.address,
+        "protocol": actor.protocol,
+        "connection": actor.connection,
         "cause": fact.cause or detail.cause,
         "text": detail.text,
         "is_temporary": fact.is_temporary,

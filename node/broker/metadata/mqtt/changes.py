@@ -2,6 +2,7 @@
 
 import struct
 from collections.abc import Mapping, Sequence
+from itertools import starmap
 
 from node.broker.argument_tables import Arguments, encode_table
 from node.broker.metadata.changes import ChangeKind, Parts, command
@@ -63,13 +64,11 @@ def _check_filter(topic_filter: str) -> None:
 
 def decode_filters(text: str) -> list[str]:
     """No filter is empty or holds U+0000, so that character separates them."""
-    return [topic_filter for topic_filter in text.split("\0") if topic_filter]
+    return list(filter(None, text.split("\0"))) if text else []
 
 
 def decode_subscriptions(text: str, options: bytes) -> dict[str, Subscription]:
     filters = decode_filters(text)
     if len(options) != len(filters) * _OPTIONS.size:
         raise PreconditionFailed("each topic filter needs its options")
-    return dict(
-        zip(filters, [Subscription.unpack(bits) for (bits,) in _OPTIONS.iter_unpack(options)], strict=True)
-    )
+    return dict(zip(filters, starmap(Subscription.unpack, _OPTIONS.iter_unpack(options)), strict=True))

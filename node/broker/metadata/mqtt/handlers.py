@@ -6,16 +6,14 @@ from cluster.replication.state_machine import Meta
 from node.broker.argument_tables import decode_table
 from node.broker.metadata.accounts.limits import QUEUES, is_reached, too_many_queues
 from node.broker.metadata.changes import ChangeKind
-from node.broker.metadata.declare_checks import check_queue_arguments, describe_queue, locked_error
+from node.broker.metadata.declare_checks import are_plain, check_queue_arguments, describe_queue, locked_error
 from node.broker.metadata.effects import QueueEnd
 from node.broker.metadata.mqtt.changes import decode_filters, decode_subscriptions
 from node.broker.metadata.mqtt.state import Subscribers
-from node.broker.metadata.policies.lookup import PolicyLookup
 from node.broker.metadata.records import QueueRecord, Scope
 from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart
 from node.broker.metadata.state.limits import ResourceLimits
 from node.broker.metadata.state.topology import Topology
-from node.broker.queue_arguments import settings_of
 from node.broker.topics.names import split_share
 from node.broker.topics.subscriptions import Subscription, session_queue_name, share_queue_name
 from node.broker.version import Behaviour
@@ -76,8 +74,9 @@ class MqttCommands(MetadataPart):
             raise ResourceLocked(f"{describe_queue(vhost, name)} belongs to a newer connection")
         if record is None or queue is None or queue.session < session:
             record = self._declare(meta, vhost, name, group, arguments)
-            queue = self._mqtt.put_queue(self._context.new_uid(meta), record.uid, client_id, session)
-        self._mqtt.put_generation(queue, generation)
+            queue = self._mqtt.put_queue(self._context.new_uid(meta), record, client_id, session, generation)
+        else:
+            self._mqtt.put_generation(queue, generation)
         self._mqtt.change_filters(meta, queue, subscriptions, decode_filters(removed))
         self._context.new_uid(meta)
         return record
@@ -97,7 +96,7 @@ class MqttCommands(MetadataPart):
             raise PreconditionFailed(f"{describe_queue(vhost, name)} is a stream")
         uid = self._context.new_uid(meta)
         if self._mqtt.queue(record.uid) is None:
-            queue = self._mqtt.put_queue(uid, record.uid, "", 0)
+            queue = self._mqtt.put_queue(uid, record, "", 0, 0)
             self._mqtt.change_filters(meta, queue, {share_filter: Subscription(1)}, ())
         return record
 
@@ -105,19 +104,18 @@ class MqttCommands(MetadataPart):
         """A new durable queue, in place of any that has the name."""
         host = self._context.require_vhost(vhost)
         old, limit = host.queues.get(name), self._limits.of(Scope.VHOST, vhost)
-        if old is None and is_reached(limit, QUEUES, len(host.queues)):
+        if old is None and limit and is_reached(limit, QUEUES, len(host.queues)):
             raise too_many_queues(vhost, name, limit[QUEUES])
-        table = decode_table(arguments)
-        check_queue_arguments(
-            vhost, name, table, durable=True, exclusive=False, version=self._context.version
-        )
+        version = self._context.version
+        if not are_plain(arguments, version, durable=True, exclusive=False):
+            check_queue_arguments(
+                vhost, name, decode_table(arguments), durable=True, exclusive=False, version=version
+            )
         if old is not None:
             self._topology.drop_queue(old.record.uid, QueueEnd.REPLACED)
-        lookup = PolicyLookup(host.vhost_policies, settings_of(arguments).type, name)
-        uid = self._context.new_uid(meta)
-        record = QueueRecord(uid, host.name, name, group, True, False, arguments, None, lookup)
-        self._topology.put_queue(record)
-        return record
+        return self._topology.add_queue(
+            self._context.new_uid(meta), host, name, group, True, False, arguments, None
+        )
 
     def _check_version(self) -> None:
         if self._context.version < Behaviour.RELEASE_0_4:

@@ -7,12 +7,16 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from cluster.replication.state_machine import Meta
+from node.broker.compact import TUPLE_SIZE_MAX, share_text
+from node.broker.metadata.records import QueueRecord
 from node.broker.metadata.rows import RowKind
 from node.broker.metadata.state.context import MetadataContext, MetadataPart
 from node.broker.metadata.state.topology import Topology
 from node.broker.topics.filter_trie import FilterTrie
 from node.broker.topics.names import split_share
 from node.broker.topics.subscriptions import SubscriberQueue, Subscription, SubscriptionsChanged
+
+_FILTER_ROW = RowKind.SUBSCRIPTION
 
 
 class Subscribers(MetadataPart):
@@ -21,6 +25,7 @@ class Subscribers(MetadataPart):
     Attributes:
         shard_count: over how many shards the sessions are spread. 0 until the first node joins, then fixed.
         nodes: the uid of each node's join, until its epoch ends.
+        subscription_count: the filters of all queues.
     """
 
     ROW_KINDS = (RowKind.HOME_SHARDS, RowKind.SUBSCRIBER_NODE, RowKind.SUBSCRIBER_QUEUE, RowKind.SUBSCRIPTION)
@@ -28,11 +33,9 @@ class Subscribers(MetadataPart):
     def __init__(self, context: MetadataContext, topology: Topology) -> None:
         self._context = context
         self._topology = topology
-        self.shard_count = 0
+        self.shard_count = self.subscription_count = 0
         self.nodes: dict[int, int] = {}
         self._queues: dict[int, SubscriberQueue] = {}
-        self._queue_rows: dict[int, int] = {}  # the uid of the row, by that of the queue
-        self._filter_rows: dict[tuple[int, str], int] = {}  # the same, by queue and filter
         self._tries: dict[str, FilterTrie[int, Subscription]] = {}  # by vhost; none is empty
         self._members: dict[tuple[str, str], int] = {}  # by vhost and shared filter
         topology.on_drop.append(self._drop_queue)
@@ -46,11 +49,6 @@ class Subscribers(MetadataPart):
 
     def queues(self) -> Iterator[SubscriberQueue]:
         return iter(list(self._queues.values()))
-
-    @property
-    def subscription_count(self) -> int:
-        """The filters of all queues."""
-        return len(self._filter_rows)
 
     def matching(self, vhost: str, topic: str) -> list[Mapping[int, Subscription]]:
         """For each filter that matches, its subscriptions by queue uid. They are valid until the next command."""
@@ -76,78 +74,84 @@ class Subscribers(MetadataPart):
             self._context.rows.drop(RowKind.SUBSCRIBER_NODE, self.nodes.pop(node))
 
     def put_queue(
-        self, uid: int, queue_uid: int, client_id: str, session: int, generation: int = 0
+        self, uid: int, record: QueueRecord, client_id: str, session: int, generation: int
     ) -> SubscriberQueue:
-        record = self._topology.queue_by_uid(queue_uid)
-        assert record is not None, "the queue's own row comes first"
-        queue = self._queues[record.uid] = SubscriberQueue(record.uid, record.vhost, client_id, session)
-        self._queue_rows[record.uid] = uid
-        self.put_generation(queue, generation)
+        queue = SubscriberQueue(record.uid, record.vhost, client_id, session, {}, generation, uid)
+        self._queues[record.uid] = queue
+        self._context.rows.put(RowKind.SUBSCRIBER_QUEUE, uid, queue)
         return queue
 
     def put_generation(self, queue: SubscriberQueue, generation: int) -> None:
         queue.generation = generation
-        row = (queue.uid, queue.client_id, queue.session, generation)
-        self._context.rows.put(RowKind.SUBSCRIBER_QUEUE, self._queue_rows[queue.uid], row)
+        self._context.rows.put(RowKind.SUBSCRIBER_QUEUE, queue.row_uid, queue)
 
     def change_filters(
         self, meta: Meta, queue: SubscriberQueue, added: Mapping[str, Subscription], removed: Iterable[str]
     ) -> None:
         """A filter that is both added and removed is added."""
+        uids = _uids_by_filter(queue)
         changed = [
-            self._drop_filter(queue, topic_filter)
+            self._drop_filter(uids.pop(topic_filter), queue, topic_filter)
             for topic_filter in removed
-            if topic_filter in queue.filters and topic_filter not in added
+            if topic_filter in uids and topic_filter not in added
         ]
         for topic_filter, subscription in added.items():
             if queue.filters.get(topic_filter) != subscription:
-                uid = self._filter_rows.get((queue.uid, topic_filter)) or self._context.new_uid(meta)
-                self._put_filter(uid, queue, topic_filter, subscription)
-                changed.append(_as_matched(queue, topic_filter))
+                uid = uids[topic_filter] = uids.get(topic_filter) or self._context.new_uid(meta)
+                changed.append(self._put_filter(uid, queue, topic_filter, subscription))
+        _keep_uids(queue, uids)
         self._announce(queue, changed)
 
     def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
         match kind:
+            case RowKind.SUBSCRIPTION:
+                queue_uid, topic_filter, bits = fields
+                queue = self._queues[queue_uid]
+                uids = _uids_by_filter(queue)
+                uids[topic_filter] = uid
+                _keep_uids(queue, uids)
+                self._put_filter(uid, queue, topic_filter, Subscription.unpack(bits))
+            case RowKind.SUBSCRIBER_QUEUE:
+                record = self._topology.queue_by_uid(fields[0])
+                assert record is not None, "the queue's own row comes first"
+                self.put_queue(uid, record, *fields[1:])
             case RowKind.HOME_SHARDS:
                 self.put_shard_count(uid, *fields)
             case RowKind.SUBSCRIBER_NODE:
                 self.put_node(uid, *fields)
-            case RowKind.SUBSCRIBER_QUEUE:
-                self.put_queue(uid, *fields)
-            case RowKind.SUBSCRIPTION:
-                queue_uid, topic_filter, bits = fields
-                self._put_filter(uid, self._queues[queue_uid], topic_filter, Subscription.unpack(bits))
 
     def clear(self) -> None:
-        self.shard_count = 0
+        self.shard_count = self.subscription_count = 0
         self.nodes.clear()
         self._queues.clear()
-        self._queue_rows.clear()
-        self._filter_rows.clear()
         self._tries.clear()
         self._members.clear()
 
     def _drop_queue(self, uid: int) -> None:
         queue = self._queues.pop(uid, None)
         if queue is not None:
-            routing = [self._drop_filter(queue, topic_filter) for topic_filter in list(queue.filters)]
-            self._context.rows.drop(RowKind.SUBSCRIBER_QUEUE, self._queue_rows.pop(uid))
+            filters = _uids_by_filter(queue).items()
+            routing = [self._drop_filter(row_uid, queue, topic_filter) for topic_filter, row_uid in filters]
+            self._context.rows.drop(RowKind.SUBSCRIBER_QUEUE, queue.row_uid)
             self._announce(queue, routing)
 
     def _put_filter(
         self, uid: int, queue: SubscriberQueue, topic_filter: str, subscription: Subscription
-    ) -> None:
+    ) -> str:
+        """Returns the filter as it is matched."""
+        topic_filter = share_text(topic_filter)
         if matched := _as_matched(queue, topic_filter):
             if queue.vhost not in self._tries:
                 self._tries[queue.vhost] = FilterTrie()
             self._tries[queue.vhost].add(matched, queue.uid, subscription)
         elif topic_filter not in queue.filters:
             self._count_member(queue.vhost, topic_filter, 1)
+        self.subscription_count += topic_filter not in queue.filters
         queue.filters[topic_filter] = subscription
-        self._filter_rows[queue.uid, topic_filter] = uid
-        self._context.rows.put(RowKind.SUBSCRIPTION, uid, (queue.uid, topic_filter, subscription.pack()))
+        self._context.rows.put(_FILTER_ROW, uid, (queue.uid, topic_filter, subscription.pack()))
+        return matched
 
-    def _drop_filter(self, queue: SubscriberQueue, topic_filter: str) -> str:
+    def _drop_filter(self, uid: int, queue: SubscriberQueue, topic_filter: str) -> str:
         """Returns the filter as it was matched."""
         if matched := _as_matched(queue, topic_filter):
             trie = self._tries[queue.vhost]
@@ -157,7 +161,8 @@ class Subscribers(MetadataPart):
         else:
             self._count_member(queue.vhost, topic_filter, -1)
         del queue.filters[topic_filter]
-        self._context.rows.drop(RowKind.SUBSCRIPTION, self._filter_rows.pop((queue.uid, topic_filter)))
+        self.subscription_count -= 1
+        self._context.rows.drop(_FILTER_ROW, uid)
         return matched
 
     def _count_member(self, vhost: str, share_filter: str, change: int) -> None:
@@ -168,6 +173,15 @@ class Subscribers(MetadataPart):
     def _announce(self, queue: SubscriberQueue, matched: Iterable[str]) -> None:
         if routing := tuple(filter(None, matched)):
             self._context.effects.append(SubscriptionsChanged(queue.vhost, routing))
+
+
+def _uids_by_filter(queue: SubscriberQueue) -> dict[str, int]:
+    uids = queue.filter_uids or {}
+    return uids if isinstance(uids, dict) else dict(zip(queue.filters, uids, strict=True))
+
+
+def _keep_uids(queue: SubscriberQueue, uids: dict[str, int]) -> None:
+    queue.filter_uids = uids if len(uids) > TUPLE_SIZE_MAX else tuple(uids.values())
 
 
 def _as_matched(queue: SubscriberQueue, topic_filter: str) -> str:

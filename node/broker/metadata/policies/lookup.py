@@ -13,6 +13,7 @@ PolicyPair = tuple[Policy | None, Policy | None]
 """The policy and the operator policy that apply to a queue or exchange."""
 
 _NONE: PolicyPair = (None, None)
+_NO_POLICIES = ((), ())
 
 
 class VhostPolicies:
@@ -28,7 +29,7 @@ class VhostPolicies:
     __slots__ = ("has_alternates", "has_storage_quota", "ranked")
 
     def __init__(self) -> None:
-        self.ranked: tuple[tuple[Policy, ...], tuple[Policy, ...]] = ((), ())
+        self.ranked: tuple[tuple[Policy, ...], tuple[Policy, ...]] = _NO_POLICIES
         self.has_alternates = False
         self.has_storage_quota = False
 
@@ -54,13 +55,17 @@ class PolicyLookup:
         self.vhost_policies = vhost_policies
         self._kind = kind
         self._name = name
-        self._cached_for: object = None  # the value of `ranked` that `_cached` was computed from
+        self._cached_for: object = _NO_POLICIES  # the value of `ranked` that `_cached` was computed from
         self._cached = _NONE
 
     @property
     def policies(self) -> PolicyPair:
         ranked = self.vhost_policies.ranked
         if ranked is not self._cached_for:
-            own, operator = [first_matching(policies, self._kind, self._name) for policies in ranked]
-            self._cached_for, self._cached = ranked, (own, operator)
+            own, operator = ranked
+            pair = (
+                first_matching(own, self._kind, self._name),
+                first_matching(operator, self._kind, self._name),
+            )
+            self._cached_for, self._cached = ranked, _NONE if pair == _NONE else pair
         return self._cached

@@ -5,7 +5,7 @@ from typing import Any, ClassVar
 
 from cluster.replication.state_machine import Meta
 from node.broker.metadata.records import NAME_SIZE_MAX, UID_INDEX_SHIFT
-from node.broker.metadata.rows import FORMAT_VERSION, HeaderRow, MetadataRows, RowKind
+from node.broker.metadata.rows import MetadataRows, RowKind
 from node.broker.metadata.vhost import Version, Vhost
 from node.broker.version import NEWEST
 from node.errors import NotFound, PreconditionFailed
@@ -26,7 +26,7 @@ class MetadataContext(Counted):
         self.rows = MetadataRows()
         self.routes_version = Version()
         self.restores = 0
-        self.last_uid = self.found_uid = 0
+        self.found_uid = 0
         self.vhosts: dict[str, Vhost] = {}
         self.traced: dict[str, int] = {}  # the vhosts whose firehose is on, with the uid of that row
         self.version: int = NEWEST
@@ -36,15 +36,14 @@ class MetadataContext(Counted):
         self.rows = MetadataRows()
         self.routes_version.increment()  # never reset: route caches compare it across a restore
         self.restores += 1
-        self.last_uid = 0
         self.vhosts.clear()
         self.traced.clear()
 
     def new_uid(self, meta: Meta) -> int:
         """Allocate `entry index << 16 | ordinal`. An entry that needs over 65,536 uids borrows from the next index."""
-        self.last_uid = max(self.last_uid + 1, meta.index << UID_INDEX_SHIFT)
-        self.rows.put(RowKind.HEADER, 0, HeaderRow(FORMAT_VERSION, self.last_uid))
-        return self.last_uid
+        rows, lowest = self.rows, meta.index << UID_INDEX_SHIFT
+        uid = rows.last_uid = lowest if rows.last_uid < lowest else rows.last_uid + 1
+        return uid
 
     def require_vhost(self, name: str) -> Vhost:
         host = self.vhosts.get(name)

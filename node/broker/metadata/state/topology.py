@@ -8,7 +8,7 @@ from dataclasses import replace
 from itertools import chain, islice
 from typing import Any
 
-from node.broker.argument_tables import decode_table
+from node.broker.argument_tables import decode_table, share_table
 from node.broker.events import EVENT_EXCHANGE, EVENT_VHOST, TRACE_EXCHANGE
 from node.broker.exchanges.exchange_type import KeyIndex
 from node.broker.exchanges.routable import RoutableMessage
@@ -21,6 +21,7 @@ from node.broker.metadata.records import BindingRecord, ExchangeRecord, Owner, Q
 from node.broker.metadata.rows import OnlineRow, RowKind
 from node.broker.metadata.state.context import MetadataContext, MetadataPart
 from node.broker.metadata.state.tombstones import Tombstones
+from node.broker.metadata.vhost import Vhost
 from node.broker.queue_arguments import settings_of
 from node.errors import NotFound, SoftError
 
@@ -145,7 +146,7 @@ class Topology(MetadataPart):
         # An exchange may have 100,000 bindings, and a queue has few. It takes long to copy a long list in one go.
         targets: list[QueueNode | ExchangeNode] = [*host.queues.values(), *host.exchanges.values()]
         for target in targets:
-            yield from list(target.incoming.values())
+            yield from list(target.incoming)
 
     def _attached(
         self, vhost: str, name: str, limit: int | None = None, *, is_exchange: bool
@@ -155,7 +156,7 @@ class Topology(MetadataPart):
             return iter(())
         node: ExchangeNode | QueueNode | None = (host.exchanges if is_exchange else host.queues).get(name)
         outgoing = list(islice(node.outgoing.values(), limit)) if isinstance(node, ExchangeNode) else []
-        incoming = list(islice(node.incoming.values(), limit)) if node is not None else []
+        incoming = list(islice(node.incoming, limit)) if node is not None else []
         return chain(outgoing, (binding for binding in incoming if binding.source is not node))
 
     def route(
@@ -228,14 +229,25 @@ class Topology(MetadataPart):
 
     # -- for the machine
 
-    def put_queue(self, record: QueueRecord) -> QueueNode:
-        node = self._vhosts[record.vhost].add_queue(record)
-        self._queues[record.uid] = node
-        self._by_group.setdefault(record.group, {})[record.uid] = None
-        if record.owner is not None:
-            sessions = self._owned.setdefault(record.owner.node, {})
-            sessions.setdefault(record.owner.session, {})[record.uid] = node
-        return node
+    def add_queue(  # noqa: PLR0917 - the fields of its record
+        self,
+        uid: int,
+        host: Vhost,
+        name: str,
+        group: int,
+        durable: bool,
+        auto_delete: bool,
+        table: bytes,
+        owner: Owner | None,
+    ) -> QueueRecord:
+        table = share_table(table)
+        lookup = PolicyLookup(host.vhost_policies, settings_of(table).type, name)
+        record = QueueRecord(uid, host.name, name, group, durable, auto_delete, table, owner, lookup)
+        node = self._queues[uid] = host.add_queue(record)
+        self._by_group.setdefault(group, {})[uid] = None
+        if owner is not None:
+            self._owned.setdefault(owner.node, {}).setdefault(owner.session, {})[uid] = node
+        return record
 
     def put_online(self, node: QueueNode, record: QueueRecord) -> None:
         self._drop_online(node.record)
@@ -307,14 +319,7 @@ class Topology(MetadataPart):
             case RowKind.QUEUE:
                 vhost, name, group, durable, auto_delete, arguments, exclusive, node, session = fields
                 owner = Owner(node, session) if exclusive else None
-                policy_lookup = PolicyLookup(
-                    self._vhosts[vhost].vhost_policies, settings_of(arguments).type, name
-                )
-                self.put_queue(
-                    QueueRecord(
-                        uid, vhost, name, group, durable, auto_delete, arguments, owner, policy_lookup
-                    )
-                )
+                self.add_queue(uid, self._vhosts[vhost], name, group, durable, auto_delete, arguments, owner)
             case RowKind.BINDING:
                 vhost, source, to_exchange, destination, key, arguments = fields
                 host = self._vhosts[vhost]

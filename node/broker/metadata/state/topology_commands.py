@@ -12,6 +12,7 @@ from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata.accounts.limits import QUEUES, is_reached, too_many_queues
 from node.broker.metadata.changes import ChangeKind
 from node.broker.metadata.declare_checks import (
+    are_plain,
     changed_online,
     check_alternate,
     check_name_prefix,
@@ -31,7 +32,6 @@ from node.broker.metadata.state.context import Handlers, MetadataContext, Metada
 from node.broker.metadata.state.limits import ResourceLimits
 from node.broker.metadata.state.topology import Topology
 from node.broker.metadata.vhost import Vhost
-from node.broker.queue_arguments import settings_of
 from node.broker.version import Behaviour
 from node.errors import AccessRefused, NotFound, PreconditionFailed
 
@@ -125,7 +125,7 @@ class TopologyCommands(MetadataPart):
         target = host.queues.get(queue)
         if target is None:
             raise NotFound(f"no {describe_queue(vhost, queue)}")
-        _check_owner(target, Owner(meta.origin, session))
+        _check_owner(target, (meta.origin, session))
         self._bind(meta, host, source, target, key, arguments)
 
     def apply_bind_exchange(
@@ -163,7 +163,7 @@ class TopologyCommands(MetadataPart):
         node, target = host.exchanges.get(exchange), host.queues.get(queue)
         if target is not None and node is not None and binding in node.outgoing:
             # Unbinding what is not bound succeeds for any session.
-            _check_owner(target, Owner(meta.origin, session))
+            _check_owner(target, (meta.origin, session))
         _unbind(host, exchange, binding)
 
     def apply_unbind_exchange(
@@ -207,23 +207,20 @@ class TopologyCommands(MetadataPart):
             self._context.found_uid = node.record.uid
             return QueueDeclared(node.record, created=False)
         limit = self._limits.of(Scope.VHOST, vhost)
-        if is_reached(limit, QUEUES, len(host.queues)):
+        if limit and is_reached(limit, QUEUES, len(host.queues)):
             raise too_many_queues(vhost, name, limit[QUEUES])
-        check_name_prefix(table)
-        if self._context.version >= Behaviour.RELEASE_0_5:
-            check_stream_lifetime(vhost, name, table, auto_delete=auto_delete, server_named=server_named)
-        check_queue_arguments(
-            vhost, name, table, durable=durable, exclusive=exclusive, version=self._context.version
-        )
-        if "x-name-prefix" in table:
-            arguments = encode_table({key: table[key] for key in table if key != "x-name-prefix"})
-        home_group = transient_group_of(meta.origin) if exclusive else group
-        flags = (durable and not exclusive, auto_delete)
-        policy_lookup = PolicyLookup(host.vhost_policies, settings_of(arguments).type, name)
-        record = QueueRecord(
-            self._context.new_uid(meta), vhost, name, home_group, *flags, arguments, owner, policy_lookup
-        )
-        self._topology.put_queue(record)
+        version = self._context.version
+        if not are_plain(arguments, version, durable=durable, exclusive=exclusive):
+            check_name_prefix(table)
+            if version >= Behaviour.RELEASE_0_5:
+                check_stream_lifetime(vhost, name, table, auto_delete=auto_delete, server_named=server_named)
+            check_queue_arguments(vhost, name, table, durable=durable, exclusive=exclusive, version=version)
+            if "x-name-prefix" in table:
+                arguments = encode_table({key: table[key] for key in table if key != "x-name-prefix"})
+        if exclusive:
+            group, durable = transient_group_of(meta.origin), False
+        uid = self._context.new_uid(meta)
+        record = self._topology.add_queue(uid, host, name, group, durable, auto_delete, arguments, owner)
         return QueueDeclared(record, created=True)
 
     def apply_change_queue(self, meta: Meta, vhost: str, name: str, arguments: bytes) -> QueueRecord:
@@ -251,7 +248,7 @@ def _unbind(host: Vhost, source: str, key: tuple[bool, str, str, bytes]) -> None
         host.unbind(binding)
 
 
-def _check_owner(queue: QueueNode, owner: Owner) -> None:
+def _check_owner(queue: QueueNode, owner: tuple[int, int]) -> None:
     if queue.record.owner is not None and queue.record.owner != owner:
         raise locked_error(queue.record)
 

@@ -9,14 +9,12 @@ from typing import Any
 
 from cluster.replication.state_machine import Meta
 from node.broker.metadata.changes import ChangeKind
-from node.broker.metadata.policies.lookup import PolicyLookup
-from node.broker.metadata.records import RECOVERED_VHOST, QueueRecord
+from node.broker.metadata.records import RECOVERED_VHOST
 from node.broker.metadata.rows import RowKind
 from node.broker.metadata.state.accounts import Accounts
 from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart
 from node.broker.metadata.state.topology import Topology
 from node.broker.metadata.state.vhosts import Vhosts
-from node.broker.queue_arguments import settings_of
 
 GAP_SIZE = 1 << 48
 """The uids of four billion entries."""
@@ -50,8 +48,8 @@ class UidGaps(MetadataPart):
         return {ChangeKind.SKIP_UIDS: self.apply_skip, ChangeKind.ADOPT_QUEUE: self.apply_adopt_queue}
 
     def apply_skip(self, meta: Meta) -> None:
-        first = self._context.last_uid + 1
-        self._context.last_uid += GAP_SIZE
+        first = self._context.rows.last_uid + 1
+        self._context.rows.last_uid += GAP_SIZE
         self._put(first, self._context.new_uid(meta) - 1)
 
     def apply_adopt_queue(self, meta: Meta, uid: int, group: int, arguments: bytes) -> None:
@@ -67,10 +65,7 @@ class UidGaps(MetadataPart):
         host, name = self._context.vhosts[RECOVERED_VHOST], f"queue-{uid}"
         while name in host.queues:
             name += "+"
-        lookup = PolicyLookup(host.vhost_policies, settings_of(arguments).type, name)
-        self._topology.put_queue(
-            QueueRecord(uid, host.name, name, group, True, False, arguments, None, lookup)
-        )
+        self._topology.add_queue(uid, host, name, group, True, False, arguments, None)
         self._context.new_uid(meta)  # a new revision, so that the shard takes these arguments
         rows.sort()
 
