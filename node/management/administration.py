@@ -3,9 +3,10 @@
 import asyncio
 import logging
 import time
-from collections.abc import Callable, Collection, Generator, Mapping, Sequence
+from collections.abc import Callable, Collection, Generator, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import islice
 from typing import Any
 
 from cluster.cluster_time import TICK_MS
@@ -28,7 +29,7 @@ from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.errors import AmqpError, PreconditionFailed, ResourceError
 from node.limits import REQUEST_TIMEOUT_MS
-from node.management.awaiting import NO_QUORUM, run_script
+from node.management.awaiting import NO_QUORUM, Replies, run_script
 from node.management.drain_watch import DrainWatch
 from node.management.interfaces import Caller, Command, RetiredError, UnansweredError
 from node.management.links import await_stopped
@@ -37,7 +38,7 @@ from node.session.access.token_scopes import Identity
 from node.session.flow_control import charges
 from node.session.pending_requests import Args, T, Task
 from node.session.topology.queue_creation import arguments_command, create_command
-from node.system.cooperative import yield_if_due, yield_to_loop
+from node.system.cooperative import is_yield_due, yield_to_loop
 
 logger = logging.getLogger(__name__)
 
@@ -45,7 +46,7 @@ SYNC_BATCH_MAX = 100
 """Queues whose arguments are synced in one batch; clients wait while it is applied."""
 MATCHED_MAX = 1000
 """Pattern matches between two yields to the event loop."""
-SUBMIT_BATCH_MAX = 200
+SUBMIT_BATCH_MAX = 400
 """Commands submitted in one batch; clients wait while it is applied."""
 NO_QUEUE = 0
 """No queue has this uid."""
@@ -61,6 +62,8 @@ ACCOUNTS_CHANGED = "users or permissions have changed while this node was cut of
 IMPORTED = Detail(cause="imported definitions")
 
 Count = Callable[[Any], int]
+Imported = tuple[T, Command, charges.Charge]
+"""What a command of an import is about, the command, and the memory that it takes."""
 
 
 class Administration:
@@ -151,33 +154,47 @@ class Administration:
         self,
         caller: Caller,
         text: str,
-        batch: Sequence[Command],
+        imported: Iterator[Imported[T]],
+        count: int,
         *,
         is_growth: bool = False,
-    ) -> list[Any]:
-        """Like `change` for imported definitions, in order. An AmqpError among the replies is returned, not raised.
+    ) -> list[tuple[T, AmqpError]]:
+        """Like `change` for `count` imported definitions, in order. Returns those that were refused.
 
-        With `is_growth`, each command is charged as a new queue. Raises ResourceError at the first that has no room.
+        With `is_growth`, their memory is charged. Raises ResourceError at the first that has no room.
         """
         await self._confirm_rights(caller)
-        if batch:
+        if count:
             await self.record(caller, Detail("definitions", "imported", text=text))
         had_links = bool(self._core.metadata.links)
-        replies: list[Any] = []
-        for start in range(0, len(batch), SUBMIT_BATCH_MAX):
+        prefix = audit.by(self._actor(caller)) + audit.detailed(IMPORTED)
+        refused: list[tuple[T, AmqpError]] = []
+        for start in range(0, count, SUBMIT_BATCH_MAX):
+            batch = list(islice(imported, SUBMIT_BATCH_MAX))
             if is_growth:
-                done = f"; {start} of {len(batch)} changes are made, repeat the request for the rest"
+                done = f"; {start} of {count} changes are made, repeat the request for the rest"
+                size_bytes = sum([charge.size_bytes for _, _, charge in batch])
                 await self._admit(
-                    charges.QUEUE.times(min(len(batch) - start, SUBMIT_BATCH_MAX)), done if start else ""
+                    charges.Charge(charges.QUEUE.what, charges.QUEUE.need, size_bytes), done if start else ""
                 )
-            pending = []
-            for command in batch[start : start + SUBMIT_BATCH_MAX]:
-                pending.append(self._request_as(caller, IMPORTED, command))
-                await yield_if_due()  # a command with large arguments takes milliseconds
-            replies += await asyncio.gather(*pending)
+            pending = Replies(self._core, METADATA_GROUP, caller.name)
+            for _, command, _ in batch:
+                pending.submit(prefix, command)
+                if is_yield_due():  # a command with large arguments takes milliseconds
+                    await yield_to_loop()
+            self._wake()
+            replies = await pending.all()
             self.check_service(caller)
-        await self._spread(replies, had_links=had_links)
-        return replies
+            refused += [
+                (each[0], reply)
+                for each, reply in zip(batch, replies, strict=True)
+                if isinstance(reply, AmqpError)
+            ]
+            await self._spread(
+                replies, had_links=False
+            )  # now, because later queues begin with these policies
+        await self._spread((), had_links=had_links)
+        return refused
 
     async def _spread(self, replies: Sequence[object], *, had_links: bool) -> None:
         """Wait until committed changes have reached the queues and the links.

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from node.broker.events import INTERNAL_USER
 from node.core import NodeCore
-from node.management.interfaces import UnansweredError
+from node.management.interfaces import Command, UnansweredError
 from node.session.pending_requests import Args, NoReply, Script, T, Task
 
 NO_QUORUM: Final = "no quorum responded; the change may still be applied"
@@ -42,6 +42,42 @@ def run_script(
     started = core.frontend.context.requests.run(pass_result, user=user)
     result.add_done_callback(lambda _: started.close())
     return result
+
+
+class Replies:
+    """Of many commands for one group. It costs much less than a `run_script` for each."""
+
+    def __init__(self, core: NodeCore, group: int, user: str) -> None:
+        self._core, self._group, self._user = core, group, user
+        self._replies: list[object] = []
+        self._open_count = 0
+        self._failure = ""
+        self._ended = asyncio.Event()
+
+    def submit(self, prefix: tuple[bytes, ...], command: Command) -> None:
+        """The caller must wake the driver."""
+        task = self._core.frontend.context.requests.run(self._collect, len(self._replies), user=self._user)
+        self._replies.append(None)
+        self._open_count += 1
+        self._core.submit(self._group, prefix + command(task.request(self._group, has_deadline=True)))
+
+    def _collect(self, _task: Task, number: int) -> Script:
+        try:
+            self._replies[number] = yield
+        except NoReply as error:
+            self._failure = NO_QUORUM if error.is_expired else CUT_OFF
+        self._open_count -= 1
+        if not self._open_count:
+            self._ended.set()
+
+    async def all(self) -> list[object]:
+        """In the order of the commands. Raises UnansweredError."""
+        if self._open_count:
+            self._ended.clear()
+            await self._ended.wait()
+        if self._failure:
+            raise UnansweredError(self._failure)
+        return self._replies
 
 
 async def await_readable(core: NodeCore) -> None:

@@ -8,6 +8,7 @@ import asyncio
 import hashlib
 import logging
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -26,6 +27,7 @@ from node.management.definitions.plan import ImportPlan
 from node.management.definitions.policies import LOADED
 from node.management.definitions.section import InvalidDefinitions
 from node.management.interfaces import Caller, UnansweredError
+from node.system.cooperative import clear_cooperatively
 
 POLL_S = 0.2
 """Between two attempts while the import has to wait for other nodes."""
@@ -124,14 +126,17 @@ async def load(
             awaited = "a majority of the nodes"
         except Exception:
             logger.exception("definitions: %s is not imported", file.path)
-            return
+            break
         else:
-            return
+            break
         if awaited != reported:
             logger.warning("definitions: %s waits for %s", file.path, awaited)
             reported = awaited
         on_postponed()
         await asyncio.sleep(POLL_S)
+    for name, entities in file.definitions.items():
+        if name != "users" and isinstance(entities, list):  # the node keeps `file` for as long as it runs
+            await clear_cooperatively(entities)
 
 
 def _is_imported(core: NodeCore, file: DefinitionsFile) -> bool:
@@ -145,8 +150,12 @@ async def _plan(core: NodeCore, administration: Administration, file: Definition
     if _is_imported(core, file):
         logger.info("definitions: %s was imported before", file.path)
         return None
+    # Copies, because an attempt that loses its quorum is repeated.
+    sections = {
+        name: each.copy() if isinstance(each, list) else each for name, each in file.definitions.items()
+    }
     try:
-        return await Definitions(core).plan(file.definitions)
+        return await Definitions(core).plan(sections)
     except InvalidDefinitions as error:
         logger.error("definitions: %s is not imported: %s", file.path, error)  # noqa: TRY400 - the text says it all
         return None
@@ -155,7 +164,7 @@ async def _plan(core: NodeCore, administration: Administration, file: Definition
 async def _import(administration: Administration, file: DefinitionsFile, plan: ImportPlan) -> None:
     caller = Caller(INTERNAL_USER, ())
     text = f"definitions: {len(plan.steps)} objects of {file.path}"
-    await run_import(plan, lambda batch: administration.change_all(caller, text, batch))
+    await run_import(plan, partial(administration.change_all, caller, text))
     await administration.change(
         caller,
         "definitions: imported",

@@ -4,7 +4,7 @@ Work is cut into time slices, not into a fixed number of items: the cost of an i
 """
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import islice
 from time import perf_counter
@@ -12,6 +12,9 @@ from typing import Any, Final, TypeVar
 from weakref import WeakKeyDictionary
 
 TIME_SLICE_S: Final = 0.001
+BUSY_SHARE: Final = 0.25
+STRETCH_MAX: Final = 10.0
+"""After a long iteration of the event loop, a slice takes a share of that time. Else a busy node would never answer."""
 BATCH_SIZE: Final = 10
 """Items between two readings of the clock."""
 
@@ -19,17 +22,15 @@ Item = TypeVar("Item")
 Result = TypeVar("Result")
 
 
-class _LoopState:
-    """Shared by the tasks of one event loop. `since_s` is when the current time slice began."""
+class _Slice:
+    """The current time slice, which all tasks share. It lasts `stretch` times `TIME_SLICE_S`."""
 
-    __slots__ = ("gate", "since_s")
-
-    def __init__(self) -> None:
-        self.gate = asyncio.Lock()
-        self.since_s = 0.0
+    since_s = 0.0
+    stretch = 1.0
 
 
-_loops: Final[WeakKeyDictionary[asyncio.AbstractEventLoop, _LoopState]] = WeakKeyDictionary()
+_slice: Final = _Slice()
+_gates: Final[WeakKeyDictionary[asyncio.AbstractEventLoop, asyncio.Lock]] = WeakKeyDictionary()
 
 
 async def map_cooperatively(
@@ -54,43 +55,44 @@ async def clear_cooperatively(items: list[Any]) -> None:
         await yield_if_due()
 
 
+def drain(items: list[Item]) -> Iterator[Item]:
+    """Consume a list, so that each item is freed as soon as it has been used."""
+    items.reverse()
+    while items:
+        yield items.pop()
+
+
 async def _in_slices(
     work: Callable[[list[Item]], Iterable[Result]], items: Iterable[Item], at_once: int
 ) -> list[Result]:
-    loop = _loop_state()
     results: list[Result] = []
     remaining = iter(items)
     while batch := list(islice(remaining, at_once)):
         results += work(batch)
-        if perf_counter() - loop.since_s > TIME_SLICE_S:
-            await _yield(loop)
+        if is_yield_due():
+            await yield_to_loop()
     return results
 
 
 async def yield_if_due() -> None:
     """Yield to the event loop if the time slice is used up. Long tasks call this between steps."""
-    loop = _loop_state()
-    if perf_counter() - loop.since_s > TIME_SLICE_S:
-        await _yield(loop)
+    if is_yield_due():
+        await yield_to_loop()
+
+
+def is_yield_due() -> bool:
+    return not 0 <= perf_counter() - _slice.since_s <= TIME_SLICE_S * _slice.stretch
 
 
 async def yield_to_loop() -> None:
-    await _yield(_loop_state())
-
-
-def _loop_state() -> _LoopState:
-    running = asyncio.get_running_loop()
-    state = _loops.get(running)
-    if state is None:
-        state = _loops[running] = _LoopState()
-    return state
-
-
-async def _yield(loop: _LoopState) -> None:
     """Yield to the event loop. Of all the tasks that wait here, only one resumes in each iteration.
 
     With `asyncio.sleep(0)` alone, each of them would work in each iteration, and clients would wait for all of them.
     """
-    async with loop.gate:
+    loop = asyncio.get_running_loop()
+    async with _gates.get(loop) or _gates.setdefault(loop, asyncio.Lock()):
+        paused_s = perf_counter()
         await asyncio.sleep(0)
-    loop.since_s = perf_counter()
+    _slice.since_s = perf_counter()
+    share_s = (_slice.since_s - paused_s) * BUSY_SHARE
+    _slice.stretch = min(share_s / TIME_SLICE_S, STRETCH_MAX) if share_s > TIME_SLICE_S > 0 else 1.0

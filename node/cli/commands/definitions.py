@@ -67,11 +67,15 @@ def _import(api: ApiClient, options: argparse.Namespace) -> None:
         _show_plan(api, options, definitions)
         return
     left_out: list[dict[str, Any]] = []
+    overview = api.get("overview")
+    is_warren = overview.get("product_name") == "Warren"
+    needs_plan = is_warren and overview["product_version"].startswith(("0.", "1.0."))
+    query = {"remarks": "true"} if is_warren and not needs_plan else {}
     for part in split_definitions(definitions):
-        # Nodes of earlier releases name what they leave out only in a dry run. It goes first, because the import may
-        # change the password of the caller.
-        plan = _plan(api, options, part)
-        remarks = api.post(*_path(options), body=part) or plan or {}
+        # Nodes up to 1.0 have all remarks only in a dry run. It goes first, because the import may change the password
+        # of the caller.
+        plan = _plan(api, options, part) if needs_plan else None
+        remarks = api.post(*_path(options), body=part, **query) or plan or {}
         left_out += remarks.get("left_out", ())
         for text in describe_remarks(remarks):
             print_note(text)

@@ -23,9 +23,9 @@ from node.management.definitions.files import note_repeated
 from node.session.flow_control.budget import Budget, Tenant
 from node.session.flow_control.input_budget import STALL_TIMEOUT_MS
 
-BULK_BYTES_PER_VALUE: Final = 100
-"""An import takes some 400 bytes of memory for each value. Its body may have a tenth of the node's memory, so with one
-value for each 100 bytes of that it stays below half."""
+BULK_BYTES_PER_VALUE: Final = 50
+"""An import takes some 200 bytes of memory for each value. Its body may have a tenth of the node's memory, so with one
+value for each 50 bytes of that it stays below half."""
 NOT_JSON: Final = "failed_to_parse_json"
 """RabbitMQ's reason for unparsable definitions. The cause goes into the field `file`."""
 IN_PARTS: Final = "; `warren definitions import` sends definitions of any size, in parts"

@@ -78,8 +78,10 @@ class Definitions:
         return exported | {"notes": notes} if notes else exported
 
     def _entities(self, section: Section, vhost: str | None) -> Iterator[Entity | None]:
-        for entity in section.existing(self._core.metadata):
-            yield section.to_json(entity) if vhost is None or entity.pop("vhost") == vhost else None
+        for entity in section.exported(self._core.metadata, vhost):
+            if entity is not None and vhost is not None:
+                del entity["vhost"]
+            yield entity and section.to_json(entity)
 
     async def plan(
         self,
@@ -88,7 +90,7 @@ class Definitions:
         owner: str | None = None,
         stats: ClusterStats | None = None,
     ) -> ImportPlan:
-        """What an import would change. Raises InvalidDefinitions.
+        """What an import would change. It may empty the lists of `definitions`. Raises InvalidDefinitions.
 
         Args:
             vhost: see `make_plan`.

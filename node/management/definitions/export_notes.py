@@ -39,9 +39,12 @@ def refused_by_rabbitmq(metadata: MetadataMachine, vhost: str | None) -> Iterato
 
 async def ignored_by_rabbitmq(metadata: MetadataMachine, vhost: str | None) -> list[str]:
     """One note for each of Warren's own arguments that a queue has."""
-    notes = []
+    notes, names = [], {f"x-{key}" for key in _OWN_SETTINGS}
+    having = await filter_cooperatively(
+        lambda each: not names.isdisjoint(each.arguments), metadata.topology.queues(vhost)
+    )
     for key in _OWN_SETTINGS:
-        if queues := await filter_cooperatively(partial(_has, f"x-{key}"), metadata.topology.queues(vhost)):
+        if queues := await filter_cooperatively(partial(_has, f"x-{key}"), having):
             more = f" and {len(queues) - 1} more" if queues[1:] else ""
             notes.append(f"RabbitMQ 4.2 takes x-{key} without effect: see the queue {queues[0].name!r}{more}")
     return notes

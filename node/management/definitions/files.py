@@ -41,9 +41,12 @@ def parse_definitions(raw: bytes, name: str) -> dict[str, Any]:
 
 def make_object(on_repeated: OnRepeated, pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     """With `on_repeated`, the first value of a duplicate key wins, as in RabbitMQ. Without it, the last one."""
-    result: dict[str, Any] = {}
+    result = dict(pairs)
+    if on_repeated is None or len(result) == len(pairs):
+        return result
+    result.clear()
     for key, value in pairs:
-        if on_repeated is not None and key in result:
+        if key in result:
             on_repeated(key)
         else:
             result[key] = value

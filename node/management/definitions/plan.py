@@ -27,7 +27,7 @@ from node.management.definitions.section import (
     without_exact,
 )
 from node.management.interfaces import Command
-from node.system.cooperative import clear_cooperatively, map_cooperatively, yield_if_due
+from node.system.cooperative import drain, is_yield_due, map_cooperatively, yield_to_loop
 
 HEADER = frozenset(
     {
@@ -123,12 +123,13 @@ async def make_plan(
     """Diff definitions against the metadata. Raises InvalidDefinitions. `sections` are in dependency order.
 
     With `vhost`, import into that vhost only, and read only the sections that belong to a vhost.
+    The lists of `definitions` are emptied, so that the plan can take their memory.
     """
     planner = _Planner(metadata, sections)
     planner.plan.left_out.extend(_skipped_parts(sections, definitions, vhost))
     for section in sections:
         is_in_scope = vhost is None or section.is_in_vhost
-        await planner.add_section(section, _raw_entities(section, definitions, vhost) if is_in_scope else [])
+        await planner.add_section(section, _raw_entities(section, definitions) if is_in_scope else [], vhost)
     await planner.release()
     return planner.plan
 
@@ -159,15 +160,11 @@ def _skipped_parts(
                     )
 
 
-def _raw_entities(section: Section, definitions: Mapping[str, Any], vhost: str | None) -> list[Entity]:
+def _raw_entities(section: Section, definitions: Mapping[str, Any]) -> list[Any]:
     entities = definitions.get(section.name) or []
     if not isinstance(entities, list):
         raise InvalidDefinitions(f"{section.name} must be a list of objects")
-    return [
-        entity if vhost is None else {**entity, "vhost": vhost}
-        for entity in entities
-        if isinstance(entity, dict)
-    ]
+    return entities
 
 
 class _Planner:
@@ -178,34 +175,38 @@ class _Planner:
         self._entities: dict[EntityKey, Entity] = {}  # the metadata as it is after the steps so far
         self._missing: set[EntityKey] = set()  # what the file has, and the cluster cannot have
 
-    async def add_section(self, section: Section, raw: list[Entity]) -> None:
-        for entity in section.existing(self._metadata):
-            self._entities[section.key_of(entity)] = entity
-            # A file without exact types means this binding too. A second one would outlive the client's unbind.
-            plain = without_exact(entity)
-            if len(plain) < len(entity):
-                self._entities.setdefault(section.key_of(plain), plain)
-            await yield_if_due()
-        for raw_entity in raw:
-            entity = section.parse(raw_entity)
-            if self._add(section, entity):
-                self.plan.no_effect.extend(
-                    Remark.on(section, entity, line) for line in section.warnings(raw_entity)
-                )
-            await yield_if_due()
+    async def add_section(self, section: Section, raw: list[Any], vhost: str | None) -> None:
+        for existing in section.comparable(self._metadata, raw, vhost):
+            if existing is not None:
+                self._entities[section.key_of(existing)] = existing
+                # A file without exact types means this binding too. A second one would outlive the client's unbind.
+                plain = without_exact(existing)
+                if len(plain) < len(existing):
+                    self._entities.setdefault(section.key_of(plain), plain)
+            if is_yield_due():
+                await yield_to_loop()
+        for given in drain(raw):
+            if isinstance(given, dict):
+                raw_entity = given if vhost is None else {**given, "vhost": vhost}
+                entity = section.parse(raw_entity)
+                for line in section.warnings(raw_entity) if self._add(section, entity) else ():
+                    self.plan.no_effect.append(Remark.on(section, entity, line))
+            if is_yield_due():
+                await yield_to_loop()
 
     async def release(self) -> None:
         """Free the index in slices: freeing a large one at once would stall the event loop."""
-        entities = list(self._entities.items())
-        self._entities.clear()
-        await clear_cooperatively(entities)
+        while self._entities:
+            self._entities.popitem()
+            if is_yield_due():
+                await yield_to_loop()
 
     def _add(self, section: Section, entity: Entity) -> bool:
         """Plan an entity. Returns False if it is skipped."""
         name = section.key_of(entity)
         before = self._find(name)
         if before is not None:
-            if section.is_same(before, entity):
+            if repr(before) == repr(entity) or section.is_same(before, entity):
                 self.plan.same[section.title] += 1
                 return True
             entity = without_exact(before) | entity
@@ -217,8 +218,7 @@ class _Planner:
         try:
             if not reason:
                 commands = section.commands(entity)
-            for command in commands:
-                command(0)  # a trial encoding, which raises for invalid values
+                section.try_encoding(entity, commands)
         except AmqpError as error:
             reason = error.text.strip().splitlines()[-1]
         except UnicodeEncodeError:
@@ -233,7 +233,7 @@ class _Planner:
         return True
 
     def _find(self, name: EntityKey) -> Entity | None:
-        return self._entities.get(name) or self._sections[name.section].built_in(self._metadata, name)
+        return self._entities.get(name) or self._sections[name.section].look_up(self._metadata, name)
 
     def _missing_dependency(self, section: Section, entity: Entity) -> str:
         """Why a dependency keeps the entity out, or ''. Raises InvalidDefinitions for an unknown vhost or user."""

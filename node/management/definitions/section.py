@@ -11,6 +11,7 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.version import Behaviour
 from node.limits import NAME_BYTES_MAX
 from node.management.interfaces import Command
+from node.session.flow_control import charges
 
 Entity = dict[str, Any]
 EXACT_KEYS = {"arguments": "warren_arguments", "definition": "warren_definition"}
@@ -38,6 +39,7 @@ class Section:
         is_in_vhost: the section is also part of a single vhost's definitions.
         fields: those that are read, or are redundant. An import warns of all others.
         is_updatable: an import overwrites an existing entity that differs; otherwise it skips it.
+        charge: for the memory of one, in an import that adds queues, exchanges or bindings.
     """
 
     name: ClassVar[str]
@@ -46,9 +48,23 @@ class Section:
     is_in_vhost: ClassVar[bool] = True
     fields: ClassVar[Collection[str]]
     is_updatable: ClassVar[bool] = True
+    charge: ClassVar[charges.Charge] = charges.QUEUE
 
     def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
+        """All of them. A section that can be long overrides the next two methods instead."""
         raise NotImplementedError
+
+    def exported(self, metadata: MetadataMachine, vhost: str | None) -> Iterable[Entity | None]:
+        """Those of one vhost, or of all. None stands for one that is skipped, so that the caller can pause."""
+        for entity in self.existing(metadata):
+            yield entity if vhost is None or entity["vhost"] == vhost else None
+
+    def comparable(
+        self, metadata: MetadataMachine, raw: list[Any], vhost: str | None
+    ) -> Iterable[Entity | None]:
+        """The existing entities that an import of `raw` may meet, unless `look_up` finds them. None is a pause."""
+        del raw, vhost
+        return self.existing(metadata)
 
     def to_json(self, entity: Entity) -> Entity:
         return entity
@@ -74,13 +90,18 @@ class Section:
         """The entity without the fields that `existing` omits, and that the import would not change."""
         return entity
 
-    def built_in(self, metadata: MetadataMachine, entity_key: EntityKey) -> Entity | None:  # noqa: ARG002  # most have none
-        """The entity, if it exists without a declaration, also in a vhost that is yet to be created."""
+    def look_up(self, metadata: MetadataMachine, entity_key: EntityKey) -> Entity | None:  # noqa: ARG002  # most have none
+        """An entity that `comparable` lacks, such as one that every vhost has, even before it is created."""
         return None
 
     def commands(self, entity: Entity) -> list[Command]:
         """The commands that create or update the entity. Raises AmqpError if Warren cannot have it."""
         raise NotImplementedError
+
+    def try_encoding(self, entity: Entity, commands: list[Command]) -> None:  # noqa: ARG002  # some need no commands
+        """Raises AmqpError or UnicodeEncodeError for a value that no command can carry."""
+        for command in commands:
+            command(0)
 
     def min_version(self, entity: Entity) -> Behaviour:  # noqa: ARG002  # the same for most
         """The behaviour version that the cluster needs for these commands."""
@@ -90,7 +111,10 @@ class Section:
         return [EntityKey("vhosts", (entity["vhost"],))] if "vhost" in self.identity else []
 
     def key_of(self, entity: Entity) -> EntityKey:
-        return EntityKey(self.name, tuple([_hashable(entity, key) for key in self.identity]))
+        return EntityKey(
+            self.name,
+            tuple([_hashable(entity, key) if key in EXACT_KEYS else entity[key] for key in self.identity]),
+        )
 
 
 def canonical(value: Any) -> str:
@@ -100,12 +124,12 @@ def canonical(value: Any) -> str:
 
 def without_exact(entity: Entity) -> Entity:
     """The entity without its exactly encoded tables, as RabbitMQ would export it."""
+    if entity.keys().isdisjoint(EXACT_KEYS.values()):
+        return entity
     return {key: value for key, value in entity.items() if key not in EXACT_KEYS.values()}
 
 
 def _hashable(entity: Entity, key: str) -> Any:
-    if key not in EXACT_KEYS:
-        return entity[key]
     return (canonical(entity[key]), entity.get(EXACT_KEYS[key])) if entity[key] else ()
 
 

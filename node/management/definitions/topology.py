@@ -6,8 +6,10 @@ nor are their bindings.
 
 import re
 from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from typing import Any
 
-from node.broker.argument_tables import decode_table
+from node.broker.argument_tables import decode_table, encode_table
 from node.broker.events import EXCHANGES_SINCE, NO_DESTINATION, TRACE_EXCHANGE, is_event_exchange
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata import changes
@@ -18,7 +20,7 @@ from node.broker.metadata.declare_checks import (
     check_stream_lifetime,
 )
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.records import RESERVED_PREFIX, QueueRecord
+from node.broker.metadata.records import RESERVED_PREFIX, BindingRecord, QueueRecord
 from node.broker.queue_arguments import BY_GROUP_ID, QUEUE_ARGUMENTS, version_to_set
 from node.broker.version import NEWEST, Behaviour
 from node.errors import PreconditionFailed
@@ -42,6 +44,7 @@ from node.management.definitions.unsupported import (
     ignored_queue_arguments,
 )
 from node.management.interfaces import Command
+from node.session.flow_control import charges
 
 TYPE = "x-queue-type"
 _TABLES = ("arguments", EXACT_KEYS["arguments"])
@@ -67,23 +70,23 @@ class QueueSection(Section):
 
     def __init__(self, place: Callable[[str, str], int]) -> None:
         self._place = place
+        self._valid = ""  # the properties that were checked last; the queues of a file are much alike
 
-    def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
-        for record in metadata.topology.queues():
-            if _is_exported(metadata, record):
-                changed = decode_table(record.online)
-                yield {
-                    "name": record.name,
-                    "vhost": record.vhost,
-                    "durable": record.durable,
-                    "auto_delete": record.auto_delete,
-                    **write_table("arguments", record.arguments),
-                    **({ONLINE_ARGUMENTS: dict(changed)} if changed else {}),
-                }
+    def exported(self, metadata: MetadataMachine, vhost: str | None) -> Iterable[Entity | None]:
+        return map(partial(_queue_entity, metadata), metadata.topology.queues(vhost))
+
+    def comparable(
+        self, metadata: MetadataMachine, raw: list[Any], vhost: str | None
+    ) -> Iterable[Entity | None]:
+        del metadata, raw, vhost
+        return ()
+
+    def look_up(self, metadata: MetadataMachine, entity_key: EntityKey) -> Entity | None:
+        return _queue_entity(metadata, metadata.topology.queue(*entity_key.key))
 
     def parse(self, raw: Entity) -> Entity:
         tables = read_table(raw, "arguments")
-        if EXACT_KEYS["arguments"] not in tables:
+        if tables["arguments"] and EXACT_KEYS["arguments"] not in tables:
             tables["arguments"] = _without_invalid_hints(tables["arguments"])
         return {
             "name": get_string(raw, "name"),
@@ -116,35 +119,34 @@ class QueueSection(Section):
         if not changes.strip_name(name):
             raise PreconditionFailed("a queue needs a name")
         _check_name(entity, "name")
-        check_queue_arguments(vhost, name, arguments, durable=entity["durable"], exclusive=False)
         # An export may have `amq.gen-` queues.
         is_generated = changes.strip_name(name).startswith(RESERVED_PREFIX)
-        check_stream_lifetime(
-            vhost, name, arguments, auto_delete=entity["auto_delete"], server_named=is_generated
+        properties = repr(
+            (arguments, entity.get(_TABLES[1]), entity["durable"], entity["auto_delete"], is_generated)
         )
-        commands: list[Command] = [
-            lambda request_id: changes.declare_queue(
-                request_id,
-                vhost,
-                name,
-                durable=entity["durable"],
-                exclusive=False,
-                auto_delete=entity["auto_delete"],
-                arguments=arguments,
-                group=self._place(vhost, name),
-                session=0,
-                server_named=is_generated,
+        if properties != self._valid:
+            check_queue_arguments(vhost, name, arguments, durable=entity["durable"], exclusive=False)
+            check_stream_lifetime(
+                vhost, name, arguments, auto_delete=entity["auto_delete"], server_named=is_generated
             )
-        ]
+            encode_table(arguments)
+            self._valid = properties
+        commands: list[Command] = [partial(_declare_queue, self._place, entity)]
         if ONLINE_ARGUMENTS in entity:
             commands.append(
                 lambda request_id: changes.change_queue(request_id, vhost, name, entity[ONLINE_ARGUMENTS])
             )
         return commands
 
+    def try_encoding(self, entity: Entity, commands: list[Command]) -> None:
+        """`commands` has tried the name and the arguments. A declaration would count towards a shard."""
+        super().try_encoding(entity, commands[1:])
+
     def min_version(self, entity: Entity) -> Behaviour:
         """Older nodes refuse streams, and two other values that RabbitMQ exports."""
         arguments = entity["arguments"]
+        if not (arguments or ONLINE_ARGUMENTS in entity):
+            return Behaviour.RELEASE_0_3
         if arguments.get("x-order-by") == BY_GROUP_ID:
             return Behaviour.RELEASE_1_0
         if arguments.get(TYPE) == "stream":
@@ -192,7 +194,7 @@ class ExchangeSection(Section):
         yield from ignored_exchange_arguments(get_string(raw, "type", "direct"), get_object(raw, "arguments"))
         yield from _name_warnings(raw)
 
-    def built_in(self, metadata: MetadataMachine, entity_key: EntityKey) -> Entity | None:
+    def look_up(self, metadata: MetadataMachine, entity_key: EntityKey) -> Entity | None:
         """The default exchange, and those with the reserved prefix."""
         vhost, name = entity_key.key
         record = metadata.topology.exchange(vhost, name) if name.startswith(RESERVED_PREFIX) else None
@@ -230,24 +232,29 @@ class BindingSection(Section):
         {"vhost", "source", "destination", "destination_type", "routing_key", "properties_key", *_TABLES}
     )
     identity = ("vhost", "source", "destination_type", "destination", "routing_key", "arguments")
+    charge = charges.BINDING
 
-    def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
-        """All but those that every queue has, and those of queues that are not exported.
+    def exported(self, metadata: MetadataMachine, vhost: str | None) -> Iterable[Entity | None]:
+        """All but those that every queue has."""
+        for each in metadata.vhosts.names() if vhost is None else [vhost]:
+            yield None
+            yield from map(partial(_binding_entity, metadata), metadata.topology.explicit_bindings(each))
 
-        A queue may be deleted meanwhile. RabbitMQ rejects definitions with a binding to a missing queue.
-        """
-        for vhost in metadata.vhosts.names():
-            for binding in metadata.topology.explicit_bindings(vhost):
-                target = None if binding.to_exchange else metadata.topology.queue(vhost, binding.destination)
-                if binding.to_exchange or (target is not None and _is_exported(metadata, target)):
-                    yield {
-                        "source": binding.source,
-                        "vhost": vhost,
-                        "destination": binding.destination,
-                        "destination_type": "exchange" if binding.to_exchange else "queue",
-                        "routing_key": binding.routing_key,
-                        **write_table("arguments", binding.arguments),
-                    }
+    def comparable(
+        self, metadata: MetadataMachine, raw: list[Any], vhost: str | None
+    ) -> Iterable[Entity | None]:
+        """Those at the destinations that the file names."""
+        seen: set[tuple[str, str, bool]] = set()
+        for each in raw:
+            yield None
+            if not isinstance(each, dict):
+                continue
+            place, name = each.get("vhost") if vhost is None else vhost, each.get("destination")
+            is_exchange = each.get("destination_type") == "exchange"
+            if isinstance(place, str) and isinstance(name, str) and (place, name, is_exchange) not in seen:
+                for binding in metadata.topology.bindings_at(place, name, is_exchange=is_exchange):
+                    seen.add((place, name, is_exchange))
+                    yield _binding_entity(metadata, binding)
 
     def parse(self, raw: Entity) -> Entity:
         kind = get_string(raw, "destination_type", "queue")
@@ -262,23 +269,27 @@ class BindingSection(Section):
             **read_table(raw, "arguments"),
         }
 
-    def built_in(self, metadata: MetadataMachine, entity_key: EntityKey) -> Entity | None:  # noqa: ARG002  # for all queues
+    def look_up(self, metadata: MetadataMachine, entity_key: EntityKey) -> Entity | None:  # noqa: ARG002  # for all queues
         """The default exchange has a binding to each queue, with the name of the queue as its key."""
-        entity = dict(zip(self.identity, entity_key.key, strict=True)) | {"arguments": {}}
-        is_default = not entity["source"] and entity["destination_type"] == "queue"
-        return entity if is_default and entity["routing_key"] == entity["destination"] else None
+        _, source, kind, destination, routing_key, _ = entity_key.key
+        if source or kind != "queue" or routing_key != destination:
+            return None
+        return dict(zip(self.identity, entity_key.key, strict=True)) | {"arguments": {}}
 
     def commands(self, entity: Entity) -> list[Command]:
         if not entity["source"] or not entity["destination"]:
             raise PreconditionFailed("the default exchange cannot have further bindings")
-        ends = entity["vhost"], entity["destination"], entity["source"]
-        key, arguments = entity["routing_key"], exact_table(entity, "arguments")
         _check_name(entity, "routing_key")
-        if entity["destination_type"] == "exchange":
-            if is_event_exchange(entity["vhost"], entity["destination"]):
-                raise PreconditionFailed(NO_DESTINATION.format(entity["destination"]))
-            return [lambda request_id: changes.bind_exchange(request_id, *ends, key, arguments)]
-        return [lambda request_id: changes.bind_queue(request_id, *ends, key, arguments, 0)]
+        if entity["destination_type"] == "exchange" and is_event_exchange(
+            entity["vhost"], entity["destination"]
+        ):
+            raise PreconditionFailed(NO_DESTINATION.format(entity["destination"]))
+        return [partial(_bind, entity)]
+
+    def try_encoding(self, entity: Entity, commands: list[Command]) -> None:
+        """Its ends exist, and `commands` has tried its key."""
+        if entity["arguments"]:
+            super().try_encoding(entity, commands)
 
     def min_version(self, entity: Entity) -> Behaviour:
         """Older nodes have only the standard exchanges."""
@@ -291,6 +302,60 @@ class BindingSection(Section):
             EntityKey(target, (vhost, entity["destination"])),
         ]
         return [*super().dependencies(entity), *ends]
+
+
+def _queue_entity(metadata: MetadataMachine, record: QueueRecord | None) -> Entity | None:
+    if record is None or not _is_exported(metadata, record):
+        return None
+    changed = decode_table(record.online)
+    return {
+        "name": record.name,
+        "vhost": record.vhost,
+        "durable": record.durable,
+        "auto_delete": record.auto_delete,
+        **write_table("arguments", record.arguments),
+        **({ONLINE_ARGUMENTS: dict(changed)} if changed else {}),
+    }
+
+
+def _binding_entity(metadata: MetadataMachine, binding: BindingRecord) -> Entity | None:
+    """Its queue may be deleted meanwhile. RabbitMQ rejects definitions with a binding to a missing queue."""
+    if not binding.to_exchange:
+        target = metadata.topology.queue(binding.vhost, binding.destination)
+        if target is None or not _is_exported(metadata, target):
+            return None
+    return {
+        "source": binding.source,
+        "vhost": binding.vhost,
+        "destination": binding.destination,
+        "destination_type": "exchange" if binding.to_exchange else "queue",
+        "routing_key": binding.routing_key,
+        **write_table("arguments", binding.arguments),
+    }
+
+
+def _declare_queue(place: Callable[[str, str], int], entity: Entity, request_id: int) -> changes.Parts:
+    vhost, name = entity["vhost"], entity["name"]
+    return changes.declare_queue(
+        request_id,
+        vhost,
+        name,
+        durable=entity["durable"],
+        exclusive=False,
+        auto_delete=entity["auto_delete"],
+        arguments=exact_table(entity, "arguments"),
+        group=place(vhost, name),
+        session=0,
+        server_named=changes.strip_name(name).startswith(RESERVED_PREFIX),
+    )
+
+
+def _bind(entity: Entity, request_id: int) -> changes.Parts:
+    ends = entity["vhost"], entity["destination"], entity["source"]
+    key, arguments = entity["routing_key"], exact_table(entity, "arguments")
+    if entity["destination_type"] == "exchange":
+        return changes.bind_exchange(request_id, *ends, key, arguments)
+    return changes.bind_queue(request_id, *ends, key, arguments, 0)
 
 
 def _is_exported(metadata: MetadataMachine, record: QueueRecord) -> bool:

@@ -366,7 +366,7 @@ def test_no_binding_is_exported_whose_queue_was_deleted_meanwhile() -> None:
     for name, is_exclusive in (("stays", False), ("goes", True)):
         topology.queue(name, exclusive=is_exclusive)
         topology.bind("news", name)
-    found = iter(BindingSection().existing(topology.machine))
+    found = filter(None, BindingSection().exported(topology.machine, None))
     assert next(iter(found))["destination"] == "stays"
     gone = topology.machine.topology.queue("/", "goes")
     assert gone is not None

@@ -1,7 +1,7 @@
 """Parses a JSON body cooperatively, within limits on depth and on the number of values.
 
 `json.loads` would block the event loop for seconds on 32 MiB of small values. So a long body is parsed in steps:
-Python's scanner reads the scalars, and lists and objects are assembled here.
+Python's scanner reads the scalars and short runs of objects, and the rest is assembled here.
 """
 
 import json
@@ -23,8 +23,11 @@ VALUES_OF_ADMINISTRATOR_MAX: Final = 1_000_000
 """Definitions with 80,000 queues have fewer."""
 STEP: Final = 100
 """Values parsed between two checks of the time slice."""
+RUN_SIZE_MAX: Final = 4096
+"""Characters of the objects that are parsed at once."""
 
-
+_run = re.compile(r"[^][]*\}(?=\s*,\s*\{)")
+"""Probably some whole objects of a list. If they parse, they are."""
 _blank = re.compile(r"[ \t\n\r]*")
 _value = json.JSONDecoder().scan_once  # type: ignore[attr-defined]  # typeshed does not know it
 
@@ -92,6 +95,9 @@ class _Container:
             at = _skip(text, at + 1)
         return at
 
+    def extend(self, values: list[Any]) -> None:
+        self._value += values
+
     def put(self, value: Any) -> None:
         if self.end != "}":
             self._value.append(value)
@@ -106,10 +112,19 @@ def _read(text: str, values_max: int, on_repeated: OnRepeated) -> Generator[None
     root: list[Any] = []
     stack = [_Container(root, "", on_repeated)]
     at = _skip(text, 0)
-    for count in range(values_max):
+    count = tried = 0  # no run is looked for before `tried`
+    while count < values_max:
         if count % STEP == 0:
             yield
         sign = text[at : at + 1]
+        if sign == "{" and at >= tried and stack[-1].end == "]":
+            yield
+            if run := _read_run(text, at, JSON_DEPTH_MAX + 2 - len(stack)):
+                stack[-1].extend(run[0])
+                count, at = count + run[1], run[2]
+                continue
+            tried = at + RUN_SIZE_MAX
+        count += 1
         if sign in ("[", "{"):
             value: Any
             value, end = ([], "]") if sign == "[" else ({}, "}")
@@ -135,6 +150,28 @@ def _read(text: str, values_max: int, on_repeated: OnRepeated) -> Generator[None
             raise ValueError(f"there is no comma at {at}")
         at = stack[-1].begin(text, _skip(text, at + 1))
     raise TooManyValues(f"the body has more than {values_max} values")
+
+
+def _read_run(text: str, at: int, depth_max: int) -> tuple[list[Any], int, int] | None:
+    """Objects of a list, the number of their values, and where the next begins. None: they need a closer look."""
+    sizes: list[int] = []
+
+    def make(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+        sizes.append(len(pairs))
+        if len(made := dict(pairs)) < len(pairs):
+            raise ValueError("a key is repeated")
+        return made
+
+    if (match := _run.match(text, at, at + RUN_SIZE_MAX)) is None:
+        return None
+    try:
+        objects = json.loads(f"[{match[0]}]", object_pairs_hook=make)
+    except (ValueError, RecursionError):
+        return None
+    comma = _skip(text, match.end())
+    if text[comma] != "," or (len(sizes) >= depth_max and is_deeper(objects, depth_max)):
+        return None
+    return objects, len(objects) + sum(sizes), _skip(text, comma + 1)
 
 
 def _read_value(text: str, at: int) -> tuple[Any, int]:

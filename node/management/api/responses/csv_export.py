@@ -10,9 +10,9 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from node.management.api.responses.json_writer import drain, dump, join
+from node.management.api.responses.json_writer import dump, join
 from node.management.api.responses.pagination import column_value
-from node.system.cooperative import map_cooperatively
+from node.system.cooperative import drain, map_cooperatively
 
 _FORMULA: Final = re.compile('(^|[,;|\t\r\n])([ "]*)(?=[=+@\uff1d\uff0b\uff20\uff0d-])')
 """The start of a formula, including the full-width signs."""

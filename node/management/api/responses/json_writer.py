@@ -9,7 +9,7 @@ import json
 import math
 from collections.abc import AsyncIterator, Iterator, Sequence
 from itertools import islice
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from node.message.field_types import shown_bytes
 from node.system.cooperative import yield_if_due
@@ -20,14 +20,6 @@ SHORT_MEMBERS_MAX: Final = 10
 """A list or an object with no more members is encoded in one step."""
 LONG_BYTES: Final = 1 << 20
 """From this size on, parts are joined in a thread."""
-Row = TypeVar("Row")
-
-
-def drain(rows: list[Row]) -> Iterator[Row]:
-    """Consume a list, so that each row is freed as soon as it has been used."""
-    rows.reverse()
-    while rows:
-        yield rows.pop()
 
 
 async def encode_json(value: Any) -> bytes:

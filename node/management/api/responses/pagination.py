@@ -13,10 +13,9 @@ from typing import Any, Generic, TypeVar
 from node.broker.metadata.accounts.permissions import read_pattern
 from node.errors import PreconditionFailed
 from node.management.api import errors
-from node.management.api.responses.json_writer import drain
 from node.management.api.responses.sorting import sorted_cooperatively
 from node.management.name_search import is_found
-from node.system.cooperative import clear_cooperatively, filter_cooperatively, map_cooperatively
+from node.system.cooperative import clear_cooperatively, drain, filter_cooperatively, map_cooperatively
 
 PAGE_SIZE_DEFAULT = 100
 PAGE_SIZE_MAX = 500

@@ -1,5 +1,6 @@
 """`/api/definitions`: export and import of the metadata, in RabbitMQ's JSON format."""
 
+from functools import partial
 from typing import Annotated, Any, Literal
 
 from pydantic import WithJsonSchema
@@ -14,7 +15,7 @@ from node.management.api.warnings import add_warnings
 from node.management.definitions.definitions import Definitions
 from node.management.definitions.importer import run_import
 from node.management.definitions.plan import ImportPlan, Remark
-from node.system.cooperative import clear_cooperatively
+from node.system.cooperative import map_cooperatively, yield_if_due
 
 ADMIN = Tag.ADMINISTRATOR
 GROWING = ("queues", "exchanges", "bindings")
@@ -42,6 +43,7 @@ class DefinitionsBody(Model):
 
 class ImportParams(Model):
     dry_run: Flag = False
+    remarks: Flag = False
     links: Literal["paused"] | None = None
 
 
@@ -58,6 +60,7 @@ class AllDefinitions(Resource, path="definitions", read_tag=ADMIN, write_tag=ADM
 
         With `dry_run=true` nothing changes, and the response also lists what would. With `links=paused`, the links
         that it adds or changes are paused. A response with a body has any `warnings`, as below `/api/dry-run`.
+        With `remarks=true` it always has a body.
         """
         return await _import(request, None)
 
@@ -93,22 +96,20 @@ async def _import(request: ApiRequest, vhost: str | None) -> dict[str, Any] | No
     text = f"definitions: {len(plan.steps)} entities"
     refused = await run_import(
         plan,
-        lambda commands: request.node.changes.change_all(request.caller, text, commands, is_growth=is_growth),
+        partial(request.node.changes.change_all, request.caller, text, is_growth=is_growth),
         LOGGED_MAX,
     )
-    for entities in (plan.steps, *request.content.values()):
-        if isinstance(entities, list):
-            await clear_cooperatively(entities)
     if refused:
-        raise _import_error(refused, plan)
+        raise await _import_error(refused, plan)
     add_warnings(request, plan.warnings)
-    return plan.show_remarks() if plan.left_out or plan.no_effect else None
+    return plan.show_remarks() if plan.left_out or plan.no_effect or params.remarks else None
 
 
-def _import_error(refused: list[Remark], plan: ImportPlan) -> errors.ApiError:
+async def _import_error(refused: list[Remark], plan: ImportPlan) -> errors.ApiError:
     """For failures that only the cluster can detect, such as the queue limit. `fields` has all remarks."""
     fields: dict[str, str] = {}
     for each in (*refused, *plan.left_out, *plan.no_effect):
         fields[each.subject] = "; ".join(filter(None, (fields.get(each.subject), each.reason)))
-    lines = [f"{each.subject}: {each.reason}" for each in refused]
+        await yield_if_due()
+    lines = await map_cooperatively(lambda each: f"{each.subject}: {each.reason}", refused)
     return errors.bad_request("\n".join([f"{len(refused)} entities were not imported:", *lines]), fields)

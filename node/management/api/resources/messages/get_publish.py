@@ -13,9 +13,9 @@ from node.management.api.resources.messages.browse import show_base64, show_payl
 from node.management.api.resources.topology.exchanges import exchange_name
 from node.management.api.resources.topology.queues import find_queue, refuse_stream
 from node.management.api.resources.topology.route_trace import BINDINGS_MAX, trace_route
-from node.management.api.responses.json_writer import drain
 from node.message.channel_events import Disposition
 from node.message.field_types import shown_text
+from node.system.cooperative import drain
 
 GET_BYTES_MAX = 16 << 20
 """No further message is fetched beyond this: all of them stay in memory until the response is sent."""
