@@ -83,6 +83,11 @@ class Topology(MetadataPart):
     def queue_count(self) -> int:
         return len(self._queues)
 
+    def queue_names(self, vhost: str) -> KeysView[str]:
+        """A live view, like `uids_in`."""
+        host = self._vhosts.get(vhost)
+        return (host.queues if host is not None else {}).keys()
+
     def queues(self, vhost: str | None = None) -> Iterator[QueueRecord]:
         """All queues of a vhost, or of all vhosts, by uid."""
         if vhost is None:
