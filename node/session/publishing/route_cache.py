@@ -5,8 +5,10 @@ their key classes (`sorter_reference.py`). Destinations that lead to the same qu
 the messages of a burst into bundles.
 """
 
+from collections import defaultdict
 from collections.abc import Callable, Collection, Hashable, Sequence
 from copy import copy
+from itertools import chain
 
 from node.broker.exchanges.exchange_type import KeyIndex
 from node.broker.metadata.records import QueueRecord
@@ -22,7 +24,10 @@ Inbox = tuple[int, int]
 
 PLANS_MAX = 16_384
 """Plans cached for one user in one vhost, some 8 MB; the cache is cleared when there are more."""
-
+TARGETS_MAX = 262_144
+"""The same for the queues of all these plans together, some 15 MB, beside those of the newest plan."""
+WIDE_MIN = 256
+"""A plan with so many queues is wide: it is worth the work that saves a step for each."""
 
 VARIANTS_MAX = 1024
 """Variants of one plan for different BCC keys."""
@@ -57,10 +62,10 @@ class RoutePlan:
     def __init__(self, route: Route, records: Sequence[QueueRecord] = ()) -> None:
         self.groups = tuple([group for group, _ in route])
         self.targets = tuple([commands.targets(uids) for _, uids in route])
-        self.uids = frozenset([uid for _, uids in route for uid in uids])
+        self.uids = frozenset(chain(*[uids for _, uids in route]))
         self.only = min(self.uids) if len(self.uids) == 1 else 0
         self.records = records
-        settings = [record.settings for record in records]
+        settings = [record.settings for record in (records if len(records) < WIDE_MIN else _unlike(records))]
         self.may_refuse = any(queue.can_refuse for queue in settings)
         self.mark = 0 if self.may_refuse else UNWARNED
         priorities = [queue.priority_max for queue in settings]
@@ -69,6 +74,21 @@ class RoutePlan:
         self._variants: dict[commands.MessageOptions, RoutePlan] = {}
         self._if_consumed: tuple[RoutePlan, ...] | None = None  # empty: it would not differ
         self.options: commands.MessageOptions | None = None
+
+    def joined(self, other: "RoutePlan") -> "RoutePlan":
+        """The plan for the queues of both, without a step for each. They share no queue, and have no options."""
+        targets = dict(zip(self.groups, self.targets, strict=True))
+        for group, encoded in zip(other.groups, other.targets, strict=True):
+            targets[group] = targets.get(group, b"") + encoded
+        plan = RoutePlan(())
+        plan.groups, plan.targets = tuple(targets), tuple(targets.values())
+        plan.uids, plan.records = self.uids | other.uids, [*self.records, *other.records]
+        plan.may_refuse, plan.mark = self.may_refuse or other.may_refuse, self.mark & other.mark
+        plan.priority_max = max(self.priority_max, other.priority_max)
+        plan.is_by_priority = self.is_by_priority and (
+            not other.records or (other.is_by_priority and self.priority_max == other.priority_max)
+        )
+        return plan
 
     def if_consumed(self, is_optional: Callable[[int], bool]) -> "RoutePlan":
         """The plan for messages that some queues take only while they have a consumer; see `IF_CONSUMED`.
@@ -98,6 +118,20 @@ class RoutePlan:
             if len(options.bcc) <= BCC_BYTES_MAX and not options.source_uid:
                 self._variants[options] = plan
         return plan
+
+
+def new_plan(records: Sequence[QueueRecord], inboxes: Sequence[Inbox] = ()) -> RoutePlan:
+    by_group: defaultdict[int, list[int]] = defaultdict(list)
+    for record in records:
+        by_group[record.group].append(record.uid)
+    for group, uid in inboxes:
+        by_group[group].append(uid)
+    return RoutePlan(by_group.items(), records)
+
+
+def _unlike(records: Sequence[QueueRecord]) -> Collection[QueueRecord]:
+    """One queue for each set of arguments."""
+    return {record.effective_arguments: record for record in records}.values()
 
 
 NOWHERE = RoutePlan(())
@@ -137,14 +171,24 @@ class PlanCache:
         allows_key: takes an exchange and a key, and caches the answers of the user's topic permissions.
     """
 
-    __slots__ = ("_account", "_by_key", "_by_targets", "_version", "allows_key", "indexes", "vhost")
+    __slots__ = (
+        "_account",
+        "_by_key",
+        "_by_targets",
+        "_target_count",
+        "_version",
+        "allows_key",
+        "indexes",
+        "vhost",
+    )
 
     def __init__(self, vhost: str, account: Account) -> None:
         self.vhost = vhost
         self._account = account
         self._version = -1
         self._by_key: dict[Hashable, CacheEntry] = {}
-        self._by_targets: dict[tuple[tuple[int, int], ...], RoutePlan] = {}
+        self._by_targets: dict[Hashable, RoutePlan] = {}
+        self._target_count = 0
         self.indexes: Indexes = {}
         self.allows_key: Callable[[str, str], bool] | None = None
 
@@ -162,6 +206,7 @@ class PlanCache:
         self.account()
         self._by_key.clear()
         self._by_targets.clear()
+        self._target_count = 0
         self.indexes.clear()
         self.allows_key = None
 
@@ -192,15 +237,20 @@ class PlanCache:
 
     def to(self, records: Sequence[QueueRecord], inboxes: Sequence[Inbox]) -> RoutePlan:
         """The plan for these queues and inboxes. Only the `Router` may ask for it."""
-        targets = (*[(record.group, record.uid) for record in records], *inboxes)
-        plan = self._by_targets.get(targets)
-        if plan is None:
-            if len(self._by_targets) >= PLANS_MAX:
-                self.clear()
-            by_group: dict[int, list[int]] = {}
-            for group, uid in targets:
-                by_group.setdefault(group, []).append(uid)
-            plan = self._by_targets[targets] = RoutePlan(by_group.items(), records)
+        key = (*[record.uid for record in records], *[record.group for record in records], *inboxes)
+        return self._by_targets.get(key) or self._add(key, new_plan(records, inboxes))
+
+    def to_audience(self, audience: RoutePlan, inboxes: Sequence[Inbox]) -> RoutePlan:
+        """The same for queues that have a plan already."""
+        key = (audience, *inboxes)
+        plan = self._by_targets.get(key)
+        return plan or self._add(key, audience.joined(new_plan((), inboxes)) if inboxes else audience)
+
+    def _add(self, key: Hashable, plan: RoutePlan) -> RoutePlan:
+        if len(self._by_targets) >= PLANS_MAX or self._target_count > TARGETS_MAX:
+            self.clear()
+        self._by_targets[key] = plan
+        self._target_count += len(plan.uids)
         return plan
 
 

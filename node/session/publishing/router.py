@@ -8,6 +8,7 @@ Permissions are the caller's to check.
 
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
+from itertools import filterfalse
 from typing import Final
 
 from node.broker.exchanges.routable import DecodedMessage, RoutableMessage
@@ -18,17 +19,23 @@ from node.session.interfaces import NodeInterface
 from node.session.monitoring.counters import NodeCounters
 from node.session.publishing.route_cache import (
     NOWHERE,
+    WIDE_MIN,
     CacheEntry,
     ExpiringPlanCache,
     Inbox,
     PlanCache,
     RoutePlan,
+    new_plan,
 )
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE, TopicRoutes
 from node.session.topology.moving_queues import MovingQueues
 from node.session.topology.queue_creation import QueueCreator
 
 CACHED_TOPIC_SIZE_MAX: Final = 512
+AUDIENCES_MAX: Final = 4
+"""The wide plans of so many topics outlast changes of filters."""
+CREATIONS_MAX = 2_048
+"""Queues that one message has created in their groups in one turn."""
 
 
 class NoPlanYet(Exception):
@@ -39,6 +46,10 @@ class QueueMoving(NoPlanYet):
     """One of its queues moves to another shard. Wait for `MovingQueues.ended`."""
 
 
+class QueuesComing(QueueMoving):
+    """More of its queues must be created than a turn has time for. Without a move, that signal fires in each turn."""
+
+
 class MetadataBehind(NoPlanYet):
     """It may have a subscriber that is not known here yet; see `TopicRoutes.is_behind`. Pass a read barrier."""
 
@@ -47,6 +58,8 @@ class Router:
     """One for each node. It has the route caches of the node."""
 
     __slots__ = (
+        "_audiences",
+        "_audiences_version",
         "_cleared_version",
         "_counters",
         "_creator",
@@ -63,7 +76,8 @@ class Router:
         self.node = node
         self.moves = moves
         self._creator = creator
-        self._cleared_version = -1
+        self._cleared_version = self._audiences_version = -1
+        self._audiences: list[RoutePlan] = []  # without inboxes; the one used last comes last
         self._counters = counters
         self._plans: dict[tuple[str, str, str], PlanCache] = {}  # by vhost, user and label
         self._token_plans: dict[int, PlanCache] = {}  # of the connections with a grant
@@ -87,7 +101,7 @@ class Router:
         Args:
             is_current: the metadata is no older than the message.
             topic: if the message names one. Otherwise its first routing key tells it.
-            sender: see `TopicRoutes.with_subscribers`.
+            sender: see `TopicRoutes.subscribers`.
             is_local: see there.
             accepts: whether a queue may get the message.
 
@@ -105,9 +119,14 @@ class Router:
                 raise MetadataBehind
             queues, is_reached = topology.route_via(vhost, exchange, routing_keys, message, TOPIC_EXCHANGE)
             if is_reached:
-                queues, inboxes = topics.with_subscribers(
-                    queues, vhost, topic or topic_of(routing_keys[0]), sender=sender, is_local=is_local
+                uids, inboxes = topics.subscribers(
+                    vhost, topic or topic_of(routing_keys[0]), sender=sender, is_local=is_local
                 )
+                if uids:
+                    uids.update([queue.uid for queue in queues])
+                    if len(uids) >= WIDE_MIN and accepts is None:
+                        return plans.to_audience(self._audience(uids), inboxes)
+                    queues = self._records(uids)
         elif routing_keys[1:]:  # one walk for all keys: CC may have thousands
             queues = topology.route_all(vhost, exchange, routing_keys, message) or ()
         else:
@@ -120,11 +139,44 @@ class Router:
         self, plans: PlanCache, queues: Sequence[QueueRecord], inboxes: Sequence[Inbox] = ()
     ) -> RoutePlan:
         """The plan for a message whose queues are known. Raises QueueMoving."""
+        self._prepare(queues)
+        return plans.to(queues, inboxes)
+
+    def _audience(self, uids: set[int]) -> RoutePlan:
+        """The plan for the many queues of a topic. Only those that a recent plan lacks are looked at."""
+        self._drop_stale_audiences()
+        audiences = self._audiences
+        plan = max(
+            [each for each in audiences if each.uids <= uids], key=lambda each: len(each.uids), default=None
+        )
+        if plan is None or len(plan.uids) < len(uids):
+            queues = self._records(uids if plan is None else uids - plan.uids)
+            self._prepare(queues)
+            grown = new_plan(queues) if plan is None else plan.joined(new_plan(queues))
+            if plan is not None and len(queues) < WIDE_MIN:  # else that is likely the plan of another topic
+                audiences.remove(plan)
+            plan = grown
+        else:
+            audiences.remove(plan)
+        audiences.append(plan)
+        del audiences[:-AUDIENCES_MAX]
+        return plan
+
+    def _drop_stale_audiences(self) -> None:
+        if self._audiences_version != self.node.metadata.routes_version:
+            self._audiences_version, self._audiences = self.node.metadata.routes_version, []
+
+    def _records(self, uids: set[int]) -> list[QueueRecord]:
+        return list(filter(None, map(self.node.metadata.topology.queue_by_uid, sorted(uids))))
+
+    def _prepare(self, queues: Sequence[QueueRecord]) -> None:
+        """Have their groups know them. Raises QueueMoving."""
         if self.moves.is_any_moving(queue.uid for queue in queues):
             raise QueueMoving
-        for queue in queues:
+        for count, queue in enumerate(filterfalse(self._creator.is_created, queues)):
+            if count == CREATIONS_MAX:
+                raise QueuesComing
             self._creator.ensure(queue)
-        return plans.to(queues, inboxes)
 
     # The caches
 
@@ -181,6 +233,7 @@ class Router:
         version = self.node.metadata.routes_version
         if version != self._cleared_version:
             self._cleared_version = version
+            self._drop_stale_audiences()
             for plans in (*self._plans.values(), *self._token_plans.values()):
                 plans.known(version)
 
@@ -190,6 +243,7 @@ class Router:
         self.topics.evict_all()
 
     def _clear_plans(self) -> None:
+        self._audiences.clear()
         for plans in (*self._plans.values(), *self._token_plans.values()):
             plans.clear()
 

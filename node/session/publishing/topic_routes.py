@@ -8,7 +8,6 @@ from collections.abc import Callable, Hashable, Mapping, Sequence
 from typing import Any, Final
 
 from cluster.types import transient_group_of
-from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.topics.filter_trie import FilterTrie
 from node.broker.topics.names import TEMPORARY_TOPIC_PREFIX, is_reserved
@@ -73,16 +72,15 @@ class TopicRoutes:
             exchange != "" and metadata.topology.may_lead_to(vhost, TOPIC_EXCHANGE)
         )
 
-    def with_subscribers(
+    def subscribers(
         self,
-        queues: Sequence[QueueRecord],
         vhost: str,
         topic: str,
         *,
         sender: int,
         is_local: bool,
-    ) -> tuple[Sequence[QueueRecord], Sequence[Inbox]]:
-        """The queues that bindings lead to with those of the topic's subscribers, and the inboxes that want it.
+    ) -> tuple[set[int], Sequence[Inbox]]:
+        """The uids of the queues of the topic's subscribers, and the inboxes that want it.
 
         Args:
             sender: the uid of the publisher's own queue, for the option No Local.
@@ -90,18 +88,13 @@ class TopicRoutes:
         """
         # A reserved topic has come through another exchange, or as a dead letter.
         if is_reserved(topic) or topic.startswith(TEMPORARY_TOPIC_PREFIX):
-            return queues, ()
+            return set(), ()
         node = self._node
         metadata = node.metadata
-        if matched := metadata.subscribers.matching(vhost, topic):
-            uids = {
-                uid
-                for each in matched
-                for uid, options in each.items()
-                if uid != sender or not options.no_local
-            }
-            found = map(metadata.topology.queue_by_uid, sorted(uids.union([queue.uid for queue in queues])))
-            queues = [queue for queue in found if queue is not None]
+        matched = metadata.subscribers.matching(vhost, topic)
+        uids: set[int] = set().union(*matched)
+        if sender in uids and all(each[sender].no_local for each in matched if sender in each):
+            uids.remove(sender)
         nodes = [*self._flooded]
         nodes += [
             peer
@@ -111,10 +104,10 @@ class TopicRoutes:
         if is_local and self.local_matches(vhost, topic):
             nodes.append(node.node_id)
         if not nodes:
-            return queues, ()
+            return uids, ()
         inbox = commands.INBOX | metadata.vhosts.uid_of(vhost)
         groups = map(transient_group_of, sorted(nodes))
-        return queues, [(group, inbox) for group in groups if node.has_group(group)]
+        return uids, [(group, inbox) for group in groups if node.has_group(group)]
 
     def local_matches(self, vhost: str, topic: str) -> Sequence[Mapping[Any, Subscription]]:
         """The subscribers of each filter in `local` that matches."""

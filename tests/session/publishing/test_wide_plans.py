@@ -1,0 +1,118 @@
+"""Plans for topics with many persistent sessions."""
+
+from typing import Any
+
+import pytest
+
+from cluster.types import METADATA_GROUP
+from node.broker.metadata.mqtt import changes
+from node.broker.topics.subscriptions import Subscription
+from node.message.properties import BasicProperties
+from node.protocols.amqp091.wire import methods as m
+from node.session.monitoring import counters
+from node.session.publishing import route_cache, router
+from node.session.publishing.route_cache import WIDE_MIN, RoutePlan, new_plan
+from node.session.publishing.router import QueuesComing, TopicPlans
+from tests.counting import counted
+from tests.session.loopback import SHARDS, Loopback
+from tests.session.ready import publisher
+
+COUNT = 2 * WIDE_MIN
+
+
+class Scene:
+    def __init__(self, count: int = COUNT) -> None:
+        self.broker = Loopback()
+        self.router = self.broker.frontend.context.router
+        for device in range(count):
+            self.subscribe(device)
+
+    def subscribe(
+        self, device: int, *, is_wanted: bool = True, no_local: bool = False, **arguments: Any
+    ) -> None:
+        command = changes.subscribe(
+            0, "/", f"d{device}", 1 + device, generation=1, group=1 + device % SHARDS, arguments=arguments,
+            added={"all/#": Subscription(1, no_local)} if is_wanted else {}, removed=["all/#"],
+        )  # fmt: skip
+        self.broker.submit_elsewhere(METADATA_GROUP, command)
+        self.broker.run()
+
+    def plan(self, topic: str = "all", sender: int = 0) -> RoutePlan:
+        return TopicPlans(self.router, "/", is_local=True).plan(
+            topic, BasicProperties, sender, is_current=True
+        )
+
+
+def _meaning(plan: RoutePlan) -> tuple[Any, ...]:
+    targets = dict(zip(plan.groups, plan.targets, strict=True))
+    return (
+        targets,
+        plan.uids,
+        plan.records,
+        plan.may_refuse,
+        plan.mark,
+        plan.priority_max,
+        plan.is_by_priority,
+    )
+
+
+@pytest.mark.parametrize("arguments", [{}, {"x-max-length": 1, "x-overflow": "reject-publish"}])
+def test_a_new_subscriber_costs_no_step_for_the_others(arguments: dict[str, Any]) -> None:
+    scene = Scene()
+    scene.plan()
+    scene.subscribe(COUNT, **arguments)
+    with counted() as work:
+        plan = scene.plan()
+    assert work.lines < 2 * COUNT
+    assert _meaning(plan) == _meaning(new_plan(list(scene.broker.metadata.topology.queues())))
+    scene.router.topics.evict_all()
+    assert scene.plan() is scene.plan("all/other") is plan
+
+
+def test_a_plan_leaves_out_who_has_gone_or_wants_none_of_its_own() -> None:
+    scene = Scene()
+    first, second, *others = sorted(scene.plan().uids)
+    scene.subscribe(0, is_wanted=False)
+    scene.subscribe(1, no_local=True)
+    assert scene.plan(sender=second).uids == {*others}
+    assert scene.plan(sender=others[0]).uids == {second, *others}
+    scene.subscribe(0)
+    assert scene.plan().uids == {first, second, *others}
+
+
+def test_outdated_plans_do_not_pile_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(route_cache, "TARGETS_MAX", 2 * COUNT)
+    scene = Scene()
+    for device in range(COUNT, COUNT + 10):
+        scene.subscribe(device)
+        scene.plan()
+    assert len(scene.router.shared_plans("/")._by_targets) <= 3
+
+
+def test_queues_are_created_over_several_turns(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(router, "CREATIONS_MAX", 4)
+    scene = Scene(15)
+    with pytest.raises(QueuesComing):
+        scene.plan()
+    assert scene.broker.submitted == 4
+    client = publisher(scene.broker, queues=())
+    client.publish("all", b"x", exchange="amq.topic")
+    assert not client.take()
+    scene.broker.frontend.moves.step()
+    scene.broker.run()
+    assert [type(each) for each in client.take_methods()] == [m.BasicAck]
+    for record in scene.broker.metadata.topology.queues():
+        assert not scene.broker.is_empty(record.group, record.uid)
+
+
+def test_each_queue_counts_its_messages_by_the_next_sample(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(counters, "BOOKED_QUEUES_MAX", 2)
+    scene = Scene(3)
+    client = publisher(scene.broker, queues=())
+    for device in range(3, 20):
+        client.publish("all", b"x", exchange="amq.topic")
+        assert device > 3 or not scene.broker.frontend.counters.queues
+        scene.subscribe(device)
+    scene.broker.tick(counters.SAMPLE_MS)
+    queues = scene.broker.frontend.counters.queues
+    assert [queues[uid].publish for uid in sorted(queues)] == [17, 17, *range(17, 0, -1)]
