@@ -302,7 +302,11 @@ class NodeCore:
     def idle_consumer(self, uid: int) -> tuple[int, int] | None:
         """The consumer that would at once get a plain message of a local transient queue."""
         group = self.host.transients.own
-        return self._transient.idle_consumer(uid) if group.applied == group.submitted else None
+        return (
+            self._transient.idle_consumer(uid)
+            if group.applied == group.submitted and not group.received
+            else None
+        )
 
     def barrier(self, request_id: int) -> None:
         self.host.handles[METADATA_GROUP].barrier(request_id)
@@ -321,7 +325,7 @@ class NodeCore:
         self._answers.hold_request(request_id, self._index_of(uid))
 
     def _index_of(self, uid: int) -> int:
-        return min(self.metadata.index_of(uid), self.host.groups[METADATA_GROUP].applied)
+        return min(self.metadata.index_of(uid), self.host.groups[METADATA_GROUP].begun)
 
     def subscribe_metadata(self, *, is_needed: bool) -> None:
         """Whether this node needs every metadata change at once, and so must not be a lazy follower."""
@@ -354,7 +358,7 @@ class NodeCore:
         return self.host.transients.own.time.now()
 
     def applied_index(self, group: int) -> int:
-        return self.relayed[group].cursor if group in self.relayed else self.host.groups[group].applied
+        return self.relayed[group].cursor if group in self.relayed else self.host.groups[group].begun
 
     def reachable_peers(self) -> dict[int, int]:
         peers = self.host.peers
@@ -537,7 +541,7 @@ class NodeCore:
             elif group in self.host.transients.proxies:
                 effects = list(map(decode_rejection, effects))
             frontend.on_effects(group, effects)
-        if self.metadata.dependencies:
+        if self.metadata.dependencies and not self.host.groups[METADATA_GROUP].is_amid_entry:
             self.metadata.dependencies.clear()  # of an earlier epoch, whose replies nobody gets
         if self._forwarded:
             self._reply_to_forwarded()
@@ -546,7 +550,9 @@ class NodeCore:
         turn.lost, turn.unreachable, turn.effects, turn.passed = [], [], [], []
         if turn.has_lease_news or self._answers.is_due:
             has_news, turn.has_lease_news = turn.has_lease_news, False
-            frontend.on_effects(METADATA_GROUP, self._answers.take_settled())
+            frontend.on_effects(
+                METADATA_GROUP, self._answers.take_settled(self.host.groups[METADATA_GROUP].applied)
+            )
             if has_news and self.lease.is_valid:
                 frontend.on_lease()
 

@@ -148,6 +148,8 @@ class PinSet:
 
     def _save(self) -> Iterator[Answer | Pause]:
         for group in self._groups:
+            if group.is_amid_entry:
+                continue
             if self._since is None:
                 group.compactor.gather()
             elif group.applied != self._since[group.id].index:
@@ -158,7 +160,9 @@ class PinSet:
         yield self._positions()
 
     def _probe(self, expected: list[int]) -> Iterator[Answer | Pause]:
-        while self.unanswered():
+        while self.unanswered() or (
+            self.is_at(expected) and any(each.is_amid_entry for each in self._groups)
+        ):
             for group, barrier in self._barriers.items():
                 if not barrier.index and not group.awaits(barrier):  # dropped, as when this node's epoch ends
                     self._barriers[group] = group.read_index()

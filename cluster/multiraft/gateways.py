@@ -61,7 +61,7 @@ class Gateways:
             self._carry_out(gateway, output)
 
     def _receive_status(self, node: int, status: RelayStatus) -> None:
-        """A surplus replica first gets a turn to apply what is committed: the relay may not reach back so far."""
+        """A surplus replica first applies what is committed: the relay may not reach back so far."""
         group = self._replicas.groups.get(status.group)
         if group is not None and group.state is SERVING and group.applied < group.raft.log.commit:
             self.postponed[group.id] = (node, status)
@@ -73,7 +73,11 @@ class Gateways:
         """Call this between two turns."""
         postponed, self.postponed = self.postponed, {}
         for node, status in postponed.values():
-            self._follow_status(node, status)
+            group = self._replicas.groups.get(status.group)
+            if group is not None and group.id in self._replicas.touched and group.is_applying:
+                self.postponed[group.id] = (node, status)
+            else:
+                self._follow_status(node, status)
 
     def _follow_status(self, node: int, status: RelayStatus) -> None:
         group = self._replicas.groups.get(status.group)

@@ -4,6 +4,7 @@ All that a node does for each group and turn is here and in `Group.collect`. Onl
 """
 
 from collections.abc import Container
+from operator import attrgetter
 
 from cluster.cluster_time import TICK_MS, Clock
 from cluster.membership.stall_detector import PAUSE_MS_MAX
@@ -139,6 +140,8 @@ class GroupRunner:
             if not touched:
                 break
             groups = [*touched.values()]
+            if self._open.budget.is_behind:  # whoever has waited longest for a share goes first
+                groups.sort(key=attrgetter("served_turn"))
             self._open.active.update(touched)
             touched.clear()
             for group in groups:

@@ -48,6 +48,7 @@ from cluster.replication.messenger import Messenger
 from cluster.replication.origin import BOOT_MAX, EPOCH_SHIFT, CommandPipeline
 from cluster.replication.relay import Relay, RelayInterface
 from cluster.replication.state_machine import StateMachine
+from cluster.replication.steps import TurnBudget
 from cluster.replication.transient_group import TransientProxy
 from cluster.replication.turn import GroupOutput, Turn
 from cluster.replication.version import FIRST
@@ -72,6 +73,7 @@ class HostOptions:
         copy_bytes_per_s_max: for all snapshots that this node sends, and for all that it receives. 0: no limit.
         version: the newest version that the state machines of this program know (cluster/replication/version.py).
         processor_ms: the processor time that this process has used, and that it has waited for.
+        work_ns: the clock by which a turn's budget is spent (cluster/replication/steps.py).
     """
 
     node: int
@@ -85,6 +87,7 @@ class HostOptions:
     dead_node_ms: int = 600_000
     copy_bytes_per_s_max: int = 0
     processor_ms: Callable[[], tuple[int, int]] = lambda: (0, 0)
+    work_ns: Callable[[], int] = int
 
 
 class Host:
@@ -117,7 +120,8 @@ class Host:
         self.options, self.node, self._store = options, node, store
         self.clock = Clock(now_ms, len(options.roster.node_names))
         self.peers: dict[int, Peer] = {}  # the other members of the roster, ascending
-        self.open = OpenTurn(node, options.boot, self.peers)
+        self.budget = TurnBudget(options.work_ns)
+        self.open = OpenTurn(node, options.boot, self.peers, self.budget)
         self.messenger = Messenger(self.open.envelope, self.peers)
         self.messenger.on(HealthReport, self._receive_report)
         transient = machines[transient_group_of(node)]
@@ -165,6 +169,7 @@ class Host:
             gateway=gateway,
             newest=own.version,
             outbox_ticks=outbox_ticks(own.silent_ms_max),
+            budget=self.budget,
         )
 
     def _open_repairs(self) -> None:

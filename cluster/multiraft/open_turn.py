@@ -13,6 +13,7 @@ from cluster.membership.peer import Peer
 from cluster.raft.rpc import HeartbeatReply, RaftMessage
 from cluster.replication.envelope import Envelope
 from cluster.replication.group import Group
+from cluster.replication.steps import TurnBudget
 from cluster.replication.turn import GroupOutput, Turn
 
 _new: Final = tuple.__new__  # makes a named tuple without a call
@@ -35,7 +36,8 @@ class OpenTurn:
     written, durable: the last turn that had a write, and the last that is durable.
     """
 
-    def __init__(self, node: int, boot: int, peers: Mapping[int, Peer]) -> None:
+    def __init__(self, node: int, boot: int, peers: Mapping[int, Peer], budget: TurnBudget) -> None:
+        self.budget = budget
         self.turn = Turn(1)
         self.active: dict[int, object] = {}
         self.written = self.durable = 0
@@ -97,3 +99,4 @@ class OpenTurn:
             self.written = self.turn.number
         self.turn = Turn(self.turn.number + 1)
         self.active.clear()
+        self.budget.renew()

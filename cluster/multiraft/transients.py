@@ -26,7 +26,7 @@ class Transients:
         peers: Mapping[int, Peer],
         open_turn: OpenTurn,
     ) -> None:
-        self.own = TransientGroup(machine, node, epoch, LogTime(clock, clock.now_ms))
+        self.own = TransientGroup(machine, node, epoch, LogTime(clock, clock.now_ms), open_turn.budget)
         self.proxies: dict[int, TransientProxy] = {}
         self.dirty_proxies: dict[int, TransientProxy] = {}
         self._clock = clock
@@ -44,8 +44,7 @@ class Transients:
         """One for a third node is passed on, but not to an older release, which would take it for a fault."""
         own = self.own
         if batch.group == own.id:
-            if effects := own.receive_batch(node, batch, own.time.stamp()):
-                self._open.turn.effects.append((own.id, effects))
+            own.receive_batch(node, batch)
         elif (owner := owner_of(batch.group)) in self._peers and self._peers[owner].report is not None:
             self._open.envelope(owner).batches.append(batch)
 

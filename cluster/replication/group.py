@@ -4,9 +4,14 @@
 Raft's Ready, and applies what was committed. Nothing here waits or does IO: the log is read through the synchronous
 view of the store.
 
+Applying takes a share of the turn's budget (steps.py), and may pause within an entry. Raft goes on meanwhile.
+Invariant: applied <= begun <= applied + 1. The machine has all of `applied`, and any part of `begun`. The sessions have
+all effects of `applied`, and maybe the first ones of `begun`. Peers learn only of `applied`.
+
 A leader takes batches through its intake (intake.py). The states of a replica are in take_over.py.
 """
 
+from collections import deque
 from operator import attrgetter
 from typing import Any, Final
 
@@ -29,6 +34,7 @@ from cluster.replication.origin import GONE, HEADER, RESTORED_EPOCH, UNKNOWN, Co
 from cluster.replication.outbox import Outbox, Outboxes
 from cluster.replication.read_barriers import Barrier, ReadBarriers
 from cluster.replication.state_machine import Meta, Relayed, StateMachine
+from cluster.replication.steps import STEP_EFFECTS_MAX, Steps, TurnBudget, finish
 from cluster.replication.take_over import MUTE, SERVING, TRANSITIONS, due_event
 from cluster.replication.turn import GroupOutput
 from cluster.roster import Roster
@@ -57,6 +63,7 @@ class Group:
         gateway: Gateway | None,
         newest: int,
         outbox_ticks: int,
+        budget: TurnBudget,
     ) -> None:
         """Restore the machine from the checkpoint in the store. Raises UnsupportedVersion (version.py).
 
@@ -73,9 +80,7 @@ class Group:
         self.incarnations = state.incarnations
         self.intake = Intake(raft)
         self.throttle = CatchUpThrottle(raft)
-        self.applied = 0
-        self.applied_term = 0
-        self.last_ts = 0
+        self.applied = self.begun = self.applied_term = self.last_ts = 0
         self._touched = touched
         self.compactor = Compactor(raft, state, store, touch=self.touch)
         self._barriers = ReadBarriers(raft, pipeline)
@@ -91,12 +96,13 @@ class Group:
         self.has_new_status = False  # the relay has to tell the gateways, and clears this
         self._status_index = 0  # once this is applied, the relay sends another status
         # The first batch that is formed during the life of this replica.
-        self._first_batch = (
-            pipeline.epoch,
-            pipeline.next_seq,
-        )
+        self._first_batch = (pipeline.epoch, pipeline.next_seq)
         self._proposed_roster = (0, 0)  # term and index of the last ROSTER entry that this node has proposed
-        self._unapplied: list[Entry] = []  # committed entries that a later turn applies
+        self._unapplied: deque[Entry] = deque()  # committed entries that a later turn applies
+        self._budget = budget
+        self._paused: Steps[None] | None = None  # the rest of the entry `begun`
+        self._relayed: list[tuple[int, Outbox, list[Any]]] = []  # its effects for other nodes
+        self.served_turn = 0  # the last one in which it had a share of the budget
         self._apply_at = 0  # the tick from which they are due
         self.is_quiescent = False  # it gets no ticks (cluster/multiraft/quiescence.py)
         self.check_idle_at = raft.ticks + 1 + self.id % IDLE_TICKS  # so that few checkpoints share a turn
@@ -107,6 +113,15 @@ class Group:
     def leads(self) -> bool:
         """Whether this node leads the group and has applied an entry of its own term."""
         return self.raft.is_leader and self.intake.term == self.raft.term
+
+    @property
+    def is_amid_entry(self) -> bool:
+        """Whether the state is that of no position in the log. If so, the group takes part in the next turn."""
+        return self._paused is not None
+
+    @property
+    def is_applying(self) -> bool:
+        return self._paused is not None or bool(self._unapplied)
 
     # With `applied` and `installing`, what a `Gateway` knows of its shard too.
 
@@ -139,6 +154,7 @@ class Group:
         self.machine.version = version.to_follow(self.id, meta.machine_version, self._newest)
         self.compactor.restore(meta)
         self.applied, self.applied_term, self.last_ts = meta.index, meta.term, meta.ts
+        self.begun = meta.index
         self.outboxes.clear()
         self._update_outboxes()
 
@@ -147,7 +163,7 @@ class Group:
             self.id != METADATA_GROUP and self.version >= version.RELEASE_0_4
         )
         self.outboxes.keep_for(
-            [node for node, _ in self.origins.alive() if self._relays_to(node)], self.applied
+            [node for node, _ in self.origins.alive() if self._relays_to(node)], self.begun
         )
 
     def _relays_to(self, node: int) -> bool:
@@ -324,7 +340,7 @@ class Group:
         """Do this group's share of a turn, with at most one Ready."""
         self._turn = turn
         raft, pipeline, intake, barriers = self.raft, self.pipeline, self.intake, self._barriers
-        if self._unapplied and self._is_apply_due():
+        if self._paused or (self._unapplied and self._is_apply_due()):
             self._apply(output)
         if intake.deferred and intake.deferred_at < raft.ticks:
             intake.take_deferred(output)
@@ -346,7 +362,7 @@ class Group:
             intake.drain(now_ms, output)
         if raft.is_leader or pipeline.pending or self.latencies.is_measuring:
             self.latencies.observe(now_ms)
-        if not self.installing:
+        if not (self.installing or self._paused):
             self.compactor.step(self.applied, self.applied_term, self.last_ts, output)
         raft.has_next_batch = pipeline.is_awaited
         is_lazy = not self.machine.serves() and (
@@ -379,7 +395,7 @@ class Group:
         gateway = self.gateway
         assert gateway is not None
         event = due_event(gateway, self.applied, self.origins, following)
-        if event is None:
+        if event is None or self.begun > self.applied:
             return
         self.state, self.gateway, output.has_taken_over = TRANSITIONS[self.state][event], None, True
         if event == "lose_relay":
@@ -394,7 +410,7 @@ class Group:
 
     def delete(self) -> list[int]:
         """This replica takes part in no turn any more. Returns the request ids of the barriers that still wait."""
-        self.state, self.gateway = TRANSITIONS[self.state]["delete"], None
+        self.state, self.gateway, self._paused = TRANSITIONS[self.state]["delete"], None, None
         return [barrier.request_id for barrier in self._barriers.waiting if barrier.request_id]
 
     def _handle_ready(self, ready: Ready, output: GroupOutput) -> None:
@@ -416,7 +432,7 @@ class Group:
             self._take_committed(ready, output)
 
     def _take_committed(self, ready: Ready, output: GroupOutput) -> None:
-        if not self._unapplied:
+        if not (self._unapplied or self._paused):
             self._apply_at = self.raft.ticks + 1
         self._unapplied += ready.committed
         if self.raft.is_leader:
@@ -447,7 +463,7 @@ class Group:
         return entry.kind == BATCH and HEADER.unpack_from(entry.data)[0] != self.node
 
     def _can_wait(self, committed: list[Entry]) -> bool:
-        """Whether the next turn may apply these entries. A membership change must be in force before Raft goes on.
+        """Whether the next turn may apply these entries. A membership change should be in force soon.
 
         A mute replica must not wait either, or it might never draw level with its gateway. Nor must a large entry: it
         would stay in memory while all other groups read theirs.
@@ -457,46 +473,75 @@ class Group:
         return _MEMBERSHIP not in map(_kind, committed)
 
     def _apply(self, output: GroupOutput) -> None:
-        entries, self._unapplied = self._unapplied, []
-        for entry in entries:
-            assert entry.index == self.applied + 1
-            if self.state is MUTE:
-                self._take_over_if_due(entry, output)
-            if entry.term != self.applied_term:
-                self._begin_incarnation(entry)
-            self.applied, self.applied_term = entry.index, entry.term
-            if entry.ts > self.last_ts:  # time never falls, whatever a leader wrote
-                self.last_ts = entry.ts
-            self.compactor.applied_bytes += len(entry.data)
-            self.rolling_hash.add(entry)
-            if entry.kind == BATCH:
-                self._apply_batch(entry, output)
-            elif entry.kind == EntryKind.MEMBERSHIP:
-                self._apply_membership(entry, output)
-            elif entry.kind == EntryKind.ROSTER:
-                self.register.apply(entry.data)
-                self.has_new_status = self.is_relayed
-            elif entry.kind == EntryKind.ORIGIN_GONE:
-                self._apply_gone(entry, output)
-            elif entry.kind == EntryKind.COMPARE:
-                output.checksums.append(compute_report(self.id, entry, self.rolling_hash, self.machine))
-            elif entry.kind == EntryKind.VERSION:
-                self.machine.version = version.to_follow(self.id, version.decode(entry.data), self._newest)
-                self._begin_incarnation(entry)
-                self._update_outboxes()
-            if self.raft.is_leader and self.intake.term != entry.term == self.raft.term:
-                self._begin_leading(output)
+        """Apply as much as the group's share of the budget allows."""
+        budget, paused = self._budget, self._paused
+        self._output = output  # steps outlast a turn, so they must not keep it
+        if self.raft.log.pending_snapshot:  # it replaces these entries, and its configuration is in force
+            self._unapplied.clear()
+            if paused:
+                finish(paused)
+            self._paused = None
+        elif budget.left_ns > 0 and self.id not in budget.waiting:
+            self.served_turn, steps = self._turn, paused or self._apply_entries()
+            budget.run(self.id, steps, budget.share_ns)
+            self._paused = steps if self.begun > self.applied else None
+        del self._output
+        if self._paused or self._unapplied:
+            budget.waiting.add(self.id)
+            self._apply_at, output.goes_on = 0, True
         if 0 < self._status_index <= self.applied:
             self._status_index, self.has_new_status = 0, self.is_relayed
         if self.last_ts > self.raft.time.last_ts:
             self.raft.time.last_ts = self.last_ts
         self.raft.on_applied(self.applied)
 
+    def _apply_entries(self) -> Steps[None]:
+        """An entry that has paused is the last of its turn. So whatever waits for the end of an entry gets a chance."""
+        while True:
+            entry = self._unapplied.popleft()
+            assert entry.index == self.applied + 1
+            if self.state is MUTE:
+                self._take_over_if_due(entry, self._output)
+            if entry.term != self.applied_term:
+                self._begin_incarnation(entry)
+            self.begun = entry.index
+            if entry.ts > self.last_ts:  # time never falls, whatever a leader wrote
+                self.last_ts = entry.ts
+            self.compactor.applied_bytes += len(entry.data)
+            self.rolling_hash.add(entry)
+            if entry.kind == BATCH:
+                yield from self._apply_batch(entry)
+            elif entry.kind == EntryKind.ORIGIN_GONE:
+                yield from self._apply_gone(entry)
+            else:
+                self._apply_short(entry, self._output)
+            self.applied, self.applied_term = entry.index, entry.term
+            if self._relayed:
+                self._fill_outboxes()
+            if self.raft.is_leader and self.intake.term != entry.term == self.raft.term:
+                self._begin_leading(self._output)
+            if self._paused or not self._unapplied:
+                return
+            yield
+
+    def _apply_short(self, entry: Entry, output: GroupOutput) -> None:
+        if entry.kind == EntryKind.MEMBERSHIP:
+            self._apply_membership(entry, output)
+        elif entry.kind == EntryKind.ROSTER:
+            self.register.apply(entry.data)
+            self.has_new_status = self.is_relayed
+        elif entry.kind == EntryKind.COMPARE:
+            output.checksums.append(compute_report(self.id, entry, self.rolling_hash, self.machine))
+        elif entry.kind == EntryKind.VERSION:
+            self.machine.version = version.to_follow(self.id, version.decode(entry.data), self._newest)
+            self._begin_incarnation(entry)
+            self._update_outboxes()
+
     def _begin_incarnation(self, entry: Entry) -> None:
         if self.machine.version >= version.RELEASE_1_0:
             self.incarnations.begin(entry)
 
-    def _apply_batch(self, entry: Entry, output: GroupOutput) -> None:
+    def _apply_batch(self, entry: Entry) -> Steps[None]:
         node, epoch, seq = HEADER.unpack_from(entry.data)
         if not self.origins.accepts(node, epoch, seq):
             return
@@ -508,11 +553,13 @@ class Group:
             if node == rollback.ORIGIN and epoch & rollback.HAS_LOST:
                 self.machine.rolled_back(self.last_ts)
             if expected:
-                self.publish_effects(self.machine.origin_gone(meta), output)
+                yield from self._end_sessions(meta)
             if self._relays_to(node):
                 self.outboxes[node] = Outbox(floor=0)
+        effects = yield from self.machine.apply_in_steps(meta, entry.data, HEADER.size)
+        if len(effects) > STEP_EFFECTS_MAX and current_epoch == epoch:  # see `publish_effects`
+            effects = yield from self._budget.hand_out(effects, self.publish_effects)
         self.origins.advance(node, epoch, seq)
-        effects = self.machine.apply(meta, entry.data, HEADER.size)
         if node in self.outboxes:
             self.outboxes.fresh[node] = None
         elif node == self.node and epoch == self.pipeline.epoch and self.state is SERVING:
@@ -521,11 +568,15 @@ class Group:
                 recovering.finish(self.raft)
             has_gathered = self.pipeline.has_gathered
             if has_gathered and self.pipeline.linger(self._turn):
-                output.goes_on = True
+                self._output.goes_on = True
             elif (has_gathered and self.pipeline.can_form) or self._barriers.waiting:
                 self.touch()
         if effects:
-            self.publish_effects(effects, output)
+            self.publish_effects(effects)
+
+    def _end_sessions(self, meta: Meta) -> Steps[None]:
+        effects = yield from self.machine.origin_gone_in_steps(meta)
+        self.publish_effects((yield from self._budget.hand_out(effects, self.publish_effects)))
 
     def _apply_membership(self, entry: Entry, output: GroupOutput) -> None:
         before = membership.members(self.raft.configuration)
@@ -536,7 +587,7 @@ class Group:
             self._status_index = self.raft.last_index
             output.expects += [(node, self.intake.expect_of(node)) for node in after if node not in before]
 
-    def _apply_gone(self, entry: Entry, output: GroupOutput) -> None:
+    def _apply_gone(self, entry: Entry) -> Steps[None]:
         node, epoch = GONE.unpack(entry.data)
         if not self.origins.end(node, epoch):
             return
@@ -545,27 +596,32 @@ class Group:
         self.intake.refused.pop(node, None)
         if self.outboxes.pop(node, None) is not None:
             self.outboxes.fresh[node] = None
-        effects = self.machine.origin_gone(Meta(entry.index, self.last_ts, node, self.incarnations.present))
+        meta = Meta(entry.index, self.last_ts, node, self.incarnations.present)
         if node != self.node:
-            self.publish_effects(effects, output)
+            yield from self._end_sessions(meta)
             return
-        self._keep_relayed(effects)
         if epoch == self.pipeline.epoch and self.state is SERVING:
-            self._reset(output)
+            self._reset(self._output)
+        self._keep_relayed((yield from self.machine.origin_gone_in_steps(meta)))
 
-    def publish_effects(self, effects: list[Any], output: GroupOutput) -> None:
+    def publish_effects(self, effects: list[Any]) -> None:
         """Keep effects from this epoch's first batch on. Earlier ones are of a replay, and their sessions are gone."""
         if self.outboxes:
             self._keep_relayed(effects)
         if self.state is SERVING and self.origins.by_node.get(self.node, UNKNOWN)[0] == self.pipeline.epoch:
-            output.effects += effects
+            self._output.effects += effects
 
     def _keep_relayed(self, effects: list[Any]) -> None:
-        """Move the effects for other nodes into their outboxes."""
+        """Take out the effects for other nodes. They go into their outboxes when the entry ends."""
         if effects and type(effects[-1]) is Relayed:
             for node, relayed in effects.pop().by_origin.items():
-                self.outboxes[node].add(self.applied, relayed)
-                self.outboxes.fresh[node] = None
+                self._relayed.append((node, self.outboxes[node], relayed))
+
+    def _fill_outboxes(self) -> None:
+        for node, outbox, effects in self._relayed:
+            outbox.add(self.applied, effects)
+            self.outboxes.fresh[node] = None
+        self._relayed.clear()
 
     def _reset(self, output: GroupOutput) -> None:
         self.pipeline.restart()

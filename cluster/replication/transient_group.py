@@ -1,6 +1,6 @@
 """Transient groups, which have no log: queues that live in one node's memory and end with its process.
 
-The node that owns such a group applies each command at once. Other nodes send it their commands as they would to a
+The node that owns such a group applies commands itself. Other nodes send it their commands as they would to a
 leader. It answers with the number of the next batch that it expects. This also tells them what is done, and
 carries the replies of the machine. While the link between two nodes is broken, a third one relays both ways.
 """
@@ -13,6 +13,7 @@ from cluster.cluster_time import LogTime
 from cluster.replication.envelope import Batch, Expect
 from cluster.replication.origin import BATCH_BYTES_MAX, HEADER, CommandPipeline, Origins, PendingBatch
 from cluster.replication.state_machine import Meta, RemoteReply, StateMachine
+from cluster.replication.steps import STEP_EFFECTS_MAX, Steps, TurnBudget
 from cluster.timeouts import RESEND_MS
 from cluster.types import Entry, EntryKind, owner_of, transient_group_of
 
@@ -37,11 +38,15 @@ class TransientGroup:
         time: of the group. Its queues go by this time.
         dirty: there is something to do in a turn.
         entries: by index, all entries of this turn and all that have a live message.
+        is_amid_entry: the budget of a turn has ended within an entry (steps.py).
+        received: the batches of other nodes that are not applied yet, each with its sender.
     """
 
     leads = True
 
-    def __init__(self, machine: StateMachine, node: int, epoch: int, time: LogTime) -> None:
+    def __init__(
+        self, machine: StateMachine, node: int, epoch: int, time: LogTime, budget: TurnBudget
+    ) -> None:
         self.id = transient_group_of(node)
         self.time = time
         self.node = node
@@ -61,6 +66,12 @@ class TransientGroup:
         self._batches: deque[tuple[int, bytes]] = deque()
         self._parts: list[bytes] = []  # of the batch that is being gathered
         self._bytes = 0
+        self.received: deque[tuple[int, Batch]] = deque()
+        self.is_amid_entry = False
+        self._budget = budget
+        self._paused: Steps[None] | None = None
+        self._effects: list[Any] = []  # of this turn
+        self._is_own_due = False  # a batch of this node has waited for one of another, and goes next
 
     @property
     def pipeline(self) -> "TransientGroup":
@@ -93,23 +104,10 @@ class TransientGroup:
         if self._parts:
             self.dirty = True
 
-    def receive_batch(self, sender: int, batch: Batch, ts: int) -> list[Any]:
-        """Apply a batch of another node's pipeline, which that node or a relay has sent. Returns its effects here."""
-        node, epoch, seq = HEADER.unpack_from(batch.data)
-        self._replies_due[node] = sender
+    def receive_batch(self, sender: int, batch: Batch) -> None:
+        """Take a batch of another node's pipeline, which that node or a relay has sent."""
+        self.received.append((sender, batch))
         self.dirty = True
-        if not self._origins.accepts(node, epoch, seq):
-            return []
-        self._origins.advance(node, epoch, seq)
-        effects = self._apply(node, batch.data, HEADER.size, ts)
-        # Number 1 begins a new epoch.
-        replies = [
-            reply for reply in self._replies.pop(node, ()) if seq > 1 and reply[0] >= batch.pending_from
-        ]
-        replies += [(seq, effect.data) for effect in effects if type(effect) is RemoteReply]
-        if replies and batch.pending_from:
-            self._replies[node] = replies
-        return [effect for effect in effects if type(effect) is not RemoteReply]
 
     def repeat_reply(self, node: int) -> None:
         """A link to the peer is new. The last reply may be lost, and the peer's pipeline would wait for its resend."""
@@ -120,15 +118,17 @@ class TransientGroup:
     def collect(self, ts: int) -> tuple[list[Any], list[tuple[int, Expect]]]:
         """This turn's effects, and the replies for other nodes."""
         self._close()
-        effects: list[Any] = []
-        size = 0
-        while self._batches and size < TURN_BYTES_MAX:
-            upto, data = self._batches.popleft()
-            size += len(data)
-            effects += self._apply(self.node, data, 0, ts)
-            self.applied = upto
+        budget = self._budget
+        if (self._batches or self.received) and self.id not in budget.waiting:
+            # It comes last in a turn, so it gets its share even if nothing is left.
+            steps = self._paused or self._apply_batches(ts)
+            budget.run(self.id, steps, budget.share_ns)
+            self._paused = steps if self.is_amid_entry else None
+        effects, self._effects = self._effects, []
         # Go on in the next turn with what was too much for this one: nothing from outside would start it.
-        self.dirty = bool(self._batches)
+        self.dirty = bool(self._batches or self.received)
+        if self.dirty:
+            budget.waiting.add(self.id)
         if not self._replies_due:
             return effects, []
         expects = [(sender, self._expect(node, sender)) for node, sender in self._replies_due.items()]
@@ -139,15 +139,59 @@ class TransientGroup:
         replies = tuple(self._replies.get(node, ()))
         return Expect(self.id, 0, *self._origins.get(node), replies, 0 if sender == node else node)
 
-    def _apply(self, node: int, data: bytes, offset: int, ts: int) -> list[Any]:
+    def _apply_batches(self, ts: int) -> Steps[None]:
+        """Own batches and those of other nodes take turns. One that has paused is the last, as in a `Group`."""
+        size = 0
+        while True:
+            self.is_amid_entry = True
+            if self.received and not self._is_own_due:
+                yield from self._apply_received(*self.received[0], ts)
+                self.received.popleft()
+                self._is_own_due = bool(self._batches)
+            else:
+                upto, data = self._batches[0]
+                size += len(data)
+                effects = yield from self._apply(self.node, data, 0, ts)
+                if len(effects) > STEP_EFFECTS_MAX:
+                    effects = yield from self._budget.hand_out(effects, self._publish)
+                self._effects += effects
+                self._batches.popleft()
+                self.applied, self._is_own_due = upto, False
+            self.is_amid_entry = False
+            if self._paused or size >= TURN_BYTES_MAX or not (self._batches or self.received):
+                return
+            yield
+
+    def _apply_received(self, sender: int, batch: Batch, ts: int) -> Steps[None]:
+        node, epoch, seq = HEADER.unpack_from(batch.data)
+        if self._origins.accepts(node, epoch, seq):
+            effects = yield from self._apply(node, batch.data, HEADER.size, ts)
+            local = [effect for effect in effects if type(effect) is not RemoteReply]
+            self._publish((yield from self._budget.hand_out(local, self._publish)))
+            self._origins.advance(node, epoch, seq)
+            # Number 1 begins a new epoch.
+            replies = [
+                reply for reply in self._replies.pop(node, ()) if seq > 1 and reply[0] >= batch.pending_from
+            ]
+            replies += [(seq, effect.data) for effect in effects if type(effect) is RemoteReply]
+            if replies and batch.pending_from:
+                self._replies[node] = replies
+        self._replies_due[node] = sender
+
+    def _publish(self, effects: list[Any]) -> None:
+        self._effects += effects
+
+    def _apply(self, node: int, data: bytes, offset: int, ts: int) -> Steps[list[Any]]:
         self._index += 1
         # Keep the data even if no message outlives the batch: its effects may still deliver what is gone at its end.
         self.entries[self._index] = _new(Entry, (self._index, 0, _BATCH, ts, data))
         self.fresh.append(self._index)
-        return self.machine.apply(Meta(self._index, ts, node), data, offset)
+        return self.machine.apply_in_steps(Meta(self._index, ts, node), data, offset)
 
     def evict_dead(self) -> None:
         """Drop the data of entries that nobody needs. Called when the effects of a turn have been carried out."""
+        if self.is_amid_entry:
+            return
         while self.machine.is_counting:  # memory bounds these entries, and waits for their release
             self.machine.count_more()
         live = self.machine.live()

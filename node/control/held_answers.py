@@ -44,12 +44,17 @@ class HeldAnswers:
         self._wanted, self.is_due = max(self._wanted, index), True
         return True
 
-    def take_settled(self) -> list[Reply]:
-        """Return the replies that may go on. All new ones that may not share one invalidation."""
+    def take_settled(self, applied: int) -> list[Reply]:
+        """Return the replies that may go on. All new ones that may not share one invalidation.
+
+        That waits until this node has `applied` all of their entry.
+        """
         settled = self._invalidations.settled
-        if self._wanted > settled:
-            self._invalidations.request(self._wanted)
+        if (index := min(self._wanted, applied)) > settled:
+            self._invalidations.request(index)
         replies = self._passed + [reply for index, reply in self._held if index <= settled]
         self._held = [each for each in self._held if each[0] > settled]
-        self._passed, self._wanted, self.is_due = [], 0, False
+        self._passed, self.is_due = [], self._wanted > applied
+        if not self.is_due:
+            self._wanted = 0
         return replies

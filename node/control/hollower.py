@@ -95,6 +95,9 @@ class Hollower:
         replica = self._active.popleft()
         if not self._is_current(replica):
             return
+        if replica.group.is_amid_entry:
+            self._active.append(replica)
+            return
         if replica.round is None:
             replica.round = self._begin(replica)
         read_bytes = self.read_bytes

@@ -3,6 +3,7 @@
 import hashlib
 import random
 import secrets
+import time
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
@@ -39,6 +40,7 @@ def make_core(
         version=NEWEST,
         copy_bytes_per_s_max=config.copy_bytes_per_s_max,
         processor_ms=processor_ms,
+        work_ns=time.perf_counter_ns,
     )
     rng = random.SystemRandom()
     return NodeCore(

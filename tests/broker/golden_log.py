@@ -69,14 +69,15 @@ def replay(group: GroupId, log: list[Entry]) -> Checksums:
 
     def watch(call: Callable[..., Any]) -> Callable[..., Any]:
         def watched(meta: Meta, *rest: Any) -> Any:
-            effects = call(meta, *rest)
+            effects = yield from call(meta, *rest)
             rows = machine.checkpoint(full=True)
             checksums[meta.index] = zlib.crc32(repr(sorted(rows)).encode())
             return effects
 
         return watched
 
-    machine.apply, machine.origin_gone = watch(machine.apply), watch(machine.origin_gone)  # type: ignore[method-assign]
+    for name in ("apply_in_steps", "origin_gone_in_steps"):
+        setattr(machine, name, watch(getattr(machine, name)))
     machines: Any = {
         METADATA_GROUP: MetadataMachine(1),
         group: machine,

@@ -42,6 +42,7 @@ from tests.sim.checks.history import Violation
 from tests.sim.checks.metadata import MetadataChecks
 from tests.sim.disk import Disk
 from tests.sim.limits import Limits
+from tests.sim.pace import Pace
 from tests.sim.sockets import SimSocket
 from tests.sim.world import SimNode, World
 
@@ -248,6 +249,7 @@ class SimCluster:
         is_first = sim.id in self.first_roster.members and sim.id not in self._started
         self._started.add(sim.id)
         sim.version, sim.reached = self._first_version if is_first else NEWEST, lambda: 0
+        pace = Pace(random.Random(f"pace of {sim.id} at {sim.boot}, {limits.faults}"), limits.pause_chances)
         options = HostOptions(
             sim.id,
             self.rosters[sim.id],
@@ -257,6 +259,7 @@ class SimCluster:
             silent_ms_max=limits.silent_ms_max,
             version=sim.version,
             dead_node_ms=limits.dead_node_ms,
+            work_ns=pace.work_ns if pace.chance else int,
         )
         rng = random.Random(world.random.random())
         core = NodeCore(
@@ -273,6 +276,7 @@ class SimCluster:
         core.metadata_checks = self.metadata_checks  # type: ignore[attr-defined]
         self.metadata_checks.watch(core)
         self.cores[sim.id] = core
+        sim.turn_ms = lambda: pace.turn_ms() if core.host.budget.is_behind else 0
         sim.reached = lambda: core.host.upgrade.reached
         core.host.membership.register(self.profiles[sim.id])
         if core.host.membership.member is None:

@@ -164,6 +164,9 @@ class Limits:
     faults: dict[str, int] = field(default_factory=dict)
     fault_ms: int = 100
     relay_trouble: int = 0
+    pause_chances: tuple[float, ...] = (
+        0,
+    )  # that a step spends the budget of its turn; each process draws one
     actor_ms: int = 20
     election_ticks: int = 10
     heartbeat_ticks: int = 2

@@ -103,7 +103,7 @@ class Moves(Part):
             return
         core = self.run.cluster.cores[sim.id]
         for gid, group in core.host.groups.items():
-            if group.applied <= self._foremost.get(gid, 0) or group.installing:
+            if group.applied <= self._foremost.get(gid, 0) or group.installing or group.is_amid_entry:
                 continue
             self._foremost[gid] = group.applied
             if isinstance(group.machine, QueueMachine):

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Set
 from dataclasses import replace
 from itertools import combinations
 
-from tests.sim import features
+from tests.sim import features, pace
 from tests.sim.backups import Backups, Relay
 from tests.sim.features.key_order import KeyOrder
 from tests.sim.features.late_commits import LateCommits
@@ -156,6 +156,7 @@ def staged(seed: int, names: Set[str]) -> Run:
     nodes, quiet_ms = (BUSY_NODES, BUSY_QUIET_MS) if "moves to clients" in names else (0, QUIET_MS)
     run = Run(seed, mode, has_fixed_members="members" not in names, nodes=nodes, traits=names)
     run.drains_everywhere = False
+    pace.draw(run.limits, random.Random(f"steps of {seed}"))
     run.parts = list(_with_clients(run, rng, names))
     slowness = 1 if run.has_fixed_members else 2  # a change of members takes seconds
     run.limits.actor_ms = max(len(run.parts), 3) * rng.choice(ACTOR_MS) * slowness

@@ -84,6 +84,7 @@ class SimNode:
     )
     tick_due_ms: int = 0  # by the clock of the process: it has no tick before
     is_asleep: bool = False
+    turn_ms: Callable[[], int] = int  # how long a turn has taken that leaves more to do
     flush_planned: bool = False
     syncing: bool = False
     inbox: list[Callable[[], None]] = field(default_factory=list)  # what came while it stood still
@@ -342,16 +343,16 @@ class World:
         if sim.is_asleep and sim.process is not None and not sim.paused:
             self._plan_tick(sim, may_sleep=False)
 
-    def wake(self, sim: SimNode) -> None:
+    def wake(self, sim: SimNode, delay_ms: int = 0) -> None:
         """The node has something to do: a turn soon."""
         if sim.is_asleep:
             self.rouse(sim)
-        self._plan_flush(sim)
+        self._plan_flush(sim, delay_ms)
 
-    def _plan_flush(self, sim: SimNode) -> None:
+    def _plan_flush(self, sim: SimNode, delay_ms: int = 0) -> None:
         if not sim.flush_planned and sim.process is not None:
             sim.flush_planned = True
-            self.after(0, partial(self._flush, sim, sim.boot))
+            self.after(delay_ms, partial(self._flush, sim, sim.boot))
 
     def _flush(self, sim: SimNode, boot: int) -> None:
         if sim.process is None or sim.boot != boot:
@@ -372,7 +373,7 @@ class World:
             hook(sim, turn)
         self.carry_out(sim, turn)
         if turn.more and sim.process is not None:
-            self.wake(sim)
+            self.wake(sim, sim.turn_ms())
         if sim.is_asleep and sim.process is not None:
             self._plan_tick(sim)
 

@@ -8,6 +8,7 @@ from collections import ChainMap, defaultdict
 from collections.abc import Iterable, Mapping
 from itertools import chain
 
+from cluster.replication.steps import Steps
 from node.broker.queues.checkpoint.machine_rows import DirtyQueues
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.commands.consuming import pairs
@@ -112,18 +113,22 @@ class Engine:
         """All that has rows, and may refer to entries."""
         return ChainMap(self.queues, self.ended) if self.ended else self.queues
 
-    def begin(self, now: int, version: int, incarnation: int) -> None:
-        """Start an entry: resume unfinished assignments, and fire the timers that are due."""
+    def begin(self, now: int, version: int, incarnation: int) -> bool:
+        """Start an entry. Returns whether `catch_up` must follow."""
         effects = self.effects
         effects.items, effects.deliveries, effects.dates, self.witness.marked = [], {}, {}, None
         self.now = effects.now = self.observers.now = now
         self.version, self.incarnation, self.has_refused = version, incarnation, False
         self.slices_left = ASSIGN_SLICES_MAX
-        if self.unfinished:
-            for uid in sorted(self.unfinished):
-                self.follow_up(self.queues[uid])
-        if self.timers.next_ts <= now:
-            self._fire_timers()
+        return self.timers.next_ts <= now or bool(self.unfinished)
+
+    def catch_up(self) -> Steps[None]:
+        """Resume unfinished assignments, and fire the timers that are due."""
+        for uid in sorted(self.unfinished):
+            self.follow_up(self.queues[uid])
+            yield
+        if self.timers.next_ts <= self.now:
+            yield from self._fire_timers()
         # That may have used up the budget. The new commands get their own.
         self.slices_left = ASSIGN_SLICES_MAX
 
@@ -236,7 +241,7 @@ class Engine:
                 self.timers.trim(len(self.queues))
         self.retimed = {}
 
-    def _fire_timers(self) -> None:
+    def _fire_timers(self) -> Steps[None]:
         due = []
         while (uid := self.timers.pop_due(self.now)) is not None:
             self.queues[uid].due_ts = 0
@@ -246,6 +251,7 @@ class Engine:
             due.sort()
         for uid in due:
             self._on_timer(self.queues[uid])
+            yield
 
     def _on_timer(self, queue: Queue) -> None:
         now = self.now

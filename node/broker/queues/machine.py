@@ -16,6 +16,7 @@ from functools import partial
 from typing import NamedTuple, TypeVar
 
 from cluster.replication.state_machine import Meta, Relayed, Row
+from cluster.replication.steps import Steps, finish
 from node.broker.effects import MessageCounts, QueueEffect, QueueFlow, QueueState, Rejection
 from node.broker.queues.books_summary import BooksSummary, bytes_of, losses_of, summarize_books
 from node.broker.queues.browse import (
@@ -139,6 +140,9 @@ class QueueMachine:
     understands = staticmethod(are_valid)
 
     def apply(self, meta: Meta, data: bytes, offset: int) -> list[QueueEffect]:
+        return finish(self.apply_in_steps(meta, data, offset))
+
+    def apply_in_steps(self, meta: Meta, data: bytes, offset: int) -> Steps[list[QueueEffect]]:
         """Run the commands in `data[offset:]`. Returns the effects for the local node, in order.
 
         Raises:
@@ -147,17 +151,20 @@ class QueueMachine:
         batch, engine = iter(framing.frames(data, offset)), self._engine
         if self._clock.stopped_ts and not is_restarted_by(self._clock, data, offset):
             meta = meta._replace(ts=self._clock.stopped_ts)
-        engine.begin(meta.ts, self.version, meta.incarnation)
+        if engine.begin(meta.ts, self.version, meta.incarnation):
+            yield from engine.catch_up()
         if engine.upgraded_to < self.version:
             admin.upgrade_queues(engine, meta)
         for part in self._parts:
             if part.due_ts <= meta.ts:
-                part.fire_timers(meta.ts)
-        for kind, _, body, end in batch:
+                yield from part.fire_timers(meta.ts)
+        for kind, start, body, end in batch:
+            if start > offset:
+                yield
             since, handler = self._handlers[kind]
             try:
-                if since <= self.version:
-                    handler(meta, data, body, end)
+                if since <= self.version and (steps := handler(meta, data, body, end)):
+                    yield from steps
             except MalformedCommand:  # decoding comes first, so nothing has changed
                 continue
             except ConditionFailed as failed:
@@ -165,11 +172,15 @@ class QueueMachine:
         return self._end()
 
     def origin_gone(self, meta: Meta) -> list[QueueEffect]:
+        return finish(self.origin_gone_in_steps(meta))
+
+    def origin_gone_in_steps(self, meta: Meta) -> Steps[list[QueueEffect]]:
         """End all sessions of the node `meta.origin`, because its process has ended."""
         meta = meta._replace(ts=self._clock.stopped_ts or meta.ts)
-        self._engine.begin(meta.ts, self.version, meta.incarnation)
+        if self._engine.begin(meta.ts, self.version, meta.incarnation):
+            yield from self._engine.catch_up()
         for part in reversed(self._parts):
-            part.origin_gone(meta.origin, meta.ts)
+            yield from part.origin_gone(meta.origin, meta.ts)
         return self._end()
 
     def rolled_back(self, now: int) -> None:

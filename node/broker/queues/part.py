@@ -4,14 +4,16 @@ from collections.abc import Callable, Mapping
 from typing import ClassVar
 
 from cluster.replication.state_machine import Meta, Row
+from cluster.replication.steps import Steps
 from cluster.replication.version import FIRST
 from node.broker.queues.commands.publishing import RecordFinder
 from node.broker.queues.engine import Engine
 from node.broker.queues.state.queue import TIME_MAX
 from node.sizes import Counted
 
-Handler = Callable[[Meta, bytes, int, int], None]
-"""Applies a command. It gets the entry's data, and the start and end of the command's body in it."""
+Handler = Callable[[Meta, bytes, int, int], Steps[None] | None]
+"""Applies a command. It gets the entry's data, and the start and end of the command's body in it.
+If that may take long, it returns the steps that are left. Between them, each single queue is whole."""
 StoredRows = list[tuple[bytes, bytes]]
 
 
@@ -59,11 +61,13 @@ class ShardPart(Counted):
         """See `StateMachine.checksums`. The entities of a part are above those of the parts before it."""
         return {}, 0
 
-    def fire_timers(self, now: int) -> None:
+    def fire_timers(self, _now: int) -> Steps[None]:
         """Do what is due, before the commands of an entry."""
+        yield from ()
 
-    def origin_gone(self, node: int, now: int) -> None:
+    def origin_gone(self, _node: int, _now: int) -> Steps[None]:
         """End all that the clients of a node have here, because its process has ended."""
+        yield from ()
 
     def rolled_back(self, now: int) -> None:
         """The log has lost committed entries. Neither trust nor reuse a number that a client may have from them."""

@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 
 from cluster.replication.state_machine import Meta, Row
+from cluster.replication.steps import Steps
 from node.broker.queues import checksums
 from node.broker.queues.checkpoint import machine_rows
 from node.broker.queues.checkpoint.layout import OVERFLOW_KEY
@@ -31,7 +32,7 @@ from node.sizes import Holder, Sizes
 
 _OVERFLOW = b"Z"
 
-HANDLERS: Mapping[int, Callable[[Engine, Meta, bytes, int, int], None]] = {
+HANDLERS: Mapping[int, Callable[[Engine, Meta, bytes, int, int], Steps[None] | None]] = {
     CommandKind.ENQUEUE: publishing.enqueue,
     CommandKind.ENQUEUE_WITH: publishing.enqueue,
     CommandKind.ENQUEUE_COLUMNS: publishing.enqueue,
@@ -123,10 +124,10 @@ class QueuePart(ShardPart):
     def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:
         return checksums.checksums(self._engine.stored, self._engine.expired, start, size)
 
-    def origin_gone(self, node: int, now: int) -> None:
+    def origin_gone(self, node: int, now: int) -> Steps[None]:
         engine = self._engine
         sessions = sorted(key for key in engine.consumers.by_session if key[0] == node)
-        consuming.end_sessions(engine, sessions, now, failed=False)
+        yield from consuming.end_sessions(engine, sessions, now, failed=False)
         engine.effects.unreported_overflows.discard(node)
 
     def rolled_back(self, now: int) -> None:

@@ -6,6 +6,7 @@ import pytest
 
 from cluster.cluster_time import Clock, LogTime
 from cluster.replication.state_machine import Meta
+from cluster.replication.steps import TurnBudget
 from cluster.replication.transient_group import TransientGroup
 from node.broker.effects import Probed, QueueEffect, QueueState, Rejection, Reply
 from node.broker.queues import commands
@@ -54,7 +55,7 @@ def test_request_ids_of_joined_commands_are_found() -> None:
 def test_queues_that_come_and_go_leave_nothing_behind() -> None:
     """An application may make a queue for each request; there is no checkpoint that would take note of its end."""
     machine = TransientQueueMachine(1)
-    group = TransientGroup(machine, 1, 1, LogTime(Clock()))
+    group = TransientGroup(machine, 1, 1, LogTime(Clock()), TurnBudget())
 
     def attach(uid: int) -> commands.Parts:
         return commands.attach(0, uid, uid, uid, prefetch=0, no_ack=True, exclusive=False, priority=0)

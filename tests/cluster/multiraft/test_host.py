@@ -17,7 +17,7 @@ from cluster.raft.ready import Ready
 from cluster.raft.rpc import AppendEntries, HeartbeatReply
 from cluster.replication.envelope import Envelope
 from cluster.replication.group import Group
-from cluster.replication.state_machine import Meta, Row
+from cluster.replication.state_machine import Meta, Row, StateMachine
 from cluster.replication.turn import GroupOutput
 from cluster.types import TRANSIENT_GROUP, Entry, EntryKind, GroupId
 from node.relay.frames import FrameCodec
@@ -28,7 +28,7 @@ from tests.sweeps import sweep
 GROUPS = (0, 1, 2)
 
 
-class ListMachine:
+class ListMachine(StateMachine):
     """Appends u64 commands to one list; the command is (origin, number)."""
 
     version = 1

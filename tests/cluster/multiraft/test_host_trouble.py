@@ -13,7 +13,8 @@ from cluster.repair.snapshot_senders import POSTPONE_MS_MAX
 from cluster.replication.envelope import Envelope, Expect
 from cluster.replication.origin import BATCH_BYTES_MAX, CommandPipeline
 from cluster.replication.read_barriers import BARRIER_RETRY_MS
-from cluster.replication.state_machine import Meta, Row
+from cluster.replication.state_machine import Meta, Row, StateMachine
+from cluster.replication.steps import TurnBudget
 from cluster.replication.transient_group import TURN_BYTES_MAX, TransientGroup
 from cluster.replication.version import FIRST
 from cluster.types import TRANSIENT_GROUP, Configuration, GroupId
@@ -25,7 +26,7 @@ from tests.sim.disk import Disk
 START_MS = 1_700_000_000_000
 
 
-class CountingMachine:
+class CountingMachine(StateMachine):
     """Counts what it is told, and replies with the index."""
 
     version = 1
@@ -156,12 +157,13 @@ def test_a_turn_before_the_tick_does_not_hide_a_pause() -> None:
 def test_all_that_was_gathered_for_the_own_memory_is_done() -> None:
     """Nothing comes from outside to go on with the rest of a large turn."""
     machine = CountingMachine()
-    group = TransientGroup(machine, 1, 1, LogTime(Clock()))
+    group = TransientGroup(machine, 1, 1, LogTime(Clock()), budget := TurnBudget())
     for _ in range(3):
         group.submit((bytes(TURN_BYTES_MAX),))
     turns = 0
     while group.dirty:
         group.collect(0)
+        budget.renew()
         turns += 1
         assert turns < 10
     assert machine.applied == 3 * TURN_BYTES_MAX
@@ -187,7 +189,7 @@ def test_a_deferred_command_for_the_own_memory_asks_for_no_turn_before_the_next_
 def test_a_batch_of_the_own_memory_is_bounded() -> None:
     """So that one message that stays keeps no more than this much of others in memory."""
     machine = CountingMachine()
-    group = TransientGroup(machine, 1, 1, LogTime(Clock()))
+    group = TransientGroup(machine, 1, 1, LogTime(Clock()), TurnBudget())
     for size in (BATCH_BYTES_MAX - 1, 1, 1, 2 * BATCH_BYTES_MAX):
         group.submit((bytes(size),))
     effects, _ = group.collect(0)

@@ -31,16 +31,16 @@ class MetadataChecks:
 
     def watch(self, core: NodeCore) -> None:
         """Call this for each new process."""
-        machine, apply, node = core.metadata, core.metadata.apply, core.node_id
+        machine, apply, node = core.metadata, core.metadata.apply_in_steps, core.node_id
         self._awaited = {key: index for key, index in self._awaited.items() if key[0] != node}
 
-        def watched(*arguments: Any) -> list[Any]:
-            effects = apply(*arguments)
+        def watched(*arguments: Any) -> Any:
+            effects = yield from apply(*arguments)
             if machine.version >= version.RELEASE_1_0:
                 self._awaited |= {(node, request): index for request, index in machine.dependencies.items()}
             return effects
 
-        machine.apply = watched  # type: ignore[method-assign]
+        machine.apply_in_steps = watched  # type: ignore[method-assign]
 
     def on_reply(self, core: NodeCore, reply: Reply) -> None:
         index = self._awaited.pop((core.node_id, reply.request_id), 0)

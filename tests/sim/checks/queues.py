@@ -82,7 +82,7 @@ class QueueChecks:
     def check(self, sim: SimNode, core: NodeCore, group: Group) -> None:
         """Compare a replica with the others at the same index, and with the rows on its disk."""
         key = (sim.id, group.id)
-        if self._applied.get(key) == (sim.boot, group.applied) or group.installing:
+        if self._applied.get(key) == (sim.boot, group.applied) or group.installing or group.is_amid_entry:
             return
         self._applied[key] = (sim.boot, group.applied)
         model = self.model.groups[group.id]

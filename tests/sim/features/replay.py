@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any
 
 from cluster.replication.state_machine import Meta
+from cluster.replication.steps import finish
 from cluster.types import METADATA_GROUP, Entry
 from node.broker.effects import Rejection, Reply
 from node.broker.queues.clock import is_restarted_by
@@ -116,10 +117,12 @@ class Ledger(Reference):
         super().apply(entry)
         self._observe()
 
-    def _begin(self, now: int, version: int, incarnation: int) -> None:
+    def _begin(self, now: int, version: int, incarnation: int) -> bool:
         """An unfinished assignment goes on before the command, and may end a replay."""
         Engine.begin(self._machine._engine, now, version, incarnation)
+        finish(self._machine._engine.catch_up())
         self._observe()
+        return False
 
     def _apply_each(self, meta: Meta, data: bytes, offset: int) -> list[Any]:
         self._observe()

@@ -11,6 +11,7 @@ import pytest
 
 from cluster.replication.group import Group
 from cluster.replication.state_machine import Meta
+from cluster.replication.steps import finish
 from node.broker.metadata import machine as topology
 from node.broker.metadata.changes import ChangeKind
 from node.broker.queues.commands import CommandKind, framing
@@ -18,6 +19,7 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import lane
 from tests.sim import run
 from tests.sim.checks.queues import QueueChecks
+from tests.sim.mutants.general import without_effects
 
 Patch = pytest.MonkeyPatch
 
@@ -44,17 +46,18 @@ def _plant(patch: Patch, owner: Any, name: str, mutated: Callable[..., Any]) -> 
 
 def _pass_over(patch: Patch, kind: CommandKind, is_passed_over: Callable[[Meta], bool]) -> None:
     """The node that is wrong does not carry out some commands."""
-    original, frames = QueueMachine.apply, framing.frames
+    original, frames = QueueMachine.apply_in_steps, framing.frames
 
     def apply(machine: Any, meta: Meta, *data: Any) -> Any:
+        yield from ()
         with pytest.MonkeyPatch.context() as once:
             if is_passed_over(meta):
                 once.setattr(
                     framing, "frames", lambda *data: [each for each in frames(*data) if each[0] != kind]
                 )
-            return original(machine, meta, *data)
+            return finish(original(machine, meta, *data))
 
-    _plant(patch, QueueMachine, "apply", apply)
+    _plant(patch, QueueMachine, "apply_in_steps", apply)
 
 
 def a_message_is_lost_on_one_replica(patch: Patch) -> None:
@@ -74,7 +77,7 @@ def returns_are_not_counted_on_one_replica(patch: Patch) -> None:
 
 def sessions_of_a_node_that_is_gone_stay_on_one_replica(patch: Patch) -> None:
     """The end of a process has no effect there."""
-    _plant(patch, QueueMachine, "origin_gone", lambda _machine, _meta: [])
+    _plant(patch, QueueMachine, "origin_gone_in_steps", without_effects)
 
 
 def a_deleted_queue_stays_in_one_topology(patch: Patch) -> None:

@@ -292,14 +292,19 @@ def only_the_oldest_batch_is_sent_again(patch: Patch) -> None:
 
 def effects_run_on_replay(patch: Patch) -> None:
     """Effects for an earlier process of this node are replayed to this one's clients."""
-    patch.setattr(Group, "publish_effects", lambda group, effects, outcome: outcome.effects.extend(effects))
+    patch.setattr(Group, "publish_effects", lambda group, effects: group._output.effects.extend(effects))
 
 
 def gone_streams_stay(patch: Patch) -> None:
     """Nobody ends the sessions of a process that is gone: what they hold stays with them."""
     patch.setattr(SessionExpiry, "end_origins", lambda expiry, roster, now_ms, turn: None)
     for machine in (QueueMachine, MetadataMachine):
-        patch.setattr(machine, "origin_gone", lambda _machine, _meta: [])
+        patch.setattr(machine, "origin_gone_in_steps", without_effects)
+
+
+def without_effects(*_: Any) -> Any:
+    yield from ()
+    return []
 
 
 def transient_batches_are_not_resent(patch: Patch) -> None:

@@ -1,6 +1,7 @@
 """Applies the commands that start, resize and end consumers and their sessions."""
 
 from cluster.replication.state_machine import Meta
+from cluster.replication.steps import Steps
 from node.broker.effects import Challenged, Rejection, Vouched
 from node.broker.queues import commands, read_ahead
 from node.broker.queues.commands import UNLIMITED_WINDOW
@@ -123,14 +124,14 @@ def detach(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None
     engine.effects.reply(meta, request_id)
 
 
-def close_session(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+def close_session(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Steps[None]:
     request_id, session = decode_pair(data, body, end)
     # Perhaps the client ended because of a message that it held. So this is a failed delivery, as in RabbitMQ.
-    end_sessions(engine, [(meta.origin, session)], meta.ts, failed=True)
+    yield from end_sessions(engine, [(meta.origin, session)], meta.ts, failed=True)
     engine.effects.reply(meta, request_id)
 
 
-def end_sessions(engine: Engine, sessions: list[ConsumerKey], now: int, *, failed: bool) -> None:
+def end_sessions(engine: Engine, sessions: list[ConsumerKey], now: int, *, failed: bool) -> Steps[None]:
     """End sessions, and make their messages ready again, except for those of links.
 
     All consumers are detached first. Otherwise one of them would be assigned the messages that another one returns.
@@ -141,6 +142,7 @@ def end_sessions(engine: Engine, sessions: list[ConsumerKey], now: int, *, faile
         consumer, queue = engine.consumers.by_key[key]
         touched.setdefault(queue.uid, []).append(consumer)
     for uid in sorted(touched):
+        yield
         queue = engine.queues[uid]
         had_consumers = queue.consumers.attached_count > 0
         runs: list[Run] = []

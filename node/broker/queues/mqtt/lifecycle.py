@@ -1,5 +1,6 @@
 """What happens to a session when its connection ends, and as time passes."""
 
+from cluster.replication.steps import Steps
 from node.broker.effects import TakenOver
 from node.broker.queues.mqtt import deliveries
 from node.broker.queues.mqtt.commands import NEVER_EXPIRES_S
@@ -26,7 +27,7 @@ def evict(state: MqttState, session: Session, now: int, *, is_deleted: bool) -> 
         disconnect(state, session, now)
 
 
-def origin_gone(state: MqttState, node: int, now: int) -> bool:
+def origin_gone(state: MqttState, node: int, now: int) -> Steps[bool]:
     """End all connections of a node, and return whether it had any. There may be very many, so timers do the rest."""
     state.wills.drop_waiters(node)
     owned = state.sessions.by_node.get(node)
@@ -39,6 +40,7 @@ def origin_gone(state: MqttState, node: int, now: int) -> bool:
         if queue is not None:
             state.engine.defer_follow_up(queue)
         state.sessions.touch(session)
+        yield
     return True
 
 
@@ -61,18 +63,20 @@ def _leave(state: MqttState, session: Session, now: int, first_unsent: int) -> Q
     return queue
 
 
-def fire_timers(state: MqttState, now: int) -> None:
+def fire_timers(state: MqttState, now: int) -> Steps[None]:
     sessions, retained = state.sessions, state.retained
     for _ in range(FIRED_TIMERS_MAX):
         if (uid := sessions.timers.pop_due(now)) is None:
             break
         catch_up(state, sessions.by_uid[uid], now)
         state.engine.unsaved_runs += 1
+        yield
     for _ in range(FIRED_TIMERS_MAX):
         if (key := retained.timers.pop_due(now)) is None:
             break
         retained.delete(*key)
         state.engine.unsaved_runs += 1
+        yield
 
 
 def catch_up(state: MqttState, session: Session, now: int) -> None:

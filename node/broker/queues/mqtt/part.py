@@ -5,6 +5,7 @@ from functools import partial
 from typing import ClassVar
 
 from cluster.replication.state_machine import Meta, Row
+from cluster.replication.steps import Steps
 from node.broker.queues.commands import CommandKind
 from node.broker.queues.commands.publishing import RecordFinder
 from node.broker.queues.engine import Engine
@@ -46,13 +47,13 @@ class MqttPart(ShardPart):
     def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:
         return checksums.checksums(self.state, start, size)
 
-    def fire_timers(self, now: int) -> None:
-        lifecycle.fire_timers(self.state, now)
+    def fire_timers(self, now: int) -> Steps[None]:
+        yield from lifecycle.fire_timers(self.state, now)
         self._refresh(now)
 
-    def origin_gone(self, node: int, now: int) -> None:
-        if lifecycle.origin_gone(self.state, node, now):
-            self.fire_timers(now)
+    def origin_gone(self, node: int, now: int) -> Steps[None]:
+        if (yield from lifecycle.origin_gone(self.state, node, now)):
+            yield from self.fire_timers(now)
 
     def rolled_back(self, _now: int) -> None:
         lifecycle.rolled_back(self.state)

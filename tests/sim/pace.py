@@ -1,0 +1,36 @@
+"""Makes work pause at random steps (cluster/replication/steps.py), differently in each process."""
+
+import random
+from collections.abc import Sequence
+
+from cluster.replication import group, steps, transient_group
+from tests.sim.limits import Limits
+
+
+def draw(limits: Limits, rng: random.Random) -> None:
+    """Give a run pauses, and steps that are small enough for its few queues."""
+    limits.pause_chances = (0.02, 0.1, 0.3, 1)
+    effects_max = rng.choice((1, 2, 64))
+    limits.constants += [(each, "STEP_EFFECTS_MAX", effects_max) for each in (steps, group, transient_group)]
+
+
+class Pace:
+    """The clock by which one process spends its budgets. `chance`: that a step takes a whole one."""
+
+    def __init__(self, rng: random.Random, chances: Sequence[float]) -> None:
+        self.chance = rng.choice(chances)
+        self._rng = rng
+        self._now_ns = 0
+
+    def work_ns(self) -> int:
+        if self._rng.random() < self.chance:
+            self._now_ns += steps.TURN_NS
+        return self._now_ns
+
+    def turn_ms(self) -> int:
+        """Some pauses take time, so that input comes meanwhile. If all did, the node could not keep up."""
+        return (
+            self._rng.choice((1, 1, 2, 8))
+            if self._rng.random() * self.chance < 0.03 * bool(self.chance)
+            else 0
+        )
