@@ -9,9 +9,8 @@ A new cluster starts with the vhost `/` and the user guest (password guest, all 
 from collections.abc import Container, Hashable, Iterable, Mapping
 from typing import Any
 
-from cluster.replication.steps import Steps, finish
-
 from cluster.replication.state_machine import LiveEntries, Meta, Row
+from cluster.replication.steps import Steps, finish
 from node.broker.effects import Reply
 from node.broker.errors import UnknownCommand
 from node.broker.metadata.accounts.passwords import GUEST_HASH, GUEST_SALT
@@ -88,6 +87,11 @@ class MetadataMachine(MetadataParts):
         invalidate the route caches of all publishers on the node.
         """
         return self._context.routes_version.value
+
+    @property
+    def queues_version(self) -> int:
+        """Rises whenever a queue may have got other settings or another shard, or has begun to move."""
+        return self._context.routes_version.value - self._context.routes_version.of_bindings
 
     @property
     def revision(self) -> int:

@@ -38,12 +38,16 @@ PREDECLARED = (
 
 
 class Version:
-    """A counter that rises with every change, so that a cache can detect that it is stale."""
+    """A counter that rises with every change, so that a cache can detect that it is stale.
 
-    __slots__ = ("value",)
+    Attributes:
+        of_bindings: how many of these changes have only added or removed a binding, a queue or an exchange.
+    """
+
+    __slots__ = ("of_bindings", "value")
 
     def __init__(self) -> None:
-        self.value = 0
+        self.value = self.of_bindings = 0
 
     def increment(self) -> None:
         self.value += 1
@@ -335,6 +339,7 @@ class Vhost:
 
     def _invalidate(self, node: ExchangeNode | None) -> None:
         """Drop the cached routes that a change of this exchange can alter. None: a name was taken or became free."""
+        self._version.of_bindings += 1
         self._version.increment()
         if not self._cached:
             return

@@ -5,10 +5,11 @@ their key classes (`sorter_reference.py`). Destinations that lead to the same qu
 the messages of a burst into bundles.
 """
 
+import struct
 from collections import defaultdict
 from collections.abc import Callable, Collection, Hashable, Sequence
 from copy import copy
-from itertools import chain
+from itertools import chain, filterfalse
 
 from node.broker.exchanges.exchange_type import KeyIndex
 from node.broker.metadata.records import QueueRecord
@@ -88,6 +89,17 @@ class RoutePlan:
         plan.is_by_priority = self.is_by_priority and (
             not other.records or (other.is_by_priority and self.priority_max == other.priority_max)
         )
+        return plan
+
+    def without(self, uids: frozenset[int]) -> "RoutePlan":
+        """The plan for its other queues. It has no inboxes and no options, and stays as careful as it was."""
+        plan, targets = copy(self), {}
+        plan._variants, plan._if_consumed = {}, None
+        for group, encoded in zip(self.groups, self.targets, strict=True):
+            if left := list(filterfalse(uids.__contains__, struct.unpack(f">{len(encoded) // 8}Q", encoded))):
+                targets[group] = commands.targets(left)
+        plan.groups, plan.targets, plan.uids = tuple(targets), tuple(targets.values()), self.uids - uids
+        plan.records = [record for record in self.records if record.uid not in uids]
         return plan
 
     def if_consumed(self, is_optional: Callable[[int], bool]) -> "RoutePlan":
@@ -240,11 +252,13 @@ class PlanCache:
         key = (*[record.uid for record in records], *[record.group for record in records], *inboxes)
         return self._by_targets.get(key) or self._add(key, new_plan(records, inboxes))
 
-    def to_audience(self, audience: RoutePlan, inboxes: Sequence[Inbox]) -> RoutePlan:
-        """The same for queues that have a plan already."""
-        key = (audience, *inboxes)
-        plan = self._by_targets.get(key)
-        return plan or self._add(key, audience.joined(new_plan((), inboxes)) if inboxes else audience)
+    def wide(self, uids: frozenset[int], inboxes: Sequence[Inbox]) -> RoutePlan | None:
+        return self._by_targets.get((uids, *inboxes))
+
+    def add_wide(self, audience: RoutePlan, inboxes: Sequence[Inbox]) -> RoutePlan:
+        """As `to`, for queues that have a plan already."""
+        plan = audience.joined(new_plan((), inboxes)) if inboxes else audience
+        return self._add((audience.uids, *inboxes), plan)
 
     def _add(self, key: Hashable, plan: RoutePlan) -> RoutePlan:
         if len(self._by_targets) >= PLANS_MAX or self._target_count > TARGETS_MAX:

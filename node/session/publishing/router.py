@@ -17,6 +17,7 @@ from node.broker.topics.names import record_key_of, topic_of
 from node.message.properties import BasicProperties
 from node.session.interfaces import NodeInterface
 from node.session.monitoring.counters import NodeCounters
+from node.session.publishing.audiences import Audiences
 from node.session.publishing.route_cache import (
     NOWHERE,
     WIDE_MIN,
@@ -25,15 +26,12 @@ from node.session.publishing.route_cache import (
     Inbox,
     PlanCache,
     RoutePlan,
-    new_plan,
 )
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE, TopicRoutes
 from node.session.topology.moving_queues import MovingQueues
 from node.session.topology.queue_creation import QueueCreator
 
 CACHED_TOPIC_SIZE_MAX: Final = 512
-AUDIENCES_MAX: Final = 4
-"""The wide plans of so many topics outlast changes of filters."""
 CREATIONS_MAX = 2_048
 """Queues that one message has created in their groups in one turn."""
 
@@ -47,7 +45,7 @@ class QueueMoving(NoPlanYet):
 
 
 class QueuesComing(QueueMoving):
-    """More of its queues must be created than a turn has time for. Without a move, that signal fires in each turn."""
+    """It has more new queues than a turn has time for. The same signal fires soon."""
 
 
 class MetadataBehind(NoPlanYet):
@@ -59,7 +57,6 @@ class Router:
 
     __slots__ = (
         "_audiences",
-        "_audiences_version",
         "_cleared_version",
         "_counters",
         "_creator",
@@ -76,8 +73,8 @@ class Router:
         self.node = node
         self.moves = moves
         self._creator = creator
-        self._cleared_version = self._audiences_version = -1
-        self._audiences: list[RoutePlan] = []  # without inboxes; the one used last comes last
+        self._cleared_version = -1
+        self._audiences = Audiences(node, self._prepare)
         self._counters = counters
         self._plans: dict[tuple[str, str, str], PlanCache] = {}  # by vhost, user and label
         self._token_plans: dict[int, PlanCache] = {}  # of the connections with a grant
@@ -125,8 +122,8 @@ class Router:
                 if uids:
                     uids.update([queue.uid for queue in queues])
                     if len(uids) >= WIDE_MIN and accepts is None:
-                        return plans.to_audience(self._audience(uids), inboxes)
-                    queues = self._records(uids)
+                        return self._wide_plan(plans, uids, inboxes)
+                    queues = list(filter(None, map(topology.queue_by_uid, sorted(uids))))
         elif routing_keys[1:]:  # one walk for all keys: CC may have thousands
             queues = topology.route_all(vhost, exchange, routing_keys, message) or ()
         else:
@@ -139,35 +136,19 @@ class Router:
         self, plans: PlanCache, queues: Sequence[QueueRecord], inboxes: Sequence[Inbox] = ()
     ) -> RoutePlan:
         """The plan for a message whose queues are known. Raises QueueMoving."""
+        if len(queues) >= WIDE_MIN:
+            return self._wide_plan(plans, {queue.uid for queue in queues}, inboxes)
         self._prepare(queues)
         return plans.to(queues, inboxes)
 
-    def _audience(self, uids: set[int]) -> RoutePlan:
-        """The plan for the many queues of a topic. Only those that a recent plan lacks are looked at."""
-        self._drop_stale_audiences()
-        audiences = self._audiences
-        plan = max(
-            [each for each in audiences if each.uids <= uids], key=lambda each: len(each.uids), default=None
-        )
-        if plan is None or len(plan.uids) < len(uids):
-            queues = self._records(uids if plan is None else uids - plan.uids)
-            self._prepare(queues)
-            grown = new_plan(queues) if plan is None else plan.joined(new_plan(queues))
-            if plan is not None and len(queues) < WIDE_MIN:  # else that is likely the plan of another topic
-                audiences.remove(plan)
-            plan = grown
-        else:
-            audiences.remove(plan)
-        audiences.append(plan)
-        del audiences[:-AUDIENCES_MAX]
-        return plan
-
-    def _drop_stale_audiences(self) -> None:
-        if self._audiences_version != self.node.metadata.routes_version:
-            self._audiences_version, self._audiences = self.node.metadata.routes_version, []
-
-    def _records(self, uids: set[int]) -> list[QueueRecord]:
-        return list(filter(None, map(self.node.metadata.topology.queue_by_uid, sorted(uids))))
+    def _wide_plan(self, plans: PlanCache, uids: set[int], inboxes: Sequence[Inbox]) -> RoutePlan:
+        plan = plans.wide(frozenset(uids), inboxes)
+        if plan is not None:
+            return plan
+        if (audience := self._audiences.plan_for(uids)) is None:
+            self.moves.retry_soon()
+            raise QueuesComing
+        return plans.add_wide(audience, inboxes)
 
     def _prepare(self, queues: Sequence[QueueRecord]) -> None:
         """Have their groups know them. Raises QueueMoving."""
@@ -175,6 +156,7 @@ class Router:
             raise QueueMoving
         for count, queue in enumerate(filterfalse(self._creator.is_created, queues)):
             if count == CREATIONS_MAX:
+                self.moves.retry_soon()
                 raise QueuesComing
             self._creator.ensure(queue)
 
@@ -232,8 +214,8 @@ class Router:
         """A cache clears itself only when it is used. Until then its plans would keep the records of deleted queues."""
         version = self.node.metadata.routes_version
         if version != self._cleared_version:
-            self._cleared_version = version
-            self._drop_stale_audiences()
+            if self._audiences.sweep():
+                self._cleared_version = version
             for plans in (*self._plans.values(), *self._token_plans.values()):
                 plans.known(version)
 

@@ -63,6 +63,14 @@ class MovingQueues:
     def is_any_moving(self, uids: Iterable[int]) -> bool:
         return bool(self._local or self._node.metadata.moves.active) and any(map(self.is_moving, uids))
 
+    def retry_soon(self) -> None:
+        """Fire `ended` with the next tick at the latest, for a message that waits for no move."""
+        self._requests.run(self._fire_next_tick)
+
+    def _fire_next_tick(self, task: Task) -> Script:
+        yield from task.next_tick()
+        self.ended.fire()
+
     def step(self) -> None:
         for uid, move in self._node.metadata.moves.active.items():
             if uid not in self._local:

@@ -4,13 +4,15 @@ from typing import Any
 
 import pytest
 
+from cluster.cluster_time import TICK_MS
 from cluster.types import METADATA_GROUP
+from node.broker.metadata.changes import set_policy
 from node.broker.metadata.mqtt import changes
 from node.broker.topics.subscriptions import Subscription
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from node.session.monitoring import counters
-from node.session.publishing import route_cache, router
+from node.session.publishing import audiences, route_cache, router
 from node.session.publishing.route_cache import WIDE_MIN, RoutePlan, new_plan
 from node.session.publishing.router import QueuesComing, TopicPlans
 from tests.counting import counted
@@ -80,6 +82,34 @@ def test_a_plan_leaves_out_who_has_gone_or_wants_none_of_its_own() -> None:
     assert scene.plan().uids == {first, second, *others}
 
 
+def test_a_plan_outlasts_a_deleted_queue_but_not_a_policy() -> None:
+    scene = Scene()
+    client = publisher(scene.broker, queues=())
+    client.call(m.QueueDelete(queue=scene.plan().records[0].name), m.QueueDeleteOk)
+    with counted() as work:
+        plan = scene.plan()
+    assert work.lines < 2 * COUNT
+    assert _meaning(plan) == _meaning(new_plan(list(scene.broker.metadata.topology.queues())))
+    limit = {"max-length": 1, "overflow": "reject-publish"}
+    scene.broker.submit_elsewhere(METADATA_GROUP, set_policy(0, "/", "p", pattern="d7q", definition=limit))
+    scene.broker.run()
+    assert scene.plan().may_refuse
+
+
+@pytest.mark.parametrize(("is_disturbed", "attempts"), [(False, 4), (True, 17)])
+def test_a_new_plan_takes_several_turns_and_always_ends(
+    monkeypatch: pytest.MonkeyPatch, is_disturbed: bool, attempts: int
+) -> None:
+    monkeypatch.setattr(audiences, "STEP_QUEUES", COUNT // 4)
+    scene = Scene()
+    for _ in range(attempts - 1):
+        with pytest.raises(QueuesComing):
+            scene.plan()
+        if is_disturbed:
+            scene.router.evict_all()
+    assert _meaning(scene.plan()) == _meaning(new_plan(list(scene.broker.metadata.topology.queues())))
+
+
 def test_outdated_plans_do_not_pile_up(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(route_cache, "TARGETS_MAX", 2 * COUNT)
     scene = Scene()
@@ -98,8 +128,7 @@ def test_queues_are_created_over_several_turns(monkeypatch: pytest.MonkeyPatch) 
     client = publisher(scene.broker, queues=())
     client.publish("all", b"x", exchange="amq.topic")
     assert not client.take()
-    scene.broker.frontend.moves.step()
-    scene.broker.run()
+    scene.broker.tick(TICK_MS)
     assert [type(each) for each in client.take_methods()] == [m.BasicAck]
     for record in scene.broker.metadata.topology.queues():
         assert not scene.broker.is_empty(record.group, record.uid)

@@ -1,0 +1,72 @@
+"""Wide plans, each derived from a recent one. In a fleet, some device has always come or gone since the last message.
+
+Only the queues in which two plans differ cost a step in Python. A plan that has no predecessor takes several turns.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from node.broker.metadata.records import QueueRecord
+from node.session.interfaces import NodeInterface
+from node.session.publishing.route_cache import NOWHERE, RoutePlan, new_plan
+
+AUDIENCES_MAX: Final = 8
+STEP_QUEUES = 16_384
+"""So many queues are added in one attempt."""
+PATIENT_ATTEMPTS: Final = 8
+"""After so many attempts in a row the steps grow: changes of the metadata may keep undoing them."""
+ALIKE_RATIO: Final = 8
+"""A plan succeeds another if that has at most one queue too many in so many."""
+
+
+class Audiences:
+    """The recent wide plans of a node, without inboxes.
+
+    Args:
+        prepare: gets queues before they join a plan, and may refuse them by an exception.
+    """
+
+    __slots__ = ("_attempts", "_is_used", "_node", "_plans", "_prepare", "_version")
+
+    def __init__(self, node: NodeInterface, prepare: Callable[[Sequence[QueueRecord]], None]) -> None:
+        self._node = node
+        self._prepare = prepare
+        self._plans: list[RoutePlan] = []  # the one used last comes first
+        self._version = -1
+        self._attempts = 0
+        self._is_used = False
+
+    def plan_for(self, uids: set[int]) -> RoutePlan | None:
+        """The plan for these queues of the metadata. None: it is not complete yet, so ask again in a later turn."""
+        metadata, self._is_used = self._node.metadata, True
+        if self._version != metadata.queues_version:
+            self._version, self._plans = metadata.queues_version, []
+        earlier, gone = self._closest(uids)
+        plan = earlier.without(gone) if gone else earlier
+        missing = sorted(uids - plan.uids) if len(plan.uids) < len(uids) else []
+        step = STEP_QUEUES << self._attempts // PATIENT_ATTEMPTS
+        if missing:
+            queues = list(filter(None, map(metadata.topology.queue_by_uid, missing[:step])))
+            self._prepare(queues)
+            plan = plan.joined(new_plan(queues)) if plan.uids else new_plan(queues)
+        self._plans = [plan, *[each for each in self._plans if each is not earlier]][:AUDIENCES_MAX]
+        self._attempts = self._attempts + 1 if len(missing) > step else 0
+        return None if self._attempts else plan
+
+    def _closest(self, uids: set[int]) -> tuple[RoutePlan, frozenset[int]]:
+        """The largest plan that is of use, and its queues that are not wanted."""
+        for plan in sorted(self._plans, key=lambda each: -len(each.uids)):
+            gone_max = len(plan.uids) // ALIKE_RATIO
+            if len(plan.uids) - gone_max <= len(uids) and len(gone := plan.uids - uids) <= gone_max:
+                return plan, gone
+        return NOWHERE, frozenset()
+
+    def sweep(self) -> bool:
+        """Drop the plans, unless one was used since the last call. Returns whether none is left."""
+        if not self._is_used:
+            self.clear()
+        self._is_used = False
+        return not self._plans
+
+    def clear(self) -> None:
+        self._plans = []
