@@ -10,6 +10,7 @@ from itertools import combinations
 
 from tests.sim import features, pace
 from tests.sim.backups import Backups, Relay
+from tests.sim.fanout import WideFanout
 from tests.sim.features.key_order import KeyOrder
 from tests.sim.features.late_commits import LateCommits
 from tests.sim.features.replay import Replays
@@ -100,6 +101,7 @@ FEATURES: dict[str, Row] = {
     "purges": Row(0.15, "purged"),
     "exclusive queues": Row(0.15, "deliveries of exclusive queues"),
     "declarations": Row(0.15, "declarations seen elsewhere"),
+    "wide fanouts": Row(0.15, "wide deliveries"),
     "streams": Row(0.2, "stream reads"),
     "stream protocol": Row(0.15, "stream chunks"),
     **{name: Row(0.35, f"through {kind.title}") for name, kind in CHAINS.items()},
@@ -187,6 +189,8 @@ def _with_clients(run: Run, rng: random.Random, names: Set[str]) -> Iterator[Par
         yield Streams(run, rng)
     if "stream protocol" in names:
         yield StreamProtocol(run, rng)
+    if "wide fanouts" in names:
+        yield WideFanout(run, rng)
 
 
 def _draw_hops(rng: random.Random, first: type[Hop]) -> list[type[Hop]]:
