@@ -37,12 +37,6 @@ SIZES_BYTES: Final = (100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_
 _Key = TypeVar("_Key", bound=Hashable)
 
 
-@lru_cache(256)
-def _sample(now_ms: int, counts: Counts) -> tuple[int, Counts]:
-    """Equal samples are one object: the queues of a fanout have the same counts."""
-    return now_ms, counts
-
-
 class Counters:
     """Monotonic counters with their rates."""
 
@@ -58,7 +52,7 @@ class Counters:
         self._older = self._newer = (now_ms, self.read(self))
 
     def sample(self, now_ms: int) -> None:
-        self._older, self._newer = self._newer, _sample(now_ms, self.read(self))
+        self._older, self._newer = self._newer, (now_ms, self.read(self))
 
     def sample_if_due(self, now_ms: int) -> None:
         """Take a sample if the last one is old: for counters that are sampled only when they are queried."""
@@ -112,15 +106,27 @@ class Traffic(Counters):
     redeliver: int
     ack: int
 
+
+class QueueTraffic(Traffic):
+    """One message may need 100,000 of these, all with the same counts. So they are made fast, and share samples."""
+
+    __slots__ = ()
+
     def __init__(self, now_ms: int) -> None:
-        """Without the loop of `Counters`, because one message may need thousands."""
         self.publish = self.publish_out = self.publish_confirm = self.confirm = self.return_unroutable = 0
         self.drop_unroutable = self.deliver = self.deliver_no_ack = self.get = self.get_no_ack = 0
         self.get_empty = self.redeliver = self.ack = 0
-        self._older = self._newer = _sample(now_ms, _NO_TRAFFIC)
+        self._older = self._newer = _first_sample(now_ms)
+
+    def sample_among(self, samples: dict[Counts, tuple[int, Counts]], now_ms: int) -> None:
+        """`samples` has those that others have taken at this time."""
+        counts = self.read(self)
+        self._older, self._newer = self._newer, samples.setdefault(counts, (now_ms, counts))
 
 
-_NO_TRAFFIC: Final = (0,) * len(Traffic.kinds)
+@lru_cache(1)
+def _first_sample(now_ms: int) -> tuple[int, Counts]:
+    return now_ms, (0,) * len(Traffic.kinds)
 
 
 class NodeCounters:
@@ -156,7 +162,7 @@ class NodeCounters:
     ) -> None:
         self.vhosts: dict[str, Traffic] = {}
         self.exchanges: dict[tuple[str, str], Traffic] = {}
-        self.queues: dict[int, Traffic] = {}
+        self.queues: dict[int, QueueTraffic] = {}
         self.queue_latencies: dict[int, Latencies] = {}
         self.vhost_latencies: defaultdict[str, Latencies] = defaultdict(Latencies)
         self.churn = Churn(now_ms())
@@ -189,8 +195,8 @@ class NodeCounters:
                     setattr(of_vhost, kind, getattr(of_vhost, kind) + count)
                     setattr(new, kind, 0)
 
-    def queue(self, uid: int) -> Traffic:
-        return self.queues.get(uid) or self._of(self.queues, uid)
+    def queue(self, uid: int) -> QueueTraffic:
+        return self.queues.get(uid) or self.queues.setdefault(uid, QueueTraffic(self._now_ms()))
 
     def latencies_of(self, queue: QueueRecord) -> Latencies:
         if queue.uid not in self.queue_latencies:
@@ -237,6 +243,7 @@ class NodeCounters:
             if first:
                 yield from task.next_tick()
             now_ms, topology = self._now_ms(), task.requests.node.metadata.topology
+            samples: dict[Counts, tuple[int, Counts]] = {}
             for each in unsampled[first : first + count]:
                 if isinstance(each, Traffic):
                     each.sample(now_ms)
@@ -248,7 +255,7 @@ class NodeCounters:
                     for route in unbooked:
                         if each in route:
                             traffic.publish += unbooked[route]
-                    traffic.sample(now_ms)
+                    traffic.sample_among(samples, now_ms)
 
     def vhost_names(self) -> set[str]:
         return {*self.vhosts, *self.vhost_latencies}
