@@ -8,6 +8,7 @@ What a consumer has not read is in no replica. While there is any, its node tell
 
 from collections.abc import Iterable, Mapping
 
+from cluster.cluster_time import TICK_MS
 from cluster.multiraft.directory import GroupDirectory
 from cluster.raft.membership import is_voter
 from cluster.replication.envelope import Flows, FlowSubscription, UnreadReport
@@ -17,10 +18,12 @@ from node.broker.effects import QueueFlow
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import Behaviour
-from node.session.flow_control.consumer_lag import IDLE_MS, LagControl
+from node.session.flow_control.consumer_lag import FAST_PER_S, IDLE_MS, WATCHED_MAX, LagControl
 
 BACKLOG_MS = 2 * IDLE_MS
 """A queue is reported for so long after messages have last waited in it. By then no gateway watches it any more."""
+FAST_COUNT = FAST_PER_S * TICK_MS // 1000
+"""Beyond `WATCHED_MAX` backlogs, a queue is reported only from so many acks in one flow on."""
 RENEW_MS = 250
 SUBSCRIPTION_MS = 3 * RENEW_MS
 PAUSE_MS = 4
@@ -126,8 +129,13 @@ class QueueFlows:
     def _post(self, shard: int, flows: Mapping[int, QueueFlow]) -> None:
         by_node: dict[int, list[tuple[int, ...]]] = {}
         for uid, flow in flows.items():
-            if flow.waiting or self._lag_control.has_unread(uid):
+            has_room = (
+                len(self._backlogs) < WATCHED_MAX or uid in self._backlogs or flow.settled >= FAST_COUNT
+            )
+            if has_room and (flow.waiting or self._lag_control.has_unread(uid)):
                 self._backlogs[uid] = self._directory.clock.now_ms + BACKLOG_MS
+            elif uid not in self._backlogs and uid not in self._subscribers:
+                continue
             receivers = dict.fromkeys(self._subscribers.get(uid, ()))
             self._awaiting |= receivers
             if uid in self._backlogs:

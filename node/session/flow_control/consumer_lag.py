@@ -50,6 +50,8 @@ TICK_CAP: Final = 3
 """A tick counts for at most TICK_CAP times FAST_PER_S. So one large ack does not make slow consumers look fast."""
 WATCHED_RATIO: Final = 4
 """The node begins to watch a queue when, in one tick, it has fewer settled messages than this per waiting message."""
+WATCHED_MAX = 1_000
+"""Beyond so many queues, it watches only those with fast consumers. One fanout can give all queues a backlog."""
 STARVED_PER_S: Final = 20
 """Consumers that settle so many may be slow only because publishers keep their node busy. A probe finds that out."""
 PROBE_MS: Final = 300
@@ -249,6 +251,11 @@ class LagControl:
 
     def observe(self, flows: Mapping[int, QueueFlow]) -> None:
         """Take the stats of queues whose consumers have settled messages since the last call, by uid."""
+        if not (
+            self._by_uid or self.unread.by_uid or self.unread.elsewhere
+        ) and self._flows.keys().isdisjoint(flows.keys()):
+            self._flows.update(flows)
+            return
         for uid, reported in flows.items():
             flow = reported
             if self.has_unread(uid) and (unread := self._count_unread(uid, flow.settled)):
@@ -279,7 +286,9 @@ class LagControl:
                 self._by_uid.pop(uid).release(NEVER_MS)
         for uid, flow in flows.items():
             if flow.waiting * WATCHED_RATIO > flow.settled and uid not in self._by_uid:
-                self._by_uid[uid] = Lag(flow.waiting, now_ms)
+                is_wanted = len(self._by_uid) < WATCHED_MAX or flow.settled * 1000 >= FAST_PER_S * passed_ms
+                if is_wanted:
+                    self._by_uid[uid] = Lag(flow.waiting, now_ms)
         if self._by_uid or self.controlled_uids:
             self.controlled_uids = [uid for uid, lag in self._by_uid.items() if lag.target_depth]
 

@@ -26,6 +26,8 @@ TURN_SOCKETS_MAX: Final = 2_000
 """Sockets that get them."""
 STEP_SUBSCRIBERS: Final = 500
 """Between two checks of those bounds."""
+JOINED_BYTES_MAX: Final = 16 << 10
+"""Up to this size, waiting messages with one header and sender become a run, which costs each subscriber one write."""
 PENDING_BYTES_MAX: Final = 64 << 20
 """Beyond this, messages at QoS 0 from other nodes are dropped, unless their vhost is within its share. Publishers of
 this node are slowed down instead."""
@@ -111,8 +113,17 @@ class FanOut:
             else:
                 sender.charge(size_bytes)
             steps = self._steps(vhost, header.topic, sender)
-            self.pending.append(_Pending(vhost, header, payloads, size_bytes, sender, steps))
+            self._append(_Pending(vhost, header, payloads, size_bytes, sender, steps))
         return True
+
+    def _append(self, new: _Pending) -> None:
+        """The first one may have begun, and so takes no more. Nor does one whose end somebody awaits."""
+        pending = self.pending
+        if len(pending) > 1 and not self._finished:
+            last, size_bytes = pending[-1], pending[-1].size_bytes + new.size_bytes
+            if last[:2] == new[:2] and last.sender is new.sender and size_bytes <= JOINED_BYTES_MAX:
+                new = pending.pop()._replace(payloads=last.payloads + new.payloads, size_bytes=size_bytes)
+        pending.append(new)
 
     def _is_full(self, vhost: str, size_bytes: int) -> bool:
         budget = self._budget
