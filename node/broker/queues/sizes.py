@@ -5,32 +5,47 @@ from sys import getsizeof
 from typing import Final
 
 from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.dead_letter_outbox import NO_OUTBOX
+from node.broker.queues.state.dedup import NO_IDS
+from node.broker.queues.state.delayed import NO_DELAYED
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import RUN_BYTES
+from node.broker.queues.state.unused import EMPTY_DICT
 from node.sizes import NUMBER_BYTES, PAIR_BYTES, TEXT_BYTES, Holder, Sizes
 
-QUEUE_BYTES: Final = 6 << 10
+QUEUE_BYTES: Final = 1_100
 """An empty queue with one lane."""
+PART_BYTES: Final = 1_100
+"""Each of the parts that a queue has only if it uses them, while it is empty."""
+KIND_BYTES: Final = 3 << 10
+"""The same for a history, or an order by key."""
 SETTINGS_BYTES: Final = 3 << 10
 """Beside the names in the arguments, which they have again. Queues with equal arguments mostly share them."""
-LANE_BYTES: Final = 1_800
-CONSUMER_BYTES: Final = 2_000
+LANE_BYTES: Final = 400
+CONSUMER_BYTES: Final = 700
 """With its keys, and its places in the tables of its queue."""
 
 
 def count_queue(queue: Queue, sizes: Sizes) -> None:
     uid, consumers = queue.uid, queue.consumers
     arguments_bytes = len(queue.config.arguments)
-    own_bytes = QUEUE_BYTES + arguments_bytes + LANE_BYTES * len(queue.by_priority)
+    own_bytes = QUEUE_BYTES + LANE_BYTES * len(queue.by_priority) + PAIR_BYTES * len(queue.books.others)
+    own_bytes += PART_BYTES * ((queue.delayed is not NO_DELAYED) + (queue.outbox is not NO_OUTBOX))
+    if sizes.is_new(queue.config):
+        own_bytes += PAIR_BYTES + arguments_bytes
     if sizes.is_new(queue.settings):
         own_bytes += SETTINGS_BYTES + arguments_bytes
     for window in queue.sources.values():
         own_bytes += PAIR_BYTES * (3 + len(window.taken) + len(window.refused))
-    sizes.add(Holder.DEDUP_IDS, queue.dedup_window.size_bytes, uid=uid)
-    queue.kind.count_memory(uid, sizes)
+    if queue.dedup_window is not NO_IDS:
+        own_bytes += PART_BYTES
+        sizes.add(Holder.DEDUP_IDS, queue.dedup_window.size_bytes, uid=uid)
+    if not queue.is_bare:
+        own_bytes += KIND_BYTES * ((queue.kind.history is not None) + len(queue.kind.parked))
+        queue.kind.count_memory(uid, sizes)
+        sizes.add(Holder.MESSAGE_INDEX, _index_bytes(queue), uid=uid)
     sizes.add(Holder.QUEUES, own_bytes)
-    sizes.add(Holder.MESSAGE_INDEX, _index_bytes(queue), uid=uid)
-    if consumers.attached_ever or consumers.by_key or consumers.dirty:
+    if consumers.by_key or consumers.dirty:
         sizes.add(Holder.CONSUMERS, _consumers_bytes(queue), uid=uid)
         sizes.add(Holder.UNACKED_MESSAGES, sum(map(_held_bytes, consumers.by_key.values())), uid=uid)
 
@@ -62,8 +77,12 @@ def _index_bytes(queue: Queue) -> int:
 def _consumers_bytes(queue: Queue) -> int:
     consumers = queue.consumers
     rotations = [*consumers.with_credit.values(), *consumers.with_read_ahead_credit.values()]
-    tables = (consumers.by_key, consumers.dirty, consumers.reading_ahead, consumers.pending_gets)
-    tables_bytes = sum(map(getsizeof, (*tables, *rotations, consumers.by_name, consumers.changed_names)))
+    tables = (
+        *(consumers.by_key, consumers.dirty, consumers.with_credit, consumers.with_read_ahead_credit),
+        *(consumers.reading_ahead, consumers.pending_gets, consumers.by_name, consumers.changed_names),
+    )
+    tables_bytes = sum([getsizeof(each) for each in (*tables, *rotations) if each is not EMPTY_DICT])
+    tables_bytes += PAIR_BYTES * len(consumers.by_name)
     names_bytes = sum(map(len, consumers.changed_names)) + PAIR_BYTES * len(consumers.changed_names)
     saved = consumers.removed.values()
     keys = len(consumers.dirty) + 2 * len(saved)
@@ -80,7 +99,8 @@ def _held_bytes(consumer: Consumer) -> int:
     runs = sum(map(len, consumer.chunks.values()))
     pairs = (
         len(consumer.chunks)
-        + len(consumer.dirty_chunks)
+        + 2 * len(consumer.dirty_chunks)
+        + len(consumer.saved_chunks or ())
         + len(consumer.assigned_at)
         + len(consumer.sequences)
     )

@@ -127,20 +127,11 @@ def _consumer_value(consumer: Consumer) -> bytes:
 def read_consumer(queue: Queue, key: bytes, value: bytes) -> None:
     _, _, _, origin, number = CONSUMER_KEY.unpack(key)
     session, window, flags, priority, next_id, timeout_ms, order = CONSUMER_VALUE.unpack_from(value)
-    consumer = Consumer(
-        (origin, number),
-        (origin, session),
-        window,
-        attached=bool(flags & IS_ATTACHED),
-        no_ack=bool(flags & NO_ACK),
-        exclusive=bool(flags & IS_EXCLUSIVE),
-        is_pinned=bool(flags & IS_PINNED),
-        is_dated=bool(flags & IS_DATED),
-        priority=priority,
-        timeout_ms=timeout_ms,
-        number=order,
-        next_id=next_id,
-    )
+    consumer = Consumer((origin, number), (origin, session), window, flags & IS_ATTACHED > 0)
+    consumer.no_ack, consumer.exclusive = flags & NO_ACK > 0, flags & IS_EXCLUSIVE > 0
+    consumer.is_pinned, consumer.is_dated = flags & IS_PINNED > 0, flags & IS_DATED > 0
+    consumer.priority, consumer.timeout_ms = priority, timeout_ms
+    consumer.number, consumer.next_id = order, next_id
     at = CONSUMER_VALUE.size
     if flags & HAS_READ_AHEAD:
         consumer.read_ahead, consumer.purged, consumer.request_id = READ_AHEAD.unpack_from(value, at)

@@ -1,7 +1,7 @@
 """The header row of a queue: its counters, configuration, books, lanes, and the order of its consumers."""
 
 import struct
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from node.broker.queue_arguments import Settings
@@ -42,14 +42,15 @@ _NO_ORDER = ConsumerOrder(None, {}, {})
 
 def encode(queue: Queue) -> bytes:
     config, consumers = queue.config.encode(), queue.consumers
-    active = consumers.active.key if consumers.active is not None else (0, 0)
+    origin, active = consumers.active.key if consumers.active is not None else (0, 0)
     parts = [
         HEADER_VALUE.pack(
             ROW_VERSION + HAS_BOOKS if queue.books.since_ms else ROW_VERSION,
             consumers.attached_ever,
             queue.outbox.next_number,
             queue.used_ts,
-            *active,
+            origin,
+            active,
             len(config),
             len(queue.by_priority),
             len(consumers.with_credit),
@@ -60,10 +61,10 @@ def encode(queue: Queue) -> bytes:
     for lane in queue.in_order:
         parts += (LANE_HEAD.pack(lane.priority, lane.head),)
     if consumers.with_credit:
-        parts += _encode_rotations(consumers.with_credit)
+        _add_rotations(consumers.with_credit, parts)
     if queue.revision or consumers.with_read_ahead_credit:
         parts.append(EXTENSION.pack(queue.revision, *queue.backfill_pending))
-        parts += _encode_rotations(consumers.with_read_ahead_credit)
+        _add_rotations(consumers.with_read_ahead_credit, parts)
     return b"".join(parts)
 
 
@@ -76,8 +77,8 @@ def decode(uid: int, value: bytes, kind_for: KindFor, *, in_blocks: bool) -> tup
     at = HEADER_VALUE.size + config_bytes
     config = QueueConfig.decode(value[HEADER_VALUE.size : at])
     books, at = Books.decode(value, at) if version & HAS_BOOKS else (Books(), at)
-    queue = Queue(uid, config, kind_for(config.settings), in_blocks, used_ts=used_ts, books=books)
-    queue.consumers.attached_ever = ever
+    queue = Queue(uid, config, kind_for(config.settings), in_blocks, books)
+    queue.consumers.attached_ever, queue.used_ts = ever, used_ts
     if next_number != queue.outbox.next_number:
         queue.own_outbox().next_number = next_number
     for _ in range(lanes + 1):
@@ -114,10 +115,11 @@ def link(queue: Queue, order: ConsumerOrder) -> None:
     consumers.index()
 
 
-def _encode_rotations(rotations: RoundRobin) -> Iterator[bytes]:
-    for priority in sorted(rotations, reverse=True):
-        yield ROTATION.pack(priority, len(rotations[priority]))
-        yield from [MEMBER.pack(*consumer.key) for consumer in rotations[priority]]
+def _add_rotations(rotations: RoundRobin, parts: list[bytes]) -> None:
+    for priority in sorted(rotations, reverse=True) if len(rotations) > 1 else rotations:
+        parts.append(ROTATION.pack(priority, len(rotations[priority])))
+        for consumer in rotations[priority]:
+            parts += (MEMBER.pack(*consumer.key),)
 
 
 def _decode_rotation(value: bytes, at: int, rotations: dict[int, list[ConsumerKey]]) -> int:

@@ -21,8 +21,13 @@ def all_rows(queue: Queue, *, in_blocks: bool) -> list[tuple[bytes, bytes]]:
     rows = [(QUEUE_KEY.pack(b"Q", queue.uid, HEADER), header.encode(queue))]
     if queue.has_ended:
         rows.append((QUEUE_KEY.pack(b"Q", queue.uid, layout.ENDED), b""))
-    for part in (returned, blocks if in_blocks else unpacked, consumers, duplicates, histories):
-        rows += part.all_rows(queue)
+    if queue.consumers.by_key or queue.consumers.pause is not None:
+        rows += consumers.all_rows(queue)
+    if queue.sources or queue.dedup_window is not NO_IDS:
+        rows += duplicates.all_rows(queue)
+    if not queue.is_bare:
+        for part in (returned, blocks if in_blocks else unpacked, histories):
+            rows += part.all_rows(queue)
     return rows
 
 
@@ -49,7 +54,8 @@ def add_changes(queue: Queue, rows: Rows, version: int) -> None:
         unpacked.add_changes(queue, rows)
     elif queue.saved_blocks or _has_blocks(queue):
         blocks.add_changes(queue, rows, version)
-    consumers.add_changes(queue, rows)
+    if queue.consumers.dirty or queue.consumers.pause is not queue.saved_pause:
+        consumers.add_changes(queue, rows)
     if queue.dirty_sources or queue.dedup_window is not NO_IDS:
         duplicates.add_changes(queue, rows)
     if queue.kind.history is not None:
@@ -110,8 +116,13 @@ def finish(queue: Queue, order: header.ConsumerOrder) -> None:
     """Call this when a queue has read all its rows."""
     if queue.consumers.by_key:
         header.link(queue, order)
-    blocks.restore(queue)
-    _mark_saved(queue)
+    if queue.is_bare and queue.dedup_window is NO_IDS:
+        queue.saved_pause = queue.consumers.pause
+        for consumer in queue.consumers.by_key.values():
+            consumer.saved_chunks = ()
+    else:
+        blocks.restore(queue)
+        _mark_saved(queue)
 
 
 def _mark_saved(queue: Queue) -> None:

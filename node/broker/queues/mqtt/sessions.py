@@ -8,7 +8,7 @@ from node.broker.effects import StaleIds
 from node.broker.queues.state.timer_heap import TimerHeap
 from node.sizes import NUMBER_BYTES, Counted, Holder, Sizes, shallow_bytes
 
-SESSION_BYTES: Final = 600
+SESSION_BYTES: Final = 400
 """Beside its texts and its tables."""
 
 

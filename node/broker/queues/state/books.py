@@ -113,12 +113,15 @@ class Books:
         return self.lost_now + self.lost_before if periods <= 0 else self.lost_now if periods == 1 else 0
 
     def encode(self) -> bytes:
-        left = self.left
+        if self.others:
+            accounts = b"".join(starmap(_ACCOUNT.pack, sorted(self.left.items())))
+        else:
+            accounts = _ACCOUNT.pack(ACKED, self.acked) if self.acked else b""
         head = _HEAD.pack(
             self.since_ms, self.opening, self.opening_outbox, self.received, self.replayed, self.last_lost_ms,
-            self.lost_now, self.lost_before, self.odd_bytes, len(left),
+            self.lost_now, self.lost_before, self.odd_bytes, len(accounts) // _ACCOUNT.size,
         )  # fmt: skip
-        return head + b"".join(starmap(_ACCOUNT.pack, sorted(left.items()))) if left else head
+        return head + accounts
 
     @staticmethod
     def decode(value: bytes, at: int) -> "tuple[Books, int]":

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 from heapq import heappop, heappush
+from operator import attrgetter
 from typing import NamedTuple
 
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
@@ -9,6 +10,8 @@ from node.broker.queues.state.unused import EMPTY_DICT
 
 RoundRobin = dict[int, list[Consumer]]
 """Consumers by priority. Those of one priority are served in rotation. No list is empty."""
+
+_number_of = attrgetter("number")
 
 
 class Pause(NamedTuple):
@@ -106,9 +109,10 @@ class ConsumerSet:
 
     def index(self) -> None:
         """Build what is not stored, after a restore."""
-        for consumer in sorted(self.by_key.values(), key=lambda each: each.number):
-            self._add_name(consumer)
-            self.update_reading_ahead(consumer)
+        for consumer in sorted(self.by_key.values(), key=_number_of):
+            if consumer.name or consumer.read_ahead:
+                self._add_name(consumer)
+                self.update_reading_ahead(consumer)
         self._candidates = self._rank() if self.is_single_active else None
 
     def _rank(self) -> list[tuple[int, int, Consumer]]:
@@ -146,6 +150,9 @@ class ConsumerSet:
     def remove(self, consumer: Consumer) -> None:
         """Remove a consumer that is detached and holds nothing."""
         del self.by_key[consumer.key]
+        if not self.by_key and not self.with_credit:  # an emptied dict keeps its room
+            self.by_key.clear()
+            self.with_credit.clear()
         if consumer.saved_chunks is not None:
             self.removed |= {consumer.key: consumer.saved_chunks}
             consumer.saved_chunks = None
@@ -217,7 +224,7 @@ class ConsumerSet:
     def resume(self) -> None:
         """Serve the consumers again, the oldest first."""
         self.pause = None
-        for consumer in sorted(self.by_key.values(), key=lambda each: each.number):
+        for consumer in sorted(self.by_key.values(), key=_number_of):
             self.serve(consumer)
 
     def has_exclusive(self) -> bool:

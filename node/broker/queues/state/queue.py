@@ -74,6 +74,7 @@ class Queue(CountedByOwner):
     kind: "Kind[Queue, Any]" = field(default_factory=EndedKind)
     is_in_blocks: bool = False
     """Its checkpoints have blocks (version 18). Only otherwise are `dirty_dead_letters` and `dirty_delayed` kept."""
+    books: Books = field(default_factory=Books)
     settings: Settings = field(init=False)
     skips_admission: bool = field(init=False)  # no rule of the queue concerns new plain messages
     is_limited: bool = field(init=False)  # the number of messages or of bytes has a limit
@@ -97,7 +98,6 @@ class Queue(CountedByOwner):
     due_ts: int = 0  # when its timer fires; 0: it has none
     is_timed: bool = False  # time may change something in the queue
     has_timeouts: bool = False  # it has or had a consumer with a timeout
-    books: Books = field(default_factory=Books)
     witness: Witness = _NO_WITNESS  # that of its engine
     gone: list[Run] = EMPTY_LIST
     gone_blocks: list[bytes] = EMPTY_LIST
@@ -113,8 +113,9 @@ class Queue(CountedByOwner):
 
     def __post_init__(self) -> None:
         self.base = Lane(0)
-        self.in_order = (self.base,)
-        self.list_fronts()
+        self.fronts = self.in_order = (self.base,)
+        if self.kind.parked:
+            self.list_fronts()
         self.use(self.config)
 
     def use(self, config: QueueConfig) -> None:
@@ -152,6 +153,13 @@ class Queue(CountedByOwner):
         if self.dedup_window is NO_IDS:
             self.dedup_window = DedupWindow()
         return self.dedup_window
+
+    @property
+    def is_bare(self) -> bool:
+        """Whether it has no run, in memory or in blocks of the store, and its kind has no state. Most queues are so."""
+        if self.ready_count or self.unacked_count or self.delayed.count or self.outbox.run_count:
+            return False
+        return self.is_in_blocks and self.kind.history is None and not (self.saved_blocks or self.kind.parked)
 
     def shrink(self) -> None:
         """Give up the parts that are empty. That is local to a replica."""

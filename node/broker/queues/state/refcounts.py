@@ -82,6 +82,8 @@ class EntryRefCounts(Mapping[int, int]):
         self._unreleased: deque[bytes] = deque()
         self._is_take_owed = False  # the last `take_dead` could not return all
         for queue in queues:
+            if queue.is_bare:
+                continue
             self._uncounted += queue.blocks()
             for run in queue.loose_runs():
                 recent[run[LOG_INDEX]] = recent.get(run[LOG_INDEX], 0) + run[COUNT]
