@@ -26,6 +26,10 @@ FREED_BYTES_MIN = 256
 """An entry is replaced if it shrinks to that share, and by so much. So all its copies together are smaller than it."""
 ROUND_MS = 1_000
 """How often a shard may begin a round."""
+REST_MS_PER_QUEUE = 20
+"""A census looks at every queue of its shard. So a shard with many waits for longer: about a thousand times as long."""
+FREED_BYTES_PER_REST_MS = 64
+"""A round that frees much has been worth its census, and shortens that wait."""
 ROUND_MS_MAX = 10_000
 ROUND_BYTES_MAX = 16 << 20
 """A round ends when it has read for so long, or made so much. The next one waits for the disk."""
@@ -65,6 +69,7 @@ class _Replica:
     round: _Round | None = None
     stop: int = 0
     credit_bytes: int = 0
+    rests_until_ms: int = 0
 
 
 class Hollower:
@@ -131,12 +136,14 @@ class Hollower:
         )
 
     def _begin(self, replica: _Replica) -> _Round | None:
-        if replica.machine.is_counting:
+        if self._clock.now_ms < replica.rests_until_ms or replica.machine.is_counting:
             return None
         uses = replica.candidates.choose(replica.machine.live())
-        return (
-            _Round(replica.group.applied, uses, replica.machine.census(uses), deque(uses)) if uses else None
-        )
+        if not uses:
+            return None
+        census = replica.machine.census(uses)
+        replica.rests_until_ms = self._clock.now_ms + REST_MS_PER_QUEUE * census.cost - ROUND_MS
+        return _Round(replica.group.applied, uses, census, deque(uses))
 
     def _step(self, replica: _Replica, work: _Round) -> bool:
         """Returns whether the round goes on."""
@@ -197,6 +204,7 @@ class Hollower:
                 write.live_rows.append(entry)
                 write.replaced += (entry.index,)
                 self.freed_bytes += freed_bytes
+                replica.rests_until_ms -= freed_bytes // FREED_BYTES_PER_REST_MS
         work.made = []
         if write.live_rows:
             replica.group.compactor.marks.note_entries(hollowed=write.replaced)

@@ -26,6 +26,8 @@ from node.session.worker import RETRY_MS_MAX, RETRY_MS_MIN
 
 READ_BYTES_MAX: Final = 4 << 20
 """Bytes of entries that use up the budget of a step. One more entry is always read."""
+STARTED_MAX: Final = 128
+"""Jobs that one step starts. One message may give work to any number of queues, with a single entry to read."""
 
 
 class JobKind(NamedTuple):
@@ -64,6 +66,7 @@ class Jobs:
         self.directory = directory
         self.groups: dict[int, _Group] = {}
         self.budget = 0.0
+        self._starts_left = 0
         self.stepped = Signal()
         self.last_read: tuple[int, Entry] | None = None
 
@@ -74,7 +77,7 @@ class Jobs:
                 self.groups[gid] = _Group(machines[gid])
         if not self.groups:
             return
-        self.budget = 1.0
+        self.budget, self._starts_left = 1.0, STARTED_MAX
         for gid in list(self.groups):
             group = self.groups[gid]
             is_led = gid in machines and machines[gid] is group.machine
@@ -90,7 +93,11 @@ class Jobs:
             if self.budget > 0:
                 wait.fire()
         for gid in list(self.groups):
-            if self.budget > 0 and len(self.groups[gid].running) < len(self.groups[gid].due):
+            if (
+                self.budget > 0
+                and self._starts_left
+                and len(self.groups[gid].running) < len(self.groups[gid].due)
+            ):
                 self.groups[gid] = self.groups.pop(gid)  # if it takes the rest, the others go first next time
                 self._start(gid, self.groups[gid])
         self.last_read = None
@@ -116,6 +123,9 @@ class Jobs:
             if key in group.due and not is_early:
                 job = Job(self, gid, group.machine)
                 job.run(run(job, key))
+                self._starts_left -= 1
+                if not self._starts_left:
+                    return
 
 
 class Job(Task):

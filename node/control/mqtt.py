@@ -5,6 +5,7 @@ die before it has changed the other.
 """
 
 from collections.abc import Mapping
+from itertools import chain
 
 from cluster.multiraft.directory import GroupDirectory
 from node.broker.metadata.machine import MetadataMachine
@@ -19,7 +20,7 @@ from node.session.pending_requests import Script, Task
 from node.session.service import Service
 from node.session.worker import Worker
 
-SWEPT_MAX = 100
+SWEPT_MAX = 250
 """Queues that one tick looks at."""
 
 
@@ -45,6 +46,8 @@ class MqttLeader(Service):
         self._shards = shards
         self._service = service
         self._sweeping = Worker(service.context.requests, repeats=False)
+        self._swept: tuple[int, dict[int, int]] | None = None  # see `_sweep`
+        self._watched: list[int] = []
         self._unused: dict[int, None] = {}  # the shared subscriptions without a consumer in this sweep
         self._unused_before: dict[int, None] = {}
 
@@ -60,17 +63,28 @@ class MqttLeader(Service):
         self._sweeping.run(self._sweep)
 
     def _sweep(self, task: Task) -> Script:
+        """Look at all queues if one may have come to a shard that is led here, and else only at the watched ones."""
         self._unused_before, self._unused = self._unused, {}
-        for number, queue in enumerate(self._metadata.subscribers.queues(), 1):
-            record = self._metadata.topology.queue_by_uid(queue.uid)
-            if (
-                record is not None
-                and record.group in self._shards
-                and self._directory.handles[record.group].leads
-            ):
-                self._check(queue, record.group)
+        metadata, handles = self._metadata, self._directory.handles
+        led = {gid: machine.queue_changes for gid, machine in self._shards.items() if handles[gid].leads}
+        edition, uids = (metadata.revision, led), self._watched
+        if edition != self._swept:
+            uids = list(chain.from_iterable(map(metadata.topology.uids_in, led)))
+        is_whole, watched = not metadata.moves.active, []
+        for number, uid in enumerate(uids, 1):
+            queue, record = metadata.subscribers.queue(uid), metadata.topology.queue_by_uid(uid)
+            if queue is not None and record is not None and not self._ends_with_session(queue, record.group):
+                watched.append(uid)
+                if record.group in self._shards and handles[record.group].leads:
+                    self._check(queue, record.group)
             if number % SWEPT_MAX == 0:
                 yield from task.next_tick()
+        self._swept, self._watched = edition if is_whole else None, watched
+
+    def _ends_with_session(self, queue: SubscriberQueue, gid: int) -> bool:
+        """Whether its shard will end it by itself, so that nobody need watch it."""
+        machine = self._shards.get(gid)
+        return machine is not None and machine.state_of(MqttState).queue_of(queue.session) == queue.uid
 
     def _check(self, queue: SubscriberQueue, gid: int) -> None:
         """A session that this replica has not applied yet has a higher uid than all that it has."""

@@ -3,18 +3,24 @@
 A node counts in its own replicas. For the other shards it has what their leaders have counted last.
 """
 
-from collections import Counter, defaultdict
-from collections.abc import Mapping
+from collections import Counter
+from collections.abc import Container, Mapping
 from itertools import chain
 
 from cluster.multiraft.directory import GroupDirectory
 from cluster.raft.membership import is_voter
 from cluster.replication.envelope import StoredBytes
 from cluster.replication.messenger import Messenger
+from cluster.types import METADATA_GROUP
 from node.broker.metadata.accounts.limits import STORED_BYTES, is_reached
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import Scope
 from node.broker.queues.machine import QueueMachine
+
+COUNTED_MAX = 4096
+"""A check begins no further group after so many queues with messages. The others keep their counts until their turn."""
+EMPTY_PER_COUNTED = 8
+"""So many empty queues cost as much as one of those."""
 
 
 class StorageQuotas:
@@ -30,6 +36,8 @@ class StorageQuotas:
         self._metadata = metadata
         self._queues = queues
         self._reported: dict[int, Counter[str]] = {}  # by shard and vhost
+        # By group, the oldest first: what it and the metadata had applied, and its bytes by vhost.
+        self._counted: dict[int, tuple[tuple[int, int] | None, Counter[str]]] = {}
         messenger.on(StoredBytes, self._receive)
 
     def check(self) -> dict[str, int]:
@@ -41,30 +49,45 @@ class StorageQuotas:
         }
         if not limited:
             self._reported.clear()
+            self._counted.clear()
             return {}
         relayed = [each for shard, each in self._reported.items() if shard in self._directory.gateways]
-        counted: defaultdict[int, Counter[str]] = defaultdict(Counter)  # by group and vhost
-        full = {}
-        for vhost, limits in limited.items():
-            for record in chain(
-                self._metadata.topology.queues(vhost), self._metadata.tombstones.records(vhost)
-            ):
-                machine = self._queues.get(record.group)
-                if machine is not None and (size_bytes := machine.stored_bytes(record.uid)) > 0:
-                    counted[record.group][vhost] += size_bytes
-            if is_reached(limits, STORED_BYTES, sum([each[vhost] for each in (*counted.values(), *relayed)])):
-                full[vhost] = limits[STORED_BYTES]
-        self._report(counted)
-        return full
+        self._recount(limited)
+        stored: Counter[str] = Counter()
+        for by_vhost in chain(relayed, [by_vhost for _, by_vhost in self._counted.values()]):
+            stored.update(by_vhost)
+        self._report()
+        return {
+            vhost: limits[STORED_BYTES]
+            for vhost, limits in limited.items()
+            if is_reached(limits, STORED_BYTES, stored[vhost])
+        }
+
+    def _recount(self, limited: Container[str]) -> None:
+        """Count the groups that have changed. A transient group has no index that would tell."""
+        groups, metadata, left = self._directory.groups, self._metadata, COUNTED_MAX
+        counted = self._counted = {gid: each for gid, each in self._counted.items() if gid in self._queues}
+        for gid in [*[gid for gid in self._queues if gid not in counted], *counted]:
+            applied = (groups[gid].applied, groups[METADATA_GROUP].applied) if gid in groups else None
+            if left <= 0 or (applied and gid in counted and counted[gid][0] == applied):
+                continue
+            by_uid, by_vhost = self._queues[gid].stored_by_uid(), Counter[str]()
+            for uid, size_bytes in by_uid.items():
+                record = metadata.topology.queue_by_uid(uid) or metadata.tombstones.get(uid)
+                if record is not None and record.group == gid and record.vhost in limited and size_bytes > 0:
+                    by_vhost[record.vhost] += size_bytes
+            left -= len(by_uid) + len(metadata.topology.uids_in(gid)) // EMPTY_PER_COUNTED
+            counted.pop(gid, None)
+            counted[gid] = (applied, by_vhost)
 
     def _receive(self, node: int, stored: StoredBytes) -> None:
         handle = self._directory.handles.get(stored.group)
         if handle is not None and handle.leader == node:
             self._reported[stored.group] = stored.by_vhost
 
-    def _report(self, counted: defaultdict[int, Counter[str]]) -> None:
+    def _report(self) -> None:
         for shard, group in self._directory.groups.items():
-            if group.is_relayed and group.leads:
+            if group.is_relayed and group.leads and shard in self._counted:
                 for node in self._messenger.peers:
                     if not is_voter(group.configuration, node):
-                        self._messenger.send(node, StoredBytes(shard, counted[shard]))
+                        self._messenger.send(node, StoredBytes(shard, self._counted[shard][1]))

@@ -5,6 +5,7 @@ steps, and the node that takes them may die in between. So each node reconciles 
 transient queues: the end of its epoch removes its exclusive queues from the metadata without notifying it.
 """
 
+from collections import deque
 from collections.abc import Mapping
 
 from cluster.multiraft.directory import GroupDirectory
@@ -21,10 +22,13 @@ from node.session.topology.queue_creation import arguments_command, create_comma
 
 DELETIONS_MAX = 200
 """Queues that one pass deletes, in all groups together: some milliseconds of work."""
-SYNCED_MAX = 50
-"""Queues whose existence and arguments are checked in one tick."""
+EXAMINED_MAX = 500
+SYNCED_MAX = 200
+"""Queues whose existence and arguments one tick checks, and those of them that it creates or changes."""
+EXPIRED_MAX = 200
+"""Expired queues of a group that are being deleted at a time."""
 UNCHANGED_PASSES = 60
-"""A group is checked in one of so many passes while neither it nor the metadata applies anything."""
+"""A group is checked in one of so many passes while no queue comes, goes or changes, in it or in the metadata."""
 
 
 class Reconciler:
@@ -49,9 +53,9 @@ class Reconciler:
         self._queues = queues
         self._ended = EndedQueues(directory, metadata, queues)
         self._passes = 0
-        self._to_sync: list[int] = []  # uids that `sync_queues` has yet to check
-        # By group: what the metadata and the group had applied when its last sweep began.
-        self._swept: dict[int, tuple[int, int] | None] = {}
+        self._to_sync: deque[int] = deque()  # uids that `sync_queues` has yet to check
+        # By group: its `_edition` when its last sweep began, unless that has found something to do.
+        self._swept: dict[int, tuple[int, int, int]] = {}
         self._deleting: set[int] = set()  # uids of expired queues whose deletion is submitted
         # By group: (epoch, position) in the command pipeline.
         self._last_submitted: dict[int, tuple[int, int]] = {}
@@ -64,37 +68,47 @@ class Reconciler:
         budget = DELETIONS_MAX
         is_sweep_done, is_due = not self._to_sync, self._passes % UNCHANGED_PASSES == 0
         for group, machine in self._queues.items():
-            if self._directory[group].leads:
-                applied = (self._applied(METADATA_GROUP), self._applied(group))
-                if self._is_caught_up(group) and (self._swept.get(group) != applied or is_due):
-                    budget -= self._delete_orphans(group, machine, budget)
+            if is_due or not self._directory[group].leads:
+                self._swept.pop(group, None)
+            if self._directory[group].leads and self._is_caught_up(group):
+                edition = self._edition(group, machine)
+                if self._swept.get(group) != edition:
+                    deleted = self._delete_orphans(group, machine, budget)
+                    budget -= deleted
                     if is_sweep_done:
                         self._to_sync.extend(self._topology.uids_in(group))
-                        self._swept[group] = applied if budget else None
+                        if budget and not (deleted or self._metadata.moves.active):
+                            self._swept[group] = edition
+
+    def _edition(self, group: int, machine: QueueMachine) -> tuple[int, int, int]:
+        """It changes with the queues that a group has or should have, and not with their messages."""
+        return self._metadata.revision, len(self._topology.uids_in(group)), machine.queue_changes
 
     def sync_queues(self) -> bool:
         """Create the next few queues that their group lacks, or update their arguments. True: more are left."""
         if not self._to_sync:
             return False
-        uids = self._to_sync[-SYNCED_MAX:]
-        del self._to_sync[-SYNCED_MAX:]
-        for uid in uids:
-            record = self._topology.queue_by_uid(uid)
-            if (
-                record is None
-                or not self._directory[record.group].leads
-                or uid in self._metadata.moves.active
-            ):
-                continue
-            current = self._queues[record.group].arguments_of(uid)
-            if current is None:
-                if record.group in self._directory.groups:  # only its owner may create an exclusive queue
-                    self._submit(record.group, create_command(self._metadata, record))
-                continue
-            arguments, revision = current
-            if arguments != record.effective_arguments and revision < self._metadata.revision:
-                self._submit(record.group, arguments_command(self._metadata, uid, 0))
+        synced = 0
+        for _ in range(min(EXAMINED_MAX, len(self._to_sync))):
+            record = self._topology.queue_by_uid(self._to_sync.popleft())
+            if record is not None and (command := self._sync_command(record)):
+                self._swept.pop(record.group, None)
+                if self._directory[record.group].leads and record.uid not in self._metadata.moves.active:
+                    self._submit(record.group, command)
+                if (synced := synced + 1) == SYNCED_MAX:
+                    break
         return bool(self._to_sync)
+
+    def _sync_command(self, record: QueueRecord) -> commands.Parts:
+        """Empty: the local replica needs none."""
+        if record.group not in self._queues:
+            return ()
+        current = self._queues[record.group].arguments_of(record.uid)
+        if current is None:  # only its owner may create an exclusive queue
+            return create_command(self._metadata, record) if record.group in self._directory.groups else ()
+        arguments, revision = current
+        is_stale = arguments != record.effective_arguments and revision < self._metadata.revision
+        return arguments_command(self._metadata, record.uid, 0) if is_stale else ()
 
     def on_queue_deleted(self, record: QueueRecord) -> bool:
         """The metadata has dropped a queue: delete it in its group too. Returns whether this node leads that group."""
@@ -111,13 +125,18 @@ class Reconciler:
 
     def delete_expired(self, group: int, uids: list[int]) -> None:
         """Delete queues that ended by themselves (auto-delete, x-expires): first in the metadata, then in the group."""
+        left = EXPIRED_MAX
         for uid in uids:
+            if not left:
+                break
+            left -= uid in self._deleting
             if uid in self._deleting or not (uid & OUTSIDE_METADATA or self._is_creation_applied(uid)):
                 continue
             record = self._topology.queue_by_uid(uid)
             if record is not None and record.group != group:
                 continue  # it has just moved here
             self._deleting.add(uid)
+            left -= 1
             if record is not None:
                 self._change(delete_ended(0, record, self._queues[group].messages_at_expiry(uid)))
             else:
@@ -141,11 +160,6 @@ class Reconciler:
 
     def _is_creation_applied(self, uid: int) -> bool:
         return uid <= self._metadata.revision
-
-    def _applied(self, group: int) -> int:
-        """Only this node's own commands create and change its transient queues."""
-        replica = self._directory.groups.get(group)
-        return self._directory[group].pipeline.applied if replica is None else replica.applied
 
     def _is_caught_up(self, group: int) -> bool:
         """Whether the group has applied all that earlier passes submitted, so that nothing is submitted twice."""

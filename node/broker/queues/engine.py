@@ -56,6 +56,7 @@ class Engine:
         to_merge: streams in which a merge is due.
         with_many_names: streams whose unused names may be evicted.
         backfill_pending: by uid, the first and last entry that the leader must read again; see `reconfigure`.
+        queue_changes: it grows when a queue comes, goes or gets other arguments. It is not replicated.
         upgraded_to: no queue awaits an upgrade to this version; see `QueueConfig.awaits_upgrade`.
         targets: by the uid of a source queue, the queues that have accepted its dead letters.
         starved: queues in which a consumer waits for messages that are in another's read-ahead.
@@ -73,7 +74,7 @@ class Engine:
         self.witness = effects.witness
         self.observers: ExitObservers[Queue] = self.witness.observers
         self.settled: defaultdict[int, int] = defaultdict(int)
-        self.version = self.incarnation = 0
+        self.version = self.incarnation = self.queue_changes = 0
         self.now = 0
         self.slices_left = 0
         self.has_refused = False
@@ -100,6 +101,7 @@ class Engine:
             uid: queue.backfill_pending for uid, queue in queues.items() if queue.backfill_pending[1]
         }
         self.upgraded_to = 0
+        self.queue_changes += 1
         self.targets: dict[int, dict[int, None]] = {}
         for queue in queues.values():
             self.add_target(queue, queue.sources)
@@ -136,6 +138,7 @@ class Engine:
         """Take a queue that is new to this machine."""
         (self.ended if queue.has_ended else self.queues)[queue.uid] = queue
         queue.witness = self.witness
+        self.queue_changes += 1
         self.open_books(queue)
         self.pack_ids(queue)
 
@@ -345,6 +348,7 @@ class Engine:
 
     def drop(self, queue: Queue) -> None:
         """Remove a queue with its messages and consumers."""
+        self.queue_changes += 1
         queue.book_deletion()
         self.refcounts.release(queue, queue.gone + queue.loose_runs())
         self._release_blocks(chain(queue.gone_blocks, queue.blocks()))

@@ -263,8 +263,9 @@ class QueueMachine:
     def live_snapshot(self, after: int = 0) -> LiveSnapshot:
         if after:  # the sum of its uses means nothing, so no queue is looked at
             return LiveSnapshot(self._engine.refcounts, after=after)
-        being_read = sum([reference_count(each) for each in self._queues.values() if stream_of(each)])
-        audit_pages = sum([self.counts(uid)[0] for uid in self._queues if uid in AUDIT_UIDS])
+        with_history = [each for each in self._queues.values() if each.kind.history is not None]
+        being_read = sum([reference_count(each) for each in with_history if stream_of(each)])
+        audit_pages = sum([self.counts(uid)[0] for uid in AUDIT_UIDS if uid in self._queues])
         return LiveSnapshot(self._engine.refcounts, being_read + audit_pages)
 
     def census(self, uses: Mapping[int, int]) -> Census:
@@ -344,6 +345,11 @@ class QueueMachine:
         uids = self._queues.keys()
         return uids if uids.isdisjoint(AUDIT_UIDS) else uids - AUDIT_UIDS
 
+    @property
+    def queue_changes(self) -> int:
+        """See `Engine`."""
+        return self._engine.queue_changes
+
     def messages_at_expiry(self, uid: int) -> int | None:
         """How many messages went with a queue that has ended by itself. None: this replica was loaded since."""
         return self._engine.expired.get(uid)
@@ -387,6 +393,15 @@ class QueueMachine:
             return 0
         return queue.stored_bytes + (queue.kind.history.size_bytes if queue.kind.history is not None else 0)
 
+    def stored_by_uid(self) -> dict[int, int]:
+        """The `stored_bytes` of the queues that may have some."""
+        return {
+            uid: queue.stored_bytes if queue.kind.history is None else self.stored_bytes(uid)
+            for queues in (self._queues, self._engine.ended)
+            for uid, queue in queues.items()
+            if queue.stored_bytes or queue.kind.history is not None
+        }
+
     def message_bytes(self, uid: int) -> tuple[int, int, int] | None:
         """See `bytes_of`."""
         queue = self._queues.get(uid) or self._sealed(uid)
@@ -406,6 +421,8 @@ class QueueMachine:
         log_indexes = set(indexes)
         counts = {}
         for uid, queue in self._engine.stored.items():
+            if queue.is_drained():
+                continue
             live = EntryRefCounts([queue])
             count = sum([live.get(index, 0) for index in log_indexes])
             for reader in queue.consumers.by_key.values() if stream_of(queue) else ():

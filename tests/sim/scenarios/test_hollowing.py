@@ -79,6 +79,17 @@ def damage(cluster: SimCluster, node: int) -> None:
         cluster.world.nodes[node].disk.damage(SHARD, index)
 
 
+def test_a_costly_census_that_frees_nothing_is_not_repeated_at_once(monkeypatch):
+    monkeypatch.setattr(hollower, "REST_MS_PER_QUEUE", 3_000)
+    cluster = started(3, 1)
+    client = fill(cluster)
+    compact(cluster)
+    purge(cluster, client)
+    assert stored_bytes(cluster, 1) > WHOLE_BYTES
+    wait(cluster, 8_000)
+    assert stored_bytes(cluster, 1) < WHOLE_BYTES / 10
+
+
 def test_a_slow_queue_keeps_only_its_own_messages():
     cluster = started(3, 1)
     client = fill(cluster)

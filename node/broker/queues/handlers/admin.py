@@ -66,6 +66,7 @@ def upgrade_queues(engine: Engine, meta: Meta) -> None:
 
 def _change(engine: Engine, queue: Queue, revision: int, arguments: bytes, meta: Meta) -> None:
     before = queue.settings
+    engine.queue_changes += 1
     reconfigure.change(queue, revision, queue.config.with_arguments(arguments, engine.version), meta)
     if engine.version >= Behaviour.RELEASE_1_0:
         queue.kind.follow_settings(queue, before)

@@ -1,6 +1,6 @@
 """Finds which messages of some entries were live at one moment. The reference counts only say how many."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Mapping
 
 from node.broker.queues.commands.hollow import Span
 from node.broker.queues.state import columns, packed
@@ -9,6 +9,8 @@ from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET
 
 BOUNDS_RUNS = 8
 """To pass over a block by its bounds costs as much as to scan so many runs."""
+EMPTY_PER_QUEUE = 16
+"""To pass over so many empty queues costs as much as to take the runs of one."""
 
 
 class Census:
@@ -16,15 +18,20 @@ class Census:
 
     Args:
         uses: the reference counts of the wanted entries, at this moment.
+
+    Attributes:
+        cost: in queues with messages.
     """
 
-    def __init__(self, queues: Iterable[Queue], uses: Mapping[int, int]) -> None:
+    def __init__(self, queues: Collection[Queue], uses: Mapping[int, int]) -> None:
         self._uses = uses
         self._indexes = sorted(uses)
         self._spans: dict[int, list[Span]] = {index: [] for index in uses}
         self._blocks: list[bytes] = []
+        self.cost = len(queues) // EMPTY_PER_QUEUE
         for queue in queues:
             if not queue.is_drained():
+                self.cost += 1
                 self._blocks += queue.blocks()
                 for run in queue.loose_runs():
                     if run[LOG_INDEX] in uses:

@@ -45,6 +45,11 @@ class MqttState:
     def has_session(self, uid: int) -> bool:
         return uid in self.sessions.by_uid
 
+    def queue_of(self, uid: int) -> int:
+        """The queue that a session has attached. 0: it has none, or there is no such session."""
+        session = self.sessions.by_uid.get(uid)
+        return session.queue_uid if session is not None else 0
+
     @property
     def last_session(self) -> int:
         """A session up to this uid that is not here has ended for good."""

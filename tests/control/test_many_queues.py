@@ -1,0 +1,101 @@
+"""The control loops cost by what changes, and not by the number of queues."""
+
+from typing import Any
+
+import pytest
+
+from node.broker.queues import commands
+from node.broker.queues.machine import QueueMachine
+from node.broker.queues.mqtt.state import MqttState
+from node.control import jobs, quotas, reconciler
+from node.control.jobs import JobKind
+from tests.control.lone_leader import LoneLeader
+from tests.control.test_storage_quota import BODY, LIMIT, Serving
+from tests.node.single_node import SHARD, SingleNode
+from tests.protocols.mqtt.session.fleet import Fleet
+
+
+def calls_of(monkeypatch: pytest.MonkeyPatch, owner: Any, name: str) -> list[tuple[Any, ...]]:
+    calls, original = [], getattr(owner, name)
+    monkeypatch.setattr(owner, name, lambda *values: calls.append(values) or original(*values))
+    return calls
+
+
+def test_traffic_causes_no_sweep_but_a_lost_queue_does(monkeypatch: pytest.MonkeyPatch) -> None:
+    node = SingleNode()
+    node.declare("a", "b")
+    node.wait(60)
+    machine = node.core.shards[SHARD]
+    uid, examined = min(machine.queue_uids()), calls_of(monkeypatch, QueueMachine, "arguments_of")
+    node.core.submit(SHARD, commands.purge(0, uid))
+    node.wait(40)
+    assert not examined
+    node.core.submit(SHARD, commands.delete_queue(0, uid, if_unused=False, if_empty=False))
+    node.wait(40)
+    assert machine.has_queue(uid)
+
+
+def test_queues_that_expire_together_are_deleted_a_few_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(reconciler, "EXPIRED_MAX", 3)
+    node, at_once, original = SingleNode(), [], reconciler.Reconciler.delete_expired
+    node.declare(*map(str, range(10)), auto_delete=True)
+    node.wait(20)
+    deletions = calls_of(monkeypatch, reconciler, "delete_ended")
+
+    def delete_expired(*values: Any) -> None:
+        original(*values)
+        at_once.append(len(deletions))
+        deletions.clear()
+
+    monkeypatch.setattr(reconciler.Reconciler, "delete_expired", delete_expired)
+    for uid in node.core.shards[SHARD].queue_uids():
+        node.core.submit(
+            SHARD, commands.attach(0, 1, uid, uid, prefetch=0, no_ack=False, exclusive=False, priority=0)
+        )
+    node.core.submit(SHARD, commands.close_session(0, 1))
+    node.wait(4)  # one for each three
+    assert max(at_once) == 3
+    assert node.core.metadata.topology.queue_count == 0
+
+
+def test_a_step_starts_a_bounded_number_of_jobs() -> None:
+    started = []
+
+    def script(job: jobs.Job, key: int) -> Any:
+        started.append(key)
+        while True:
+            yield from job.pause()
+
+    leader, machine = (
+        LoneLeader(JobKind(lambda _: range(jobs.STARTED_MAX + 1), script), print),
+        QueueMachine(1),
+    )
+    leader.step(machine)
+    assert len(started) == jobs.STARTED_MAX
+    leader.step(machine)
+    assert len(started) == jobs.STARTED_MAX + 1
+
+
+def test_a_quota_counts_only_shards_that_have_changed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(quotas, "COUNTED_MAX", 1)
+    node = Serving()
+    publisher = node.client("a")
+    node.limit(LIMIT)
+    counts = calls_of(monkeypatch, QueueMachine, "stored_by_uid")
+    publisher.publish("q", *[BODY] * 11)
+    node.wait(40)
+    assert counts.count((node.core.shards[SHARD],)) == 1
+    publisher.publish("q", BODY)
+    assert publisher.paused
+
+
+def test_queues_of_sessions_are_not_swept_again_and_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    fleet, examined = Fleet(), calls_of(monkeypatch, MqttState, "queue_of")
+    device = fleet.kept("device")
+    device.subscribe(("t", 1))
+    device.drop()
+    fleet.wait(2_500)
+    assert examined
+    examined.clear()
+    fleet.wait(2_500)
+    assert not examined
