@@ -13,7 +13,8 @@ from cluster.transport.hello import QUERY_METHOD, SERVICE
 from cluster.wire import peer_pb2 as pb
 
 QUERY_TIMEOUT_S = 3.0
-"""For the complete response. After it, the node counts as down."""
+"""For each part of the response. After it, the node counts as down."""
+RESPONSE_S_MAX = 300.0
 RESPONSE_BYTES_MAX = 64 << 20
 """A longer response is dropped: it would take the memory that messages need."""
 
@@ -35,15 +36,16 @@ async def query(channel: grpc.aio.Channel, request: bytes) -> list[bytes] | None
         request_serializer=pb.QueryRequest.SerializeToString,
         response_deserializer=pb.QueryResponse.FromString,
     )
-    call = method(timeout=QUERY_TIMEOUT_S)
+    call = method(timeout=RESPONSE_S_MAX)
     parts: list[bytes] = []
     left_bytes = RESPONSE_BYTES_MAX
     try:
         # gRPC may never report a broken connection. Then only this timeout ends the wait.
-        async with asyncio.timeout(QUERY_TIMEOUT_S):
+        async with asyncio.timeout(QUERY_TIMEOUT_S) as silence:
             await call.write(pb.QueryRequest(content=request))
             await call.done_writing()
             while isinstance(part := await call.read(), pb.QueryResponse):
+                silence.reschedule(asyncio.get_running_loop().time() + QUERY_TIMEOUT_S)
                 parts.append(part.content)
                 left_bytes -= len(part.content)
                 if left_bytes < 0:

@@ -1,10 +1,10 @@
 """How the shell asks other nodes: a typed query goes out, and rows of JSON come back.
 
-A node that is down, too slow or fails to answer is left out of the result. A node that does not know a query answers
+A node that is down, is silent or fails to answer is left out of the result. A node that does not know a query answers
 with no rows, and it ignores a field that it does not know.
 
 So a new query needs no behaviour version. Give it a subclass of `Query`, register its handler with `serve`, and send it
-with `ask`, `ask_all` or `ask_siblings`. An answer must come in time, so cut long work into several queries.
+with `ask`, `ask_all` or `ask_siblings`. A long answer is awaited while its node shows that it lives.
 """
 
 import asyncio
@@ -15,12 +15,16 @@ from typing import Any, Final, NamedTuple, TypeVar
 from cluster.roster import node_name_of
 from cluster.transport.legacy.queries import from_released, to_released
 from cluster.types import Query
-from node.system.cooperative import yield_if_due
+from node.system.cooperative import is_yield_due, yield_if_due, yield_to_loop
 
 TIMEOUT_S: Final = 2.0
-"""For a peer's response. Only this detects a peer that is frozen rather than dead."""
+"""For a sign of life from a peer. Only this detects a peer that is frozen rather than dead."""
 RETRY_TIMEOUT_S: Final = 0.2
 """The timeout for a peer that missed the previous query, until it responds again."""
+SILENCE_S_MAX: Final = 0.5
+"""A handler that works for longer without a full batch sends what it has, so that the transport waits on."""
+PING: Final = b'{"about": "ping"}'
+"""No release knows this query, so each answers it at once."""
 ROWS_MAX: Final = 100
 """Rows per batch. Encoding one as JSON takes less than a millisecond."""
 
@@ -98,13 +102,16 @@ class Queries:
             async for batch in rows:
                 yield batch
             return
+        now_s = asyncio.get_running_loop().time
+        sent_s = now_s()
         for row in rows:
             if row is not None:
                 batch.append(row)
-            if len(batch) == ROWS_MAX:
+            if is_due := is_yield_due():
+                await yield_to_loop()
+            if len(batch) == ROWS_MAX or (is_due and now_s() - sent_s >= SILENCE_S_MAX):
                 yield batch
-                batch = []
-            await yield_if_due()
+                batch, sent_s = [], now_s()
         yield batch
 
     async def _ask_peers(self, names: Mapping[int, str], query: Query) -> dict[str, list[Any] | None]:
@@ -124,10 +131,18 @@ class Queries:
 
         pending = asyncio.ensure_future(self._send(node, request))
         pending.add_done_callback(note)
-        done, _ = await asyncio.wait(
-            [pending], timeout=RETRY_TIMEOUT_S if self._is_late.get(node) else TIMEOUT_S
-        )
-        if done:
+        patience_s = RETRY_TIMEOUT_S if self._is_late.get(node) else TIMEOUT_S
+        await asyncio.wait([pending], timeout=patience_s / 4)
+        while not pending.done():
+            ping = asyncio.ensure_future(self._send(node, PING))
+            try:
+                await asyncio.wait([pending], timeout=patience_s * 3 / 4)
+                if not ping.done() or ping.result() is None:
+                    break
+            finally:
+                ping.cancel()
+            patience_s = TIMEOUT_S
+        if pending.done():
             return pending.result()
         self._is_late[node] = True
         return None

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -12,10 +13,12 @@ from node.management.api.resources.messages.remote_search import MessageSearch
 from node.management.members import CopiedBytes
 from node.management.metrics.endpoints import Scrape
 from node.management.mqtt import queries as mqtt
-from node.management.queries import Queries
+from node.management.queries import PING, TIMEOUT_S, Queries
 from node.management.recovery import QueuesIn, RecoveryProgress
 from node.management.stats import local, replicas
 from node.management.status import LogSizes
+from tests.management.api.simulated import SimulatedLoop
+from tests.sim.world import START_MS
 
 SEARCH: dict[str, Any] = {
     "uid": 7,
@@ -78,3 +81,15 @@ def test_what_a_newer_release_adds_is_ignored() -> None:
     queries.serve(LogSizes, lambda query: query.shards)
     assert asyncio.run(answer(queries, {"about": "sizes", "shards": [1], "unit": "KiB"})) == [b"[1]"]
     assert asyncio.run(answer(queries, {"about": "streams"})) == []
+
+
+def test_long_answer_is_awaited_while_its_node_lives() -> None:
+    """The list of 18,000 connections takes a busy node longer than `TIMEOUT_S`."""
+
+    async def send(_node: int, request: bytes) -> list[bytes]:
+        await asyncio.sleep(0 if request == PING else 10 * TIMEOUT_S)
+        return [b"[1]"]
+
+    world: Any = SimpleNamespace(now_ms=START_MS, run=lambda until_ms: setattr(world, "now_ms", until_ms))
+    with asyncio.Runner(loop_factory=lambda: SimulatedLoop(world, 50)) as runner:
+        assert runner.run(Queries(1, {2: "n2"}, send).ask(2, local.NodeInfo())) == [1]
