@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from node.broker.metadata.records import QueueRecord
+from node.broker.queues.levels import read_levels
 from node.broker.queues.machine import QueueMachine
 from node.core import NodeCore
 
@@ -54,16 +55,20 @@ class DiskAdvice:
     def text(self) -> str:
         """It continues the text of the disk alarm. Empty: this node stores no such messages."""
         if (now_ms := self._core.host.clock.now_ms) >= self._due_ms:
-            self._text, self._due_ms = "".join(map(self._advise, _KINDS)), now_ms + REFRESH_MS
+            machines = self._core.shards.values()
+            queues = [
+                (each, uid)
+                for each in machines
+                for _, uids in read_levels(each)
+                for uid in uids
+                if each.has_queue(uid)
+            ]
+            self._text = "".join([self._advise(kind, queues) for kind in _KINDS])
+            self._due_ms = now_ms + REFRESH_MS
         return self._text
 
-    def _advise(self, kind: _Kind) -> str:
-        found = [
-            (amount, uid)
-            for machine in self._core.shards.values()
-            for uid in machine.queue_uids()
-            if (amount := kind.measure(machine, uid))
-        ]
+    def _advise(self, kind: _Kind, queues: list[tuple[QueueMachine, int]]) -> str:
+        found = [(amount, uid) for machine, uid in queues if (amount := kind.measure(machine, uid))]
         named = [
             f"`warren {kind.command} {_arguments(record)}` ({amount:,} {kind.unit})"
             for amount, uid in heapq.nlargest(NAMED_MAX, found)

@@ -17,6 +17,8 @@ STRETCH_MAX: Final = 10.0
 """After a long iteration of the event loop, a slice takes a share of that time. Else a busy node would never answer."""
 BATCH_SIZE: Final = 10
 """Items between two readings of the clock."""
+CHEAP_BATCH_SIZE: Final = 200
+"""The same for items that take less than a microsecond."""
 
 Item = TypeVar("Item")
 Result = TypeVar("Result")
@@ -43,15 +45,22 @@ async def map_cooperatively(
     return await _in_slices(partial(map, work), items, at_once)
 
 
-async def filter_cooperatively(predicate: Callable[[Item], bool], items: Iterable[Item]) -> list[Item]:
+async def filter_cooperatively(
+    predicate: Callable[[Item], bool], items: Iterable[Item], *, at_once: int = BATCH_SIZE
+) -> list[Item]:
     """`list(filter(predicate, items))` in time slices."""
-    return await _in_slices(partial(filter, predicate), items, BATCH_SIZE)
+    return await _in_slices(partial(filter, predicate), items, at_once)
 
 
-async def clear_cooperatively(items: list[Any]) -> None:
+async def list_cooperatively(items: Iterable[Item]) -> list[Item]:
+    """`list(items)` in time slices."""
+    return await _in_slices(iter, items, CHEAP_BATCH_SIZE // 4)
+
+
+async def clear_cooperatively(items: list[Any], *, at_once: int = CHEAP_BATCH_SIZE) -> None:
     """Empty a long list in time slices. Dropping the list would free all of its items at once."""
     while items:
-        del items[-BATCH_SIZE:]
+        del items[-at_once:]
         await yield_if_due()
 
 

@@ -20,7 +20,7 @@ from node.management.metrics.core import of_status
 from node.management.metrics.exposition import Parts, render
 from node.management.metrics.processes import merge
 from node.management.metrics.rabbitmq import PREFIX
-from node.management.stats.totals import count, led_queues
+from node.management.stats.totals import count
 from node.system.cooperative import yield_if_due, yield_to_loop
 
 METRICS_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
@@ -112,14 +112,15 @@ class Scrapes:
         if managed.links is not None:
             yield render("warren_", links.totals(managed.links))
         yield render("warren_", books.totals(core.exit_counts))
-        yield render("warren_", await streams.totals(core))
+        led = await managed.stats.local.levels.of_led()
+        yield render("warren_", await streams.totals(core, led))
         yield render("warren_", await deliveries.totals(core))
         await yield_if_due()  # the next step reads /proc, which takes a while
         yield render(PREFIX, rabbitmq.of_node(core, managed.stats.local.describe()))
         yield render("", rabbitmq.of_peers(status))
-        yield render(PREFIX, rabbitmq.of_queues(await count(led_queues(core)), is_aggregated=is_aggregated))
+        yield render(PREFIX, rabbitmq.of_queues(count(core, led), is_aggregated=is_aggregated))
         if is_aggregated:
-            yield render(PREFIX, await rabbitmq.sums(core))
+            yield render(PREFIX, await rabbitmq.sums(core, led))
         else:
             yield queues.lines(core, PREFIX, queues.RABBITMQ, vhosts)
             yield queues.contents(core, PREFIX, vhosts)

@@ -46,7 +46,8 @@ async def series(prefix: str, columns: Iterable[Column[T]], rows: Sequence[tuple
 
 def label(name: str, value: str) -> str:
     """One label of a row. Commas join several."""
-    return f'{name}="{value.translate(_ESCAPES)}"'
+    is_plain = value.isprintable() and '"' not in value and "\\" not in value
+    return f'{name}="{value if is_plain else value.translate(_ESCAPES)}"'
 
 
 async def render(prefix: str, metrics: Iterable[Metric | HistogramMetric]) -> Parts:

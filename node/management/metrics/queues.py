@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterable
 from operator import attrgetter, itemgetter
 from typing import Any, Final, NamedTuple, TypeVar
 
+from node.broker.metadata.records import QueueRecord
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.ordering.summary import OrderSummary
 from node.broker.queues.replay.summary import HistorySummary
@@ -186,7 +187,14 @@ async def rows(
         if (row := read(*queue)) and (labels := labels_of(core, queue[1], vhosts)):
             found.append((labels, row))
 
-    await map_cooperatively(note, led_queues(core))
+    def note_record(record: QueueRecord) -> None:
+        if record.group in core.queues and core.leads(record.group):
+            note((core.queues[record.group], record.uid))
+
+    if vhosts is None:
+        await map_cooperatively(note, led_queues(core))
+    for vhost in sorted(vhosts or ()):
+        await map_cooperatively(note_record, core.metadata.topology.queues(vhost))
     return found
 
 

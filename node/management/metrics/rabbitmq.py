@@ -16,7 +16,8 @@ from node.management.interfaces import HistogramMetric, Metric, NodeStatus, by_l
 from node.management.metrics.books import dead_lettered
 from node.management.metrics.queues import BYTES, DELIVERED, PUBLISHED, RABBITMQ
 from node.management.stats.message_stats import NONE, add
-from node.management.stats.totals import Totals, led_queues
+from node.management.stats.shard_levels import GroupLevels, Levels
+from node.management.stats.totals import Totals, queues_among
 from node.protocols.stream.wire.codes import Code
 from node.session.clients.client import Row
 from node.session.monitoring.counters import Counted
@@ -132,10 +133,10 @@ def of_queues(totals: Totals, *, is_aggregated: bool) -> Iterator[Metric]:
             yield Metric.gauge(column.name, "Sum over the queues that this node leads.", total)
 
 
-async def sums(core: NodeCore) -> list[Metric]:
+async def sums(core: NodeCore, led: GroupLevels) -> list[Metric]:
     """The other sums that stand for the series of each queue. A counter keeps what deleted queues have counted."""
     sizes = await map_cooperatively(
-        lambda queue: queue[0].message_bytes(queue[1]) or (0, 0, 0), led_queues(core)
+        lambda queue: queue[0].message_bytes(queue[1]) or (0, 0, 0), queues_among(core, led, Levels.notable)
     )
     vhosts = core.frontend.counters.vhosts.values()
     metrics = [

@@ -10,7 +10,9 @@ from node.core import NodeCore
 from node.management.interfaces import Metric, by_label
 from node.management.metrics import queues
 from node.management.metrics.exposition import Column, Parts, label, series
+from node.management.stats.shard_levels import GroupLevels
 from node.management.stats.streams import ReaderStats, consumer_lag_max, lag_max, read_readers
+from node.management.stats.totals import queues_among
 from node.system.cooperative import map_cooperatively, yield_if_due
 
 READERS_MAX: Final = 100
@@ -58,9 +60,10 @@ _OF_READERS: Final[tuple[Column[ReaderStats], ...]] = (
 )
 
 
-async def totals(core: NodeCore) -> list[Metric]:
+async def totals(core: NodeCore, led: GroupLevels) -> list[Metric]:
     """They name no stream, because /metrics needs no login."""
-    streams = [stream for _, stream in await queues.rows(core, None, QueueMachine.stream)]
+    special = queues_among(core, led, lambda levels: levels.special)
+    streams = list(filter(None, await map_cooperatively(lambda queue: queue[0].stream(queue[1]), special)))
     messages = sum([each.history.count for each in streams])
     size_bytes = sum([each.history.size_bytes for each in streams])
     lag = max(await map_cooperatively(lag_max, streams, at_once=1), default=0)

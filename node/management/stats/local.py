@@ -16,6 +16,7 @@ from node.management.stats import deliveries, replicas
 from node.management.stats.capacity import read_capacity
 from node.management.stats.history import History
 from node.management.stats.message_stats import churn_rates
+from node.management.stats.shard_levels import Levels, ShardLevels
 from node.management.stats.time_series import PROCESS, Key, Samples, key_of
 from node.management.stats.totals import own_totals
 from node.session.clients.client import ClientSession, Kind, Row
@@ -125,7 +126,7 @@ class LocalStats:
         attention: its alarms, partitions and lagging replicas, which take longer to find.
         history: of the cluster's totals.
         samples: the time series of what it counts itself.
-        sampled_groups: those that it had at the last round of sampling.
+        sampled_groups, sampled_traffic: what the last round of sampling has seen.
     """
 
     name: str
@@ -138,7 +139,11 @@ class LocalStats:
     attention: Callable[[], Row] = dict
     history: History = field(default_factory=History)
     samples: Samples = field(default_factory=Samples)
-    sampled_groups: list[int] = field(default_factory=list)
+    sampled_groups: dict[int, Levels] = field(default_factory=dict)
+    sampled_traffic: object = None
+
+    def __post_init__(self) -> None:
+        self.levels = ShardLevels(self.core)
 
     @property
     def origin(self) -> Row:
@@ -164,10 +169,10 @@ class LocalStats:
         queries.serve(NodeInfo, lambda _: [self._node()])
         queries.serve(OwnTotals, self._totals)
         queries.serve(HistoryRows, lambda _: [(self.name, *row) for row in self.history.rows()])
-        replicas.serve(queries, self.core, self.samples)
+        replicas.serve(queries, self.core, self.samples, self.levels)
 
     async def _totals(self, _: OwnTotals) -> AsyncIterator[list[Any]]:
-        yield [await own_totals(self.core)]
+        yield [await own_totals(self.core, self.levels)]
 
     def _log_lines(self, query: LogLines) -> list[Row]:
         if query.node not in ("", self.name, node_name_of(self.name)):

@@ -1,6 +1,6 @@
 """The numbers of queues and vhosts for one request, wherever their shards are."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
@@ -19,6 +19,7 @@ from node.management.stats.replicas import (
     read_oldest_s,
     read_queue_stats,
 )
+from node.management.stats.shard_levels import ALL_UIDS
 from node.management.stats.shard_queries import ShardRows
 from node.management.stats.time_series import Key
 from node.system.cooperative import filter_cooperatively, yield_if_due
@@ -27,7 +28,6 @@ QUEUES_MAX: Final = 2_000
 """In one round of queries, so that each is answered long before its timeout."""
 COUNTED_MAX: Final = 5_000
 """The same for the queues of each shard that are only added up."""
-UID_END: Final = 1 << 64
 
 
 class QueueReader:
@@ -55,6 +55,13 @@ class QueueReader:
             )
             for start in range(0, len(records), QUEUES_MAX):
                 await self._load(records[start : start + QUEUES_MAX])
+
+    async def find_notable(self) -> Callable[[QueueRecord], bool]:
+        """A quick test that is false for most queues that neither hold a message nor have lost one."""
+        uids, machines = set(self._loaded), self._machines
+        for gid, machine in machines.items():
+            uids |= (await self._stats.local.levels.of(gid, machine)).notable()
+        return lambda record: record.uid in uids or record.group not in machines
 
     def _is_arriving(self, record: QueueRecord) -> bool:
         """Whether it has moved to a shard whose local replica lags behind that. The old shard still knows it."""
@@ -197,14 +204,21 @@ async def count_shards(stats: ClusterStats) -> ShardTotals:
     gids = range(1, core.host.roster.shard_count + 1)
     rows, unreachable = await _query_totals(stats, gids)
     totals = ShardTotals({}, {gid: Lengths() for gid in gids if gid not in unreachable}, unreachable)
+    parts: dict[str | int, list[Lengths]] = {}  # by vhost, and by shard
     for gid, place, *values in rows:
         record = core.metadata.topology.queue_by_uid(place) if isinstance(place, int) else None
         vhost = place if record is None else record.vhost
         # A queue without a vhost is deleted, and its shard has yet to learn of it.
         if isinstance(vhost, str) and gid in totals.by_shard:
             lengths = read_row(Lengths, values)
-            totals.by_vhost[vhost] = add_lengths([lengths, totals.by_vhost.get(vhost, Lengths())])
-            totals.by_shard[gid] = add_lengths([lengths, totals.by_shard[gid]])
+            parts.setdefault(vhost, []).append(lengths)
+            parts.setdefault(gid, []).append(lengths)
+        await yield_if_due()
+    for place, own in parts.items():
+        if isinstance(place, str):
+            totals.by_vhost[place] = add_lengths(own)
+        else:
+            totals.by_shard[place] = add_lengths(own)
         await yield_if_due()
     return totals
 
@@ -215,7 +229,7 @@ async def _query_totals(stats: ClusterStats, gids: Iterable[int]) -> ShardRows:
     bounds: dict[int, list[int]] = {}
     for gid in gids:
         uids = () if gid in core.shards else core.metadata.topology.uids_in(gid)
-        bounds[gid] = [0, *sorted(islice(uids, COUNTED_MAX, None, COUNTED_MAX)), UID_END]
+        bounds[gid] = [0, *sorted(islice(uids, COUNTED_MAX, None, COUNTED_MAX)), ALL_UIDS.stop]
     while bounds:
         rows, unreachable = await stats.query_shards(
             bounds, lambda shards: ShardVhosts(shards, {str(gid): bounds[gid][:2] for gid in shards})

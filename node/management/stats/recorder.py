@@ -2,11 +2,11 @@
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Hashable, Iterator, Mapping
 from contextlib import suppress
-from itertools import groupby
-from operator import itemgetter
-from typing import Final
+from itertools import groupby, islice
+from operator import attrgetter, itemgetter
+from typing import Any, Final
 
 from cluster.types import owner_of
 from node.core import NodeCore
@@ -15,11 +15,12 @@ from node.management.stats.cluster import ClusterStats
 from node.management.stats.history import STEP_S, History, Row
 from node.management.stats.local import HistoryRows, LocalStats, OwnTotals
 from node.management.stats.queue_reader import Lengths, add_lengths, count_shards
-from node.management.stats.time_series import PROCESS, SAMPLE_S, Key, Samples
-from node.management.stats.totals import queues_in
+from node.management.stats.time_series import PROCESS, SAMPLE_S, Samples, Values
 from node.session.monitoring.counters import Traffic
-from node.system.cooperative import map_cooperatively
+from node.system.cooperative import yield_if_due
 
+BATCH_SERIES: Final = 50
+"""Series recorded between two checks of the time slice."""
 FETCH_ATTEMPTS_MAX: Final = 30
 """Attempts of a new process to fetch its peers' history. It stops once all have responded."""
 
@@ -80,41 +81,57 @@ async def sample_forever(core: NodeCore, local: LocalStats) -> None:
 async def sample(core: NodeCore, local: LocalStats, now_s: int) -> None:
     """One sampling round; cooperative."""
     samples, counters = local.samples, core.frontend.counters
-    samples.begin(now_s)
+    if not samples.begin(now_s):
+        local.sampled_groups, local.sampled_traffic = {}, None
     with suppress(OSError):  # no descriptor is left to read /proc with; the node's series restarts
         process, churn = local.describe_process(), counters.churn.read(counters.churn)
-        samples.record(("node", process["name"]), (*[process[name] for name in PROCESS], *churn))
+        samples.record("node", [(process["name"], (*[process[name] for name in PROCESS], *churn))])
     counters.collect()
-
-    def note(counters: tuple[Key, Traffic]) -> None:
-        samples.record(counters[0], Traffic.read(counters[1]))
-
-    for kind, counted in (
-        ("vhost", counters.vhosts),
-        ("exchange", counters.exchanges),
-        ("queue", counters.queues),
-    ):
-        await map_cooperatively(note, (((kind, name), traffic) for name, traffic in counted.copy().items()))
-    before, local.sampled_groups = local.sampled_groups, list(core.queues)
-    for gid in local.sampled_groups:
-        await _sample_lengths(core, samples, gid, is_first=gid not in before)
+    await _record_counters(samples, "vhost", counters.vhosts)
+    await _record_counters(samples, "exchange", counters.exchanges)
+    # Whatever a queue counts, its vhost counts too. Only a wide fanout reaches its queues later.
+    published = sum(map(attrgetter("publish"), counters.queues.values()))
+    traffic = (len(counters.queues), published, list(map(Traffic.read, counters.vhosts.values())))
+    if traffic == local.sampled_traffic:
+        samples.repeat("queue")
+    else:
+        await _record_counters(samples, "queue", counters.queues)
+    local.sampled_traffic = traffic
+    await _sample_lengths(core, local)
     samples.end()
 
 
-async def _sample_lengths(core: NodeCore, samples: Samples, gid: int, *, is_first: bool) -> None:
-    totals = dict.fromkeys(core.metadata.vhosts.names(), (0, 0))
-    kind = "exclusive queue" if owner_of(gid) else "replicated queue"
+async def _record_counters(samples: Samples, kind: str, counted: Mapping[Any, Traffic]) -> None:
+    await _record(samples, kind, zip(list(counted), map(Traffic.read, list(counted.values())), strict=True))
 
-    def note(uid: int, ready: int, unacked: int, _consumers: int) -> None:
-        samples.record((kind, uid), (ready, unacked), is_first=is_first)
-        record = core.metadata.topology.queue_by_uid(uid) if ready or unacked else None
-        if record is not None and not record.settings.is_stream:
-            before = totals.get(record.vhost, (0, 0))
-            totals[record.vhost] = (before[0] + ready, before[1] + unacked)
 
-    def note_vhost(vhost: str) -> None:
-        key = ("exclusive vhost", vhost) if owner_of(gid) else ("shard vhost", (gid, vhost))
-        samples.record(key, totals[vhost], is_first=is_first)
+async def _sample_lengths(core: NodeCore, local: LocalStats) -> None:
+    samples, before, vhosts = local.samples, local.sampled_groups, core.metadata.vhosts.names()
+    groups = local.sampled_groups = {
+        gid: await local.levels.of(gid, machine) for gid, machine in list(core.queues.items())
+    }
+    if all(owner_of(gid) or groups.get(gid) is before.get(gid) for gid in groups | before):
+        samples.repeat("replicated queue")
+        samples.repeat("shard vhost")
+        groups = {gid: levels for gid, levels in groups.items() if owner_of(gid)}
+    for gid, levels in groups.items():
+        is_first, is_exclusive = gid not in before, bool(owner_of(gid))
+        rows = zip(levels.uids, zip(levels.ready, levels.unacked, strict=True), strict=True)
+        await _record(
+            samples, "exclusive queue" if is_exclusive else "replicated queue", rows, is_first=is_first
+        )
+        totals = (
+            (vhost if is_exclusive else (gid, vhost), tuple(levels.by_vhost.get(vhost, (0, 0))[:2]))
+            for vhost in vhosts
+        )
+        await _record(
+            samples, "exclusive vhost" if is_exclusive else "shard vhost", totals, is_first=is_first
+        )
 
-    await map_cooperatively(lambda queue: note(queue[1], *queue[0].counts(queue[1])), queues_in(core, [gid]))
-    await map_cooperatively(note_vhost, totals)
+
+async def _record(
+    samples: Samples, kind: str, rows: Iterator[tuple[Hashable, Values]], *, is_first: bool = False
+) -> None:
+    while batch := list(islice(rows, BATCH_SERIES)):
+        samples.record(kind, batch, is_first=is_first)
+        await yield_if_due()

@@ -1,22 +1,22 @@
 """Reads this node's replicas of shards, for its own API and for the queries of nodes without them."""
 
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import chain, islice
 from typing import Any, Final, NamedTuple
 
 from node.broker.queues.books_summary import BooksSummary
+from node.broker.queues.levels import consumers_if_idle
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.management.queries import Queries
 from node.management.stats.capacity import read_capacity
+from node.management.stats.shard_levels import ShardLevels
 from node.management.stats.shard_queries import ShardQuery
 from node.management.stats.streams import read_cursors, read_publishers, read_readers, read_stream
 from node.management.stats.time_series import LENGTHS, Samples, key_of
-
-SCAN_BATCH: Final = 50
-"""Queues counted between two checks of the time slice."""
 
 
 class QueueStats(NamedTuple):
@@ -66,6 +66,22 @@ IDLE: Final = QueueStats(ready_bytes=0, unacked_bytes=0)
 def read_queue_stats(
     core: NodeCore, samples: Samples, machine: QueueMachine, group: int, uid: int, *, has_books: bool
 ) -> QueueStats:
+    books = _read_books(core, machine, uid) if has_books else None
+    rates = samples.rates(("replicated queue", uid))
+    if not rates and (consumers := consumers_if_idle(machine, uid)) is not None:
+        sole, capacity = (
+            (machine.sole_consumer(uid), read_capacity(samples, machine, uid)) if consumers else (None, None)
+        )
+        return QueueStats(
+            0,
+            0,
+            consumers,
+            sole_consumer=sole,
+            capacity=capacity,
+            ready_bytes=0,
+            unacked_bytes=0,
+            books=books,
+        )
     pause = machine.pause(uid)
     size_bytes, ready_bytes, unacked_bytes = machine.message_bytes(uid) or (None, None, None)
     return QueueStats(
@@ -74,7 +90,7 @@ def read_queue_stats(
         size_bytes,
         read_oldest_s(core, machine, group, uid),
         None if pause is None else (pause.by.decode(errors="replace"), pause.ts),
-        *length_rates(samples.rates(("replicated queue", uid))),
+        *length_rates(rates),
         read_growth(samples, machine, uid),
         machine.sole_consumer(uid),
         read_stream(machine, uid),
@@ -84,7 +100,7 @@ def read_queue_stats(
         ready_bytes=ready_bytes,
         unacked_bytes=unacked_bytes,
         losses=machine.losses(uid, core.cluster_ms()),
-        books=_read_books(core, machine, uid) if has_books else None,
+        books=books,
     )
 
 
@@ -154,9 +170,9 @@ class ShardSamples(ShardQuery, about="lengths"):
     times: list[int]
 
 
-def serve(queries: Queries, core: NodeCore, samples: Samples) -> None:
+def serve(queries: Queries, core: NodeCore, samples: Samples, levels: ShardLevels) -> None:
     def answer(read: Callable[[_Replicas, Any], Iterator[Any]], query: ShardQuery) -> Iterator[Any]:
-        replicas = _Replicas(core, samples, query.shards)
+        replicas = _Replicas(core, samples, levels, query.shards)
         return chain([list(replicas.machines)], read(replicas, query))
 
     queries.serve(ShardQueues, partial(answer, _Replicas.queues))
@@ -170,9 +186,10 @@ def serve(queries: Queries, core: NodeCore, samples: Samples) -> None:
 class _Replicas:
     """The replicas that one query is about. They stay readable if the node gives them up meanwhile."""
 
-    def __init__(self, core: NodeCore, samples: Samples, gids: Sequence[int]) -> None:
+    def __init__(self, core: NodeCore, samples: Samples, levels: ShardLevels, gids: Sequence[int]) -> None:
         self._core = core
         self._samples = samples
+        self._levels = levels
         self.machines = {gid: core.shards[gid] for gid in gids if gid in core.shards}
 
     def queues(self, query: ShardQueues) -> Iterator[Any]:
@@ -210,23 +227,21 @@ class _Replicas:
         of a queue that this node's metadata does not have yet.
         """
         machine, metadata, now_ms = self.machines[gid], self._core.metadata, self._core.cluster_ms()
-        totals: dict[str | int, list[int]] = {}
-        uids = list(machine.queue_uids())
-        for start in range(0, len(uids), SCAN_BATCH):
-            for uid in filter(wanted.__contains__, uids[start : start + SCAN_BATCH]):
-                ready, unacked, consumers = machine.counts(uid)
-                _, lost = machine.losses(uid, now_ms) or (0, 0)
-                if ready or unacked or consumers or lost:
-                    record = metadata.topology.queue_by_uid(uid)
-                    total = totals.setdefault(uid if record is None else record.vhost, [0] * 5)
-                    total[0 if machine.stream(uid) is None else 3] += ready
-                    total[1:3] = total[1] + unacked, total[2] + consumers
-                    total[4] += lost
+        for levels in self._levels.steps(gid, machine, wanted):  # noqa: B007 - the last one is the result
             yield None
-        for vhost in dict.fromkeys([*totals, *metadata.vhosts.names()]):
+        assert levels is not None
+        lost: Counter[str | int] = Counter()
+        for uid in levels.special:
+            if losses := machine.losses(uid, now_ms):
+                record = metadata.topology.queue_by_uid(uid)
+                lost[uid if record is None else record.vhost] += losses[1]
+            yield None
+        names = self._samples.names("shard vhost")
+        sampled = [vhost for vhost in metadata.vhosts.names() if (gid, vhost) in names]
+        for vhost in dict.fromkeys([*levels.by_vhost, *lost, *sampled]):
             rates = {} if wanted.start else self._samples.rates(("shard vhost", (gid, vhost)))
-            *counts, in_streams, lost = totals.get(vhost, [0] * 5)
-            values = (*counts, *length_rates(rates), in_streams, lost)
+            *counts, in_streams = levels.by_vhost.get(vhost, [0] * 4)
+            values = (*counts, *length_rates(rates), in_streams, lost.get(vhost, 0))
             yield (gid, vhost, *values) if any(values) else None
 
     def changes(self, query: ShardSamples) -> Iterator[Any]:

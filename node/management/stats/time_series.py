@@ -1,8 +1,8 @@
 """Time series of what one node counts, for the rates and samples of the HTTP API. They are in memory only."""
 
-from array import array
 from bisect import bisect_right
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Collection, Hashable, Iterable, Iterator, Sequence
+from struct import Struct
 from typing import Any, Final
 
 from node.session.monitoring.counters import Churn, Traffic
@@ -40,57 +40,41 @@ Key = tuple[str, Hashable]
 Values = tuple[int, ...]
 
 
-class TimeSeries:
-    """Values that hold from their time until the next point. The first point also holds for all time before it."""
+Series = bytes
+"""Points, each a time and its values. These hold until the next point, and those of the first also before it.
 
-    __slots__ = ("_times_s", "_values", "newest", "seen_s")
+It is immutable, so the queues of a fleet, whose numbers go alike, share one.
+"""
+SHARED_MAX: Final = 256
+"""So many of a round's new series are remembered, to be shared."""
 
-    def __init__(self, at_s: int, values: Values) -> None:
-        self._times_s = array("q", [at_s])
-        self._values = array("q", values)
-        self.newest = values
-        self.seen_s = at_s
+_TIME: Final = Struct("q")
+_VALUES: Final = {kind: Struct(f"{len(columns)}q") for kind, columns in COLUMNS.items()}
 
-    @property
-    def size_bytes(self) -> int:
-        """Of its points."""
-        return (len(self._times_s) + len(self._values)) * self._values.itemsize
 
-    def record(self, at_s: int, values: Values, size_bytes_max: int) -> None:
-        """Add a point, unless nothing has changed."""
-        self.seen_s = at_s
-        if values != self.newest:
-            self._times_s.append(at_s)
-            self._values.extend(values)
-            self.newest = values
-        if len(self._times_s) > POINTS_MIN:
-            points_max = size_bytes_max * len(self._times_s) // self.size_bytes
-            points_max = max(POINTS_MIN, min(POINTS_MAX, points_max))
-            if len(self._times_s) > points_max:
-                self._thin(at_s, max(POINTS_MIN, points_max * 9 // 10))
+def _times(kind: str, series: Series) -> Sequence[int]:
+    return memoryview(series).cast("q")[:: len(COLUMNS[kind]) + 1]
 
-    def at(self, at_s: int) -> Sequence[int]:
-        return self._point(max(bisect_right(self._times_s, at_s) - 1, 0))
 
-    def _point(self, index: int) -> Sequence[int]:
-        width = len(self.newest)
-        return self._values[index * width : (index + 1) * width]
+def _at(kind: str, series: Series, at_s: int) -> Values:
+    index, values = max(bisect_right(_times(kind, series), at_s) - 1, 0), _VALUES[kind]
+    return values.unpack_from(series, index * (_TIME.size + values.size) + _TIME.size)
 
-    def _thin(self, now_s: int, points_max: int) -> None:
-        """Keep the last point of each interval of `RETENTION`, so that the values at its end stay exact."""
-        last_in: dict[int, int] = {}  # by the end of the interval; 0: all that is too old
-        for index, at_s in enumerate(self._times_s):
-            step_s = next((step_s for age_s, step_s in RETENTION if now_s - at_s <= age_s), None)
-            last_in[-(-at_s // step_s) * step_s if step_s else 0] = index
-        kept = sorted({0, *last_in.values()})[-points_max:]
-        self._values = array("q", [value for index in kept for value in self._point(index)])
-        self._times_s = array("q", [self._times_s[index] for index in kept])
+
+def _thin(kind: str, series: Series, now_s: int, points_max: int) -> Series:
+    """Keep the last point of each interval of `RETENTION`, so that the values at its end stay exact."""
+    last_in: dict[int, int] = {}  # by the end of the interval; 0: all that is too old
+    for index, at_s in enumerate(_times(kind, series)):
+        step_s = next((step_s for age_s, step_s in RETENTION if now_s - at_s <= age_s), None)
+        last_in[-(-at_s // step_s) * step_s if step_s else 0] = index
+    kept, size = sorted({0, *last_in.values()})[-points_max:], _TIME.size + _VALUES[kind].size
+    return b"".join([series[index * size : (index + 1) * size] for index in kept])
 
 
 class Samples:
     """All series of a node. What has never been anything but zero has none.
 
-    A round of sampling is `begin`, `record` for all that exists, and `end`.
+    A round of sampling is `begin`, `record` or `repeat` for all that exists, and `end`.
 
     Attributes:
         capacities: by uid, the moving averages of capacity.py.
@@ -99,40 +83,69 @@ class Samples:
     def __init__(self, budget_bytes: int = BUDGET_BYTES) -> None:
         self._budget_bytes = budget_bytes
         self.capacities: dict[int, float] = {}
-        self._series: dict[Key, TimeSeries] = {}
+        self._series: dict[str, dict[Hashable, Series]] = {kind: {} for kind in COLUMNS}
+        self._seen: dict[str, list[Hashable]] = {}  # in this round, of the kinds that are not repeated
+        self._shared: dict[tuple[Series, bytes], Series] = {}  # by the former series and the new values
         self._now_s = 0  # of the round that runs
         self._complete_s = (0, 0)  # of the last two rounds that have ended
 
-    def begin(self, now_s: int) -> None:
-        """Begin a round. If the clock was set back, all series are dropped."""
+    def begin(self, now_s: int) -> bool:
+        """Begin a round, and return whether it follows one. If the clock was set back, all series are dropped."""
         if now_s < self._now_s:
-            self._series, self._complete_s = {}, (0, 0)
-        self._now_s = now_s
+            self._series, self._complete_s = {kind: {} for kind in COLUMNS}, (0, 0)
+        self._now_s, self._seen, self._shared = now_s, {kind: [] for kind in COLUMNS}, {}
+        return bool(self._complete_s[1])
 
-    def record(self, key: Key, values: Values, *, is_first: bool = False) -> None:
-        """`is_first`: the last round could not see this, as in a replica that has just arrived."""
-        series = self._series.get(key)
-        if series is None:
-            if not any(values):
-                return
-            # What the first round finds has not grown from nothing: it was there before the node started.
-            last_s = 0 if is_first else self._complete_s[1]
-            series = TimeSeries(last_s, (0,) * len(values)) if last_s else TimeSeries(self._now_s, values)
-            self._series[key] = series
-        series.record(self._now_s, values, self._budget_bytes // len(self._series))
+    def record(self, kind: str, rows: Iterable[tuple[Hashable, Values]], *, is_first: bool = False) -> None:
+        """`is_first`: the last round could not see these, as in a replica that has just arrived."""
+        table, seen, layout = self._series[kind], self._seen[kind], _VALUES[kind]
+        zeros, size = (0,) * len(COLUMNS[kind]), _TIME.size + layout.size
+        share = self._budget_bytes // (sum(map(len, self._series.values())) or 1) // size
+        points_max = max(POINTS_MIN, min(POINTS_MAX, share))
+        # What the first round finds has not grown from nothing: it was there before the node started.
+        last_s = 0 if is_first else self._complete_s[1]
+        start = _TIME.pack(last_s) + layout.pack(*zeros) if last_s else b""
+        for name, values in rows:
+            if name in table or values != zeros:
+                seen.append(name)
+                series, packed = table.get(name, start), layout.pack(*values)
+                if not series.endswith(packed) or len(series) > points_max * size:
+                    table[name] = self._shared.get((series, packed)) or self._extend(
+                        kind, series, packed, points_max
+                    )
+
+    def _extend(self, kind: str, series: Series, packed: bytes, points_max: int) -> Series:
+        longer = series if series.endswith(packed) else series + _TIME.pack(self._now_s) + packed
+        if len(_times(kind, longer)) > points_max:
+            longer = _thin(kind, longer, self._now_s, max(POINTS_MIN, points_max * 9 // 10))
+        if len(self._shared) >= SHARED_MAX:
+            self._shared.clear()
+        self._shared[series, packed] = longer
+        return longer
+
+    def repeat(self, kind: str) -> None:
+        """All of this kind are as in the last round."""
+        del self._seen[kind]
+
+    def names(self, kind: str) -> Collection[Any]:
+        """Of those that have a series. A live view."""
+        return self._series[kind].keys()
 
     def end(self) -> None:
         """Evict the series of all that is gone."""
-        for key in [key for key, series in self._series.items() if series.seen_s != self._now_s]:
-            del self._series[key]
+        for kind, seen in self._seen.items():
+            table = self._series[kind]
+            for name in table.keys() - seen if len(seen) != len(table) else ():
+                del table[name]
+        self._seen, self._shared = {}, {}
         self._complete_s = (self._complete_s[1], self._now_s)
 
     def rates(self, key: Key) -> dict[str, float]:
         """By how much the values have changed in a second, between the last two rounds; only those that have."""
-        series, (before_s, last_s) = self._series.get(key), self._complete_s
-        if series is None or before_s == last_s:
+        series, (before_s, last_s) = self._find(key), self._complete_s
+        if series is None or before_s == last_s or _times(key[0], series)[-1] <= before_s:
             return {}
-        changes = _changes(key, series.at(before_s), series.at(last_s))
+        changes = _changes(key, _at(key[0], series, before_s), _at(key[0], series, last_s))
         return {name: change / (last_s - before_s) for name, change in changes.items()}
 
     def growth(self, key: Key, total: int) -> int:
@@ -141,24 +154,28 @@ class Samples:
         That is from above zero, in both halves of the minute, and without a fall. A queue that comes into use, or holds
         a few messages now and then, does not grow.
         """
-        series = self._series.get(key)
+        series = self._find(key)
         if series is None:
             return 0
-        totals = [sum(series.at(self._complete_s[1] - age_s)) for age_s in GROWTH_AGES_S]
+        totals = [sum(_at(key[0], series, self._complete_s[1] - age_s)) for age_s in GROWTH_AGES_S]
         is_steady = 0 < totals[0] < totals[len(totals) // 2] < totals[-1] and totals == sorted(totals)
         return max(total - totals[0], 0) if is_steady else 0
 
     def changes(self, key: Key, times_s: Sequence[int]) -> Iterator[tuple[int, dict[str, int]]]:
         """The index of each time at which values differ from those before, and by how much. All begin at zero."""
-        series = self._series.get(key)
+        series = self._find(key)
         if series is None:
             return
-        before: Sequence[int] = (0,) * len(series.newest)
+        before: Sequence[int] = (0,) * len(COLUMNS[key[0]])
         for index, at_s in enumerate(times_s):
-            values = series.at(at_s)
+            values = _at(key[0], series, at_s)
             if changes := _changes(key, before, values):
                 yield index, changes
             before = values
+
+    def _find(self, key: Key) -> Series | None:
+        """A later release may ask for a kind that this one lacks."""
+        return self._series[key[0]].get(key[1]) if key[0] in self._series else None
 
 
 def key_of(kind: str, name: Any) -> Key:

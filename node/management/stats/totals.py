@@ -1,6 +1,6 @@
 """Aggregate message rates and queue depths."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from operator import itemgetter
 from typing import Final, NamedTuple
 
@@ -8,7 +8,7 @@ from cluster.types import transient_group_of
 from node.broker.queues.machine import QueueMachine
 from node.core import NodeCore
 from node.management.stats.message_stats import add, message_stats
-from node.system.cooperative import map_cooperatively, yield_if_due
+from node.management.stats.shard_levels import GroupLevels, Levels, ShardLevels
 
 RATES: Final = ("publish", "deliver_get", "ack")
 COLUMNS: Final = (*RATES, "messages_ready", "messages_unacknowledged")
@@ -31,6 +31,13 @@ def led_queues(core: NodeCore) -> Queues:
     return queues_in(core, [group for group in core.queues if core.host.directory[group].leads])
 
 
+def queues_among(core: NodeCore, groups: GroupLevels, choose: Callable[[Levels], Iterable[int]]) -> Queues:
+    """Some queues of each group, unless they are deleted."""
+    for gid, machine, levels in groups:
+        for uid in filter(core.metadata.topology.uids_in(gid).__contains__, choose(levels)):
+            yield machine, uid
+
+
 def queues_in(core: NodeCore, groups: Iterable[int]) -> Queues:
     """The queues of some groups, of which this node has replicas."""
     for gid in groups:
@@ -39,23 +46,27 @@ def queues_in(core: NodeCore, groups: Iterable[int]) -> Queues:
                 yield machine, uid
 
 
-async def count(queues: Queues) -> Totals:
-    counted = await map_cooperatively(lambda queue: queue[0].backlog(queue[1]), queues)
-    await yield_if_due()
-    return total(counted)
+def count(core: NodeCore, groups: GroupLevels) -> Totals:
+    """Without the messages of streams."""
+    counted, queues = [], 0
+    for gid, _, levels in groups:
+        counted += [each for place, each in levels.by_vhost.items() if isinstance(place, str)]
+        queues += len(core.metadata.topology.uids_in(gid))
+    return total(counted)._replace(queues=queues)
 
 
-def total(counted: Sequence[tuple[int, int, int]]) -> Totals:
+def total(counted: Sequence[Sequence[int]]) -> Totals:
     """Add what queues hold. Args: counted: ready, unacked and consumers of each."""
     ready, unacked, consumers = [sum(map(itemgetter(column), counted)) for column in range(3)]
     return Totals(ready, unacked, consumers, len(counted))
 
 
-async def own_totals(core: NodeCore) -> list[float]:
+async def own_totals(core: NodeCore, levels: ShardLevels) -> list[float]:
     """`COLUMNS` for what only this node knows: its clients' traffic and its transient queues."""
     now_ms = core.now_ms()
     stats = message_stats(
         add([traffic.counted(now_ms) for traffic in core.frontend.counters.vhosts.values()])
     )
-    held = await count(queues_in(core, [transient_group_of(core.node_id)]))
+    machine = core.queues[gid := transient_group_of(core.node_id)]
+    held = count(core, [(gid, machine, await levels.of(gid, machine))])
     return [*[stats[f"{name}_details"]["rate"] for name in RATES], held.ready, held.unacked]

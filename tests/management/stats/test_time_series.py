@@ -11,12 +11,12 @@ KEY: Key = ("replicated queue", 1)
 def run(samples: Samples, at_s: int, ready: dict[Key, int]) -> None:
     samples.begin(at_s)
     for key, count in ready.items():
-        samples.record(key, (count, 0))
+        samples.record(key[0], [(key[1], (count, 0))])
     samples.end()
 
 
 def size_bytes(samples: Samples) -> int:
-    return sum(series.size_bytes for series in samples._series.values())
+    return sum(len(series) for table in samples._series.values() for series in table.values())
 
 
 def read(samples: Samples, times_s: range, key: Key = KEY) -> list[int]:
@@ -62,3 +62,11 @@ def test_samples_restart_when_the_clock_is_set_back() -> None:
     run(samples, START_S, {KEY: 1})
     run(samples, START_S - 60, {KEY: 2})
     assert (read(samples, range(START_S, START_S + 1)), samples.rates(KEY)) == ([2], {})
+
+
+def test_queues_whose_numbers_go_alike_share_one_series() -> None:
+    samples = Samples()
+    for tick, count in enumerate((0, 1, 0)):
+        run(samples, START_S + tick * SAMPLE_S, {("replicated queue", uid): count for uid in range(1000)})
+    assert len(set(map(id, samples._series["replicated queue"].values()))) == 1
+    assert read(samples, range(START_S, START_S + 11, SAMPLE_S)) == [0, 1, 0]

@@ -44,6 +44,6 @@ async def sorted_cooperatively(
             result += [rows[at] for _, at in merged]
         done, begins = done + count, ends
         await yield_if_due()
-    await clear_cooperatively(runs)
+    await clear_cooperatively(runs, at_once=1)
     await clear_cooperatively(keys)
     return result

@@ -15,12 +15,17 @@ from node.management.api.parsing.models import Flag, Model, Tags, check_unicode,
 from node.management.api.rate_details import SampleRange, show_lengths
 from node.management.api.request import ApiRequest, ManagedNode, Tag
 from node.management.api.resource import Created, Resource
-from node.management.api.resources.topology.queues import RANGES, count_vhost, lengths_keys, show_unreachable
+from node.management.api.resources.topology.queues import (
+    RANGES,
+    VhostTotals,
+    count_vhosts,
+    lengths_keys,
+    show_unreachable,
+)
 from node.management.api.responses.pagination import Listing, columns_as_names
 from node.management.definitions.definitions import PROTECTION, protection_of
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import message_stats
-from node.management.stats.queue_reader import ShardTotals, count_shards
 from node.system.cooperative import yield_if_due
 
 _NULL_AS_EMPTY = BeforeValidator(lambda value: "" if value is None else value)
@@ -130,21 +135,19 @@ async def _with_samples(request: ApiRequest, names: Sequence[str]) -> list[dict[
     await lengths.load(lengths_keys(names), rows=len(names))
     await counters.load([("vhost", name) for name in names], rows=len(names))
     traffic = await request.node.stats.traffic([])
-    shards = await count_shards(request.node.stats)
     rows = []
-    for name in names:
-        shown = await show_vhost(request, name, traffic, shards)
+    for name, totals in zip(names, await count_vhosts(request.node, names, traffic), strict=True):
+        shown = show_vhost(request, name, traffic, totals)
         counters.add_to(shown["message_stats"], [("vhost", name)])
         rows.append(lengths.add_to(shown, lengths_keys([name])))
         await yield_if_due()
     return rows
 
 
-async def show_vhost(
-    request: ApiRequest, name: str, traffic: ClusterTraffic, shards: ShardTotals
+def show_vhost(
+    request: ApiRequest, name: str, traffic: ClusterTraffic, totals: VhostTotals
 ) -> dict[str, Any]:
     node = request.node
-    totals = await count_vhost(node, name, traffic, shards)
     vhost_metadata = node.core.metadata.vhosts.metadata(name)
     described = {
         "description": vhost_metadata.description,

@@ -10,11 +10,11 @@ from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.resources.config.cluster import display_name
 from node.management.api.resources.monitoring.deliveries import show_deliveries
-from node.management.api.resources.topology.queues import count_vhost, lengths_keys, show_unreachable
+from node.management.api.resources.topology.queues import count_vhosts, lengths_keys, show_unreachable
 from node.management.protocol_stats import PROTOCOL_STATS
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import churn_rates, message_stats
-from node.management.stats.queue_reader import add_lengths, count_shards
+from node.management.stats.queue_reader import add_lengths
 from node.management.stats.time_series import RETENTION
 
 AGES_S = [age_s for age_s, _ in RETENTION]
@@ -87,8 +87,7 @@ class Overview(Resource, path="overview"):
 async def _totals(request: ApiRequest, traffic: ClusterTraffic) -> dict[str, Any]:
     """Count what the caller may see."""
     vhosts = request.open_vhosts()
-    shards = await count_shards(request.node.stats)
-    counted = [await count_vhost(request.node, vhost, traffic, shards) for vhost in vhosts]
+    counted = await count_vhosts(request.node, vhosts, traffic)
     lengths, queues = add_lengths([each.lengths for each in counted]), sum([each.queues for each in counted])
     exchanges = sum([sum(1 for _ in request.metadata.topology.exchanges(vhost)) for vhost in vhosts])
     objects = {"consumers": lengths.consumers, "queues": queues, "exchanges": exchanges}

@@ -13,7 +13,7 @@ from node.management.api.request import ApiRequest
 from node.management.consequences import has_limit
 from node.management.partial_results import check_shards_reachable
 from node.management.stats.queue_reader import QueueReader, read_queues
-from node.system.cooperative import filter_cooperatively
+from node.system.cooperative import CHEAP_BATCH_SIZE, filter_cooperatively
 
 FILTERS: Final = ("mqtt", "not_mqtt", "no_consumer", "growing", "stream", "losing")
 FEATURES: Final[dict[str, Callable[[Settings], object]]] = {
@@ -58,6 +58,8 @@ async def filter_queues(request: ApiRequest, records: list[QueueRecord]) -> list
         return records
     reader = await read_queues(request.node.stats, records, await request.node.stats.traffic([]))
     check_shards_reachable(reader.unreachable, request.headers)
+    if "growing" in wanted or "losing" in wanted:
+        records = await filter_cooperatively(await reader.find_notable(), records, at_once=CHEAP_BATCH_SIZE)
     if "no_consumer" in wanted:
         records = await filter_cooperatively(lambda record: _is_unused(record, reader), records)
     if "growing" in wanted:

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from pydantic import Field
 
 from cluster.roster import node_name_of
-from cluster.types import owner_of
+from cluster.types import owner_of, transient_group_of
 from node.broker.argument_tables import check_unframed
 from node.broker.metadata.declare_checks import changed_online, describe_queue, locked_error
 from node.broker.metadata.records import QueueRecord
@@ -39,8 +39,8 @@ from node.management.stats.message_stats import counter, message_stats
 from node.management.stats.queue_reader import (
     Lengths,
     QueueReader,
-    ShardTotals,
     add_lengths,
+    count_shards,
     lengths_key,
     read_queues,
 )
@@ -48,7 +48,6 @@ from node.management.stats.replicas import QueueStats, length_rates
 from node.management.stats.sole_clients import SoleClients, find_sole_clients
 from node.management.stats.streams import StreamStats
 from node.management.stats.time_series import Key
-from node.management.stats.totals import total
 from node.session.topology import declare
 from node.system.cooperative import map_cooperatively
 
@@ -404,23 +403,30 @@ class VhostTotals(NamedTuple):
     unreachable_shards: set[int]
 
 
-async def count_vhost(
-    node: ManagedNode, vhost: str, traffic: ClusterTraffic, shards: ShardTotals
-) -> VhostTotals:
-    reader, exclusive, lost = QueueReader(node.stats, traffic), [], []
+async def count_vhosts(
+    node: ManagedNode, vhosts: Sequence[str], traffic: ClusterTraffic
+) -> list[VhostTotals]:
+    """It looks only at exclusive queues, and at those that are out of reach."""
+    shards, topology = await count_shards(node.stats), node.core.metadata.topology
+    reader = QueueReader(node.stats, traffic)
+    exclusive: dict[str, list[Lengths]] = {}
+    unreachable: dict[str, set[int]] = {}
 
-    def note(record: QueueRecord) -> int:
-        if owner_of(record.group):
-            exclusive.append(reader.counts(record) or (0, 0, 0))
-            lost.append(reader.losses(record)[1])
-        return record.group
+    def note(uid: int) -> None:
+        if (record := topology.queue_by_uid(uid)) is not None and owner_of(record.group):
+            held = Lengths(*reader.counts(record) or (0, 0, 0), lost_recently=reader.losses(record)[1])
+            exclusive.setdefault(record.vhost, []).append(held)
+        elif record is not None:
+            unreachable.setdefault(record.vhost, set()).add(record.group)
 
-    groups = await map_cooperatively(note, node.core.metadata.topology.queues(vhost))
-    held = Lengths(
-        *total(exclusive)[:3], *length_rates(traffic.growth(("exclusive vhost", vhost))), 0, sum(lost)
-    )
-    unreachable = set(shards.unreachable).intersection(groups) if shards.unreachable else set()
-    return VhostTotals(add_lengths([held, shards.by_vhost.get(vhost, Lengths())]), len(groups), unreachable)
+    def count(vhost: str) -> VhostTotals:
+        rates = Lengths(0, 0, 0, *length_rates(traffic.growth(("exclusive vhost", vhost))))
+        lengths = add_lengths([rates, *exclusive.get(vhost, ()), shards.by_vhost.get(vhost, Lengths())])
+        return VhostTotals(lengths, len(topology.queue_names(vhost)), unreachable.get(vhost, set()))
+
+    for gid in [*map(transient_group_of, node.core.names), *shards.unreachable]:
+        await map_cooperatively(note, list(topology.uids_in(gid)))
+    return await map_cooperatively(count, vhosts)
 
 
 def show_unreachable(request: ApiRequest, gids: Collection[int]) -> dict[str, list[int]]:

@@ -1,0 +1,99 @@
+"""What the queues of each local replica hold. All statistics share one count, kept until the replica changes."""
+
+from array import array
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from itertools import compress
+from typing import Final
+
+from cluster.types import METADATA_GROUP
+from node.broker.queues.levels import Level, read_levels
+from node.broker.queues.machine import QueueMachine
+from node.core import NodeCore
+from node.system.cooperative import yield_if_due
+
+ALL_UIDS: Final = range(1 << 64)
+
+
+@dataclass(slots=True, eq=False)
+class Levels:
+    """Of one group.
+
+    Args:
+        uids, ready, unacked: columns, with a row for each queue.
+        special: the uids of those that are not plain; see `read_levels`.
+        by_vhost: ready, unacked, consumers, and messages in streams. A uid stands for the vhost of a queue that this
+            node's metadata does not have.
+    """
+
+    uids: "array[int]" = field(default_factory=lambda: array("Q"))
+    ready: "array[int]" = field(default_factory=lambda: array("q"))
+    unacked: "array[int]" = field(default_factory=lambda: array("q"))
+    special: list[int] = field(default_factory=list)
+    by_vhost: dict[str | int, list[int]] = field(default_factory=dict)
+
+    def notable(self) -> set[int]:
+        """The uids of all that may hold a message, or may have lost one."""
+        return {*compress(self.uids, self.ready), *compress(self.uids, self.unacked), *self.special}
+
+
+GroupLevels = list[tuple[int, QueueMachine, Levels]]
+"""Some groups, each with its replica."""
+
+
+class ShardLevels:
+    """Keeps the last count of each shard. A transient group has no log to tell of a change, and is always counted."""
+
+    def __init__(self, core: NodeCore) -> None:
+        self._core = core
+        self._kept: dict[int, tuple[object, Levels]] = {}
+
+    async def of(self, gid: int, machine: QueueMachine) -> Levels:
+        for levels in self.steps(gid, machine):
+            if levels is not None:
+                return levels
+            await yield_if_due()
+        raise AssertionError("the last step has the result")
+
+    async def of_led(self) -> GroupLevels:
+        """Of the groups that this node leads. Each queue of the cluster is reported by one node."""
+        led = [each for each in self._core.queues.items() if self._core.host.directory[each[0]].leads]
+        return [(gid, machine, await self.of(gid, machine)) for gid, machine in led]
+
+    def steps(self, gid: int, machine: QueueMachine, wanted: range = ALL_UIDS) -> Iterator[Levels | None]:
+        """None wherever the caller may pause, and then the result."""
+        core, groups = self._core, self._core.host.groups
+        is_kept = wanted == ALL_UIDS and core.shards.get(gid) is machine and gid in groups
+        state = (id(machine), groups[gid].applied, groups[METADATA_GROUP].applied) if is_kept else None
+        if gid in self._kept and self._kept[gid][0] == state:
+            yield self._kept[gid][1]
+            return
+        levels = Levels()
+        for plain, others in read_levels(machine):
+            self._add(
+                levels, plain if wanted == ALL_UIDS else [each for each in plain if each[0] in wanted], 0
+            )
+            yield None
+            for uid in filter(wanted.__contains__, others):
+                if machine.has_queue(uid) or uid in core.metadata.topology.uids_in(gid):
+                    levels.special.append(uid)
+                    self._add(levels, [(uid, *machine.counts(uid))], 0 if machine.stream(uid) is None else 3)
+                yield None
+        if is_kept:
+            self._kept = {each: kept for each, kept in self._kept.items() if each in core.shards}
+            self._kept[gid] = state, levels
+        yield levels
+
+    def _add(self, levels: Levels, rows: list[Level], ready_column: int) -> None:
+        for column, values in zip(
+            (levels.uids, levels.ready, levels.unacked), zip(*rows, strict=True), strict=False
+        ):
+            column.extend(values)
+        find, by_vhost = self._core.metadata.topology.queue_by_uid, levels.by_vhost
+        for uid, ready, unacked, consumers in rows:
+            if ready or unacked or consumers:
+                place = uid if (record := find(uid)) is None else record.vhost
+                total = by_vhost.get(place) or by_vhost.setdefault(place, [0, 0, 0, 0])
+                total[ready_column] += ready
+                total[1] += unacked
+                total[2] += consumers
