@@ -5,18 +5,15 @@ x-consistent-hash only few do.
 """
 
 import zlib
-from collections.abc import Collection, Sequence
 
-from node.broker.exchanges.exchange_type import BindingT, ExchangeType
+from node.broker.exchanges.exchange_type import BindingT
+from node.broker.exchanges.random import Random
 from node.broker.exchanges.routable import RoutableMessage
 
 
-class ModulusHash(ExchangeType[BindingT], name="x-modulus-hash"):
+class ModulusHash(Random[BindingT], name="x-modulus-hash"):
     __slots__ = ()
+    uses_message = False
 
-    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
-        bindings = list(self.bindings)
-        if not bindings:
-            return ()
-        key = routing_keys[0].encode("utf-8", "surrogateescape")
-        return (bindings[zlib.crc32(key) % len(bindings)],)
+    def _pick(self, count: int, routing_key: str, message: RoutableMessage) -> int:
+        return zlib.crc32(routing_key.encode("utf-8", "surrogateescape")) % count

@@ -22,13 +22,19 @@ class Random(ExchangeType[BindingT], name="x-random"):
         self._bound: list[BindingT] = []
 
     def add(self, binding: BindingT) -> None:
-        self._bound.append(binding)
+        if self._bound:
+            self._bound.append(binding)
 
     def remove(self, binding: BindingT) -> None:
-        self._bound.remove(binding)
+        """The next message lists them anew. To search the list for each of many would take quadratic time."""
+        self._bound.clear()
 
     def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
-        return (self._bound[message.random_below(len(self._bound))],) if self._bound else ()
+        bound = self._bound = self._bound or list(self.bindings)
+        return (bound[self._pick(len(bound), routing_keys[0], message)],) if bound else ()
+
+    def _pick(self, count: int, routing_key: str, message: RoutableMessage) -> int:
+        return message.random_below(count)
 
 
 class LocalRandom(Random[BindingT], name="x-local-random"):
