@@ -35,6 +35,10 @@ class ExchangeNode(CountedByOwner):
 
     def __init__(self, record: ExchangeRecord) -> None:
         self.record = record
+        self.forget_bindings()
+
+    def forget_bindings(self) -> None:
+        record = self.record
         self.outgoing: dict[BindingKey, Binding] = {}
         self.matcher: ExchangeType[Binding] = ExchangeType.by_name[record.type].matcher(
             record.arguments, self.outgoing.values()

@@ -2,7 +2,7 @@
 
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.rows import RowKind, decode_rows
+from node.broker.metadata.rows import RowKind, decode_row
 
 _NAME = ("", "backup", "last")
 
@@ -19,4 +19,4 @@ def set_last_backup(request_id: int, time_ms: int) -> changes.Parts:
 
 def is_last_backup_row(key: bytes, value: bytes) -> bool:
     """Whether a row of the metadata machine is this record. A restored cluster has had no backup yet."""
-    return key[0] == RowKind.PARAMETER and tuple(decode_rows([(key, value)])[0][2][:3]) == _NAME
+    return key[0] == RowKind.PARAMETER and tuple(decode_row(key, value)[2][:3]) == _NAME

@@ -7,7 +7,8 @@ A new cluster starts with the vhost `/` and the user guest (password guest, all 
 """
 
 from collections.abc import Container, Hashable, Iterable, Mapping
-from typing import Any
+from types import GeneratorType
+from typing import Any, Self
 
 from cluster.replication.state_machine import LiveEntries, Meta, Row
 from cluster.replication.steps import Steps, finish
@@ -19,7 +20,8 @@ from node.broker.metadata.changes import ChangeKind, are_valid, decode_commands
 from node.broker.metadata.effects import QueueEnd, RowsChanged, UserChanged, VhostDeleted
 from node.broker.metadata.parts import MetadataParts
 from node.broker.metadata.records import UID_INDEX_SHIFT, Owner, Scope
-from node.broker.metadata.rows import FORMAT_VERSION, HeaderRow, RowChange, RowKind, decode_rows
+from node.broker.metadata.rows import FORMAT_VERSION, HeaderRow, RowChange, RowKind, decode_row
+from node.broker.metadata.stepping import STEP_ITEMS, slices_of
 from node.broker.version import NEWEST
 from node.errors import AmqpError
 
@@ -152,15 +154,20 @@ class MetadataMachine(MetadataParts):
                 context.rows.change_log = []
             try:
                 value = self._handlers[kind](*fields)
+                if type(value) is GeneratorType:
+                    value = yield from value
             except AmqpError as error:
                 error.class_id, error.method_id = METHODS.get(kind, (0, 0))
                 value = error.with_traceback(None)
-            audit.end_command(meta, kind, self._take_row_changes(meta, request_id, is_told=is_local))
+            if has_changed := context.rows.change_count != change_count:
+                self._changed_index = meta.index
+            changed = self._take_row_changes(meta, request_id, is_told=is_local)
+            yield from audit.end_command(meta, kind, changed)
+            if len(changed) > STEP_ITEMS:
+                yield from _release(changed)
             if audit.effects:
                 context.effects += audit.effects if is_local else ()
                 audit.effects.clear()
-            if has_changed := context.rows.change_count != change_count:
-                self._changed_index = meta.index
             if request_id and is_local:
                 context.effects.append(Reply(request_id, value))
                 is_idle_close = not has_changed and kind == ChangeKind.CLOSE_SESSION
@@ -180,12 +187,14 @@ class MetadataMachine(MetadataParts):
         self._context.version = self.version
         self._context.rows.change_log = []
         change_count = self._context.rows.change_count
+        yield from self.topology.drop_exclusive_queues(meta.origin)
         for part in self._parts:
             part.drop_node(meta.origin)
         if self._context.rows.change_count != change_count:
             self._changed_index = meta.index
-        yield
-        self.audit.record_loss(meta, self._take_row_changes(meta, 0, is_told=True, is_everywhere=True))
+        changed = self._take_row_changes(meta, 0, is_told=True, is_everywhere=True)
+        yield from self.audit.record_loss(meta, changed)
+        yield from _release(changed)
         return self._take_effects()
 
     def rolled_back(self, now: int) -> None:
@@ -211,25 +220,40 @@ class MetadataMachine(MetadataParts):
         """All rows, or those changed since the last incremental checkpoint."""
         return self._context.rows.all() if full else self._context.rows.take_changes()
 
+    def take_early_rows(self) -> list[Row]:
+        return self._context.rows.take_some_changes()
+
     def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:
         return self._context.rows.checksums(start, size)
 
     def restore(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
+        finish(self.restore_in_steps(rows))
+
+    def restore_in_steps(self, rows: Iterable[tuple[bytes, bytes]]) -> Steps[None]:
         """Replace the state by what the rows describe. No rows stand for the state of a new cluster."""
-        context = self._context
-        context.clear()
+        left: list[tuple[bytes, bytes]] = []
+        for some in slices_of(rows):
+            left += some
+            yield
+        self._adopt_parts(MetadataParts())
         self._changed_index = None
-        for part in self._parts:
-            part.clear()
+        if not left:
+            self._create_defaults()
+            return
         restorers = {kind: part.restore_row for part in self._parts for kind in part.ROW_KINDS}
         restorers[RowKind.HEADER] = self._restore_header
-        kind = None
-        for kind, uid, fields in decode_rows(rows):
+        left.sort(reverse=True)  # each row is taken after those that it needs
+        while left:
+            kind, uid, fields = decode_row(*left.pop())
             restorers[kind](kind, uid, fields)
-        if kind is None:
-            self._create_defaults()
-        else:
-            context.rows.mark_restored()
+            if not len(left) % STEP_ITEMS:
+                yield
+        yield from self._context.rows.mark_restored()
+
+    def adopt(self, loaded: Self) -> None:
+        """Take the state of a blank machine that was restored, and is of no use afterwards."""
+        self._adopt_parts(loaded)
+        self._changed_index = None
 
     def _restore_header(self, kind: RowKind, uid: int, fields: list[Any]) -> None:  # noqa: ARG002 - as `restore_row`
         header = HeaderRow(*fields)
@@ -251,7 +275,7 @@ class MetadataMachine(MetadataParts):
         rows = self._context.rows
         changes, rows.change_log = rows.change_log, None
         if changes and is_told and self.topology.has_event_bindings:
-            self._context.effects.append(RowsChanged(changes, request_id, meta.ts, is_everywhere))
+            self._context.effects.append(RowsChanged(changes.copy(), request_id, meta.ts, is_everywhere))
         return changes or []
 
     def _take_effects(self) -> list[Any]:
@@ -260,18 +284,18 @@ class MetadataMachine(MetadataParts):
 
     # -- commands that span several parts; the order of the drops is the order of their events
 
-    def _close_session(self, meta: Meta, session: int) -> None:
-        self.topology.drop_exclusive_queues(meta.origin, session)
+    def _close_session(self, meta: Meta, session: int) -> Steps[None]:
+        yield from self.topology.drop_exclusive_queues(meta.origin, session)
         self.limits.drop_connection(Owner(meta.origin, session))
 
-    def _delete_vhost(self, _meta: Meta, name: str) -> None:
+    def _delete_vhost(self, _meta: Meta, name: str) -> Steps[None]:
         host = self._context.require_vhost(name)
-        for queue in self.topology.queues(name):
-            self.topology.drop_queue(queue.uid, QueueEnd.VHOST_DELETED)
-        self.tombstones.drop_all_in(name)
+        uids = [node.record.uid for node in host.queues.values()]
+        yield from self.topology.drop_queues(uids, QueueEnd.VHOST_DELETED)
+        yield from self.tombstones.drop_all_in(name)
         self.policies.drop_all_in(name)
         self.parameters.drop_all_in(name)
-        host.clear()
+        yield from host.clear()
         self.accounts.drop_permissions_in(name)
         self.limits.drop_limits(Scope.VHOST, name)
         self.vhosts.drop_vhost(host)
@@ -283,3 +307,10 @@ class MetadataMachine(MetadataParts):
         self.limits.drop_limits(Scope.USER, name)
         self.accounts.drop_user(record)
         self._context.effects.append(UserChanged(name, deleted=True))
+
+
+def _release(changed: list[RowChange]) -> Steps[None]:
+    """These are the last references to all that was deleted, and to free that takes time too."""
+    while changed:
+        del changed[-STEP_ITEMS:]
+        yield

@@ -59,3 +59,10 @@ class MetadataParts:
             TopologyCommands(context, self.topology, self.limits),
             MqttCommands(context, self.topology, self.limits, self.subscribers),
         )
+
+    def _adopt_parts(self, other: "MetadataParts") -> None:
+        other._context.succeed(self._context)
+        self._context = other._context
+        del other._context
+        for part, twin in zip(self._parts, other._parts, strict=True):
+            part.adopt(twin)

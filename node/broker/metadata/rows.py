@@ -6,7 +6,7 @@ they change. So an object that comes and goes between two checkpoints costs noth
 """
 
 import zlib
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable
 from enum import IntEnum
 from gc import get_referents
 from itertools import islice
@@ -15,6 +15,7 @@ from sys import getsizeof
 from typing import Any, NamedTuple
 
 from cluster.replication.state_machine import Row
+from cluster.replication.steps import Steps
 from node.broker.argument_tables import decode_table, encode_table
 from node.broker.exchanges.headers import Headers
 from node.broker.exchanges.topic import Topic
@@ -33,6 +34,7 @@ from node.broker.metadata.records import (
     UserRecord,
     VhostMetadata,
 )
+from node.broker.metadata.stepping import slices_of
 from node.broker.topics.subscriptions import SubscriberQueue
 from node.message.nesting import decoded_bytes
 from node.sizes import NUMBER_BYTES, Holder, Sizes
@@ -176,7 +178,11 @@ _KINDS_BY_TYPE: dict[type, int] = {
 }
 _NUMEROUS = frozenset(_KINDS_BY_TYPE.values())
 """The entities of these kinds are filed under their bare uids, which saves a number for each."""
+_KINDS = {kind.value: kind for kind in RowKind}
 _new = tuple.__new__
+_uid_of = _UID_MASK.__and__
+EARLY_ROWS = 256
+"""So many changed rows are encoded in one step."""
 
 FIELDS: dict[int, str] = {
     RowKind.HEADER: "QQ",
@@ -300,8 +306,10 @@ _WORD_BYTES = 450
 class MetadataRows:
     """All persistent entities, and which of them are dirty since the last checkpoint.
 
-    `_entities` is in uid order, which is the same on all replicas. Those above `_saved_uid` are new since the last
-    checkpoint. `_dirty` maps the key of each other dirty entity to whether the store has a row for it. An entity that
+    `_entities` is in uid order, which is the same on all replicas. No two have the same uid. Those above
+    `_saved_uid` are new since the last checkpoint.
+
+    `_dirty` maps the key of each other dirty entity to whether the store has a row for it. An entity that
     came and went since the last checkpoint is in neither: the next checkpoint may be hours away.
 
     Attributes:
@@ -316,6 +324,7 @@ class MetadataRows:
         "_dirty",
         "_entities",
         "_saved_uid",
+        "_unsaved",
         "change_count",
         "change_counts",
         "change_log",
@@ -326,6 +335,7 @@ class MetadataRows:
         self._entities: dict[int, Any] = {_HEADER_KEY: HeaderRow(FORMAT_VERSION, 0)}
         self._dirty: dict[int, bool] = {}
         self._saved_uid = -1
+        self._unsaved: list[int] = []  # while a checkpoint is prepared: the next new places, by falling uid
         self.change_log: list[RowChange] | None = None
         self.change_count = self.last_uid = 0
         self.change_counts = dict.fromkeys(RowKind, 0)
@@ -361,28 +371,56 @@ class MetadataRows:
     def take_changes(self) -> list[Row]:
         """The rows that have changed since the last call, in the order of the keys. A deleted row has no value."""
         self._update_header()
-        entities, dirty, saved_uid = self._entities, self._dirty, self._saved_uid
-        changes = [_row(key, entities.get(_place_of(key))) for key in dirty]
-        for place, entity in reversed(entities.items()):
-            key, uid = _key_of(place, entity), place & _UID_MASK
-            if uid > saved_uid:
-                changes.append(_row(key, entity))
-                self._saved_uid = max(self._saved_uid, uid)
-            elif key not in dirty:
-                break
-        dirty.clear()
-        return sorted(changes)
+        self._unsaved = self._new_places()
+        return sorted(self._take(len(self._dirty) + len(self._unsaved)))
 
-    def mark_restored(self) -> None:
+    def take_some_changes(self) -> list[Row]:
+        """Some of these rows, which then count as saved. Empty if only a few are left."""
+        while True:
+            if len(self._dirty) + len(self._unsaved) <= EARLY_ROWS:
+                self._unsaved = self._new_places()
+                if len(self._dirty) + len(self._unsaved) <= EARLY_ROWS:
+                    return []
+            if rows := self._take(EARLY_ROWS):
+                return rows
+
+    def _take(self, count: int) -> list[Row]:
+        entities, rows = self._entities, []
+        for _ in range(min(count, len(self._unsaved))):
+            place = self._unsaved.pop()
+            self._saved_uid = place & _UID_MASK
+            if (entity := entities.get(place)) is not None:
+                rows.append(_row(_key_of(place, entity), entity))
+        for _ in range(min(count - len(rows), len(self._dirty))):
+            key, _ = self._dirty.popitem()
+            rows.append(_row(key, entities.get(_place_of(key))))
+        if not self._dirty:
+            self._dirty.clear()  # which frees its table
+        return rows
+
+    def _new_places(self) -> list[int]:
+        places, older = list[int](), reversed(self._entities)
+        while some := list(islice(older, EARLY_ROWS)):
+            if some[-1] & _UID_MASK <= self._saved_uid:
+                places += [place for place in some if place & _UID_MASK > self._saved_uid]
+                break
+            places += some
+        return sorted(places, key=_uid_of, reverse=True)
+
+    def mark_restored(self) -> Steps[None]:
         """End a restore: bring the entities, which came kind by kind, into uid order, and mark all as clean."""
         self._update_header()
-        self.sort()
+        yield from self.sort()
         self._saved_uid = next(reversed(self._entities)) & _UID_MASK
 
-    def sort(self) -> None:
+    def sort(self) -> Steps[None]:
         """Restore the uid order, after an entity has come that has not the highest uid."""
-        entities = self._entities
-        self._entities = {place: entities[place] for place in sorted(entities, key=_UID_MASK.__and__)}
+        entities, ordered = self._entities, {}
+        for places in slices_of(sorted(entities, key=_uid_of)):
+            for place in places:
+                ordered[place] = entities[place]
+            yield
+        self._entities, self._unsaved = ordered, []
 
     def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:
         """Checksums of `size` rows, from row number `start` on; see `StateMachine.checksums`."""
@@ -443,10 +481,7 @@ def _encode(kind: int, entity: Any) -> bytes:
     return pack_fields(FIELDS[kind], _VALUES[kind](entity) if kind in _VALUES else entity)
 
 
-def decode_rows(rows: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[RowKind, int, list[Any]]]:
-    """Decode rows as (kind, uid, fields). The header comes first, and each row comes after those that it needs."""
-    kind = RowKind.HEADER
-    for key, value in sorted(rows):
-        if key[0] != kind:
-            kind = RowKind(key[0])
-        yield kind, int.from_bytes(key[1:]), unpack_fields(FIELDS[kind], value, 0)
+def decode_row(key: bytes, value: bytes) -> tuple[RowKind, int, list[Any]]:
+    """Its kind, uid and fields."""
+    kind = _KINDS.get(key[0]) or RowKind(key[0])
+    return kind, int.from_bytes(key[1:]), unpack_fields(FIELDS[kind], value, 0)

@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from sys import getsizeof
 
+from cluster.replication.steps import Steps
 from node.broker.argument_tables import EMPTY, share_table
 from node.broker.compact import with_item, without_item
 from node.broker.events import EXCHANGES_SINCE, is_event_exchange
@@ -18,6 +19,7 @@ from node.broker.metadata.policies.definition import ALTERNATE
 from node.broker.metadata.policies.lookup import PolicyLookup, VhostPolicies
 from node.broker.metadata.records import ExchangeRecord, QueueRecord
 from node.broker.metadata.rows import MetadataRows, RowKind
+from node.broker.metadata.stepping import each_in_steps
 from node.broker.topics.names import TEMPORARY_KEY_PREFIX
 from node.sizes import Holder, Sizes, shallow_bytes
 
@@ -135,16 +137,18 @@ class Vhost:
             self.vhost_policies.has_storage_quota = is_needed
             self.invalidate_routes()
 
-    def remove_queue(self, node: QueueNode) -> None:
-        """Remove a queue and its bindings. Auto-delete exchanges that have no binding then are removed, too."""
-        del self.queues[node.record.name]
+    def remove_queue(self, node: QueueNode) -> Steps[None]:
+        """Remove a queue and its bindings. Auto-delete exchanges that have no binding then are removed, too.
+
+        The queue itself goes in the last step.
+        """
         self._rows.drop(RowKind.QUEUE, node.record.uid)
-        self._invalidate(None)
         if node.incoming:
             bindings = list(node.incoming)
-            for binding in bindings:
-                self._remove_binding(binding)
-            self._auto_delete(bindings)
+            yield from each_in_steps(bindings, self._remove_binding)
+            yield from self._auto_delete(bindings)
+        del self.queues[node.record.name]
+        self._invalidate(None)
 
     def add_exchange(self, record: ExchangeRecord) -> ExchangeNode:
         """Add an exchange. Its name must be free."""
@@ -155,25 +159,28 @@ class Vhost:
         self._on_new_name()
         return node
 
-    def remove_exchange(self, node: ExchangeNode) -> None:
+    def remove_exchange(self, node: ExchangeNode) -> Steps[None]:
         """Remove an exchange and its bindings. Auto-delete exchanges that have no binding then are removed, too."""
-        self._auto_delete(self._detach_exchange(node))
+        yield from self._auto_delete((yield from self._detach_exchange(node)))
 
-    def clear(self) -> None:
+    def clear(self) -> Steps[None]:
         """Remove every exchange and binding, before the vhost itself goes. The queues must be gone already."""
-        for node in self.exchanges.values():
-            for binding in node.outgoing.values():
-                self._rows.drop(RowKind.BINDING, binding.uid)
-        for name, node in list(self.exchanges.items()):
-            # Nothing is left in a cycle, so the memory is free at once.
-            node.outgoing.clear()
-            node.incoming = ()
-            node.links.clear()
-            del node.matcher
+        nodes = list(self.exchanges.values())
+        yield from each_in_steps(
+            [each for node in nodes for each in node.outgoing.values()], self._remove_binding
+        )
+        for node in nodes:
             if node.record.uid:
-                del self.exchanges[name]
-                self._rows.drop(RowKind.EXCHANGE, node.record.uid)
+                yield from self._detach_exchange(node)
+                yield
         self.invalidate_routes()
+
+    def discard(self) -> None:
+        """A restore has replaced it. Break its cycles, because the collector may never look at so old objects."""
+        for queue in self.queues.values():
+            queue.incoming = ()
+        for node in self.exchanges.values():
+            node.forget_bindings()
 
     def bind(
         self,
@@ -196,10 +203,10 @@ class Vhost:
         self._invalidate(source)
         return True
 
-    def unbind(self, binding: Binding) -> None:
+    def unbind(self, binding: Binding) -> Steps[None]:
         """Remove a binding. If it was the last one of an auto-delete exchange, remove this exchange too."""
         self._remove_binding(binding)
-        self._auto_delete([binding])
+        yield from self._auto_delete([binding])
 
     def route(
         self, exchange: str, routing_key: str, message: RoutableMessage
@@ -357,10 +364,16 @@ class Vhost:
         self._cache_weight = 0
 
     def _remove_binding(self, binding: Binding) -> None:
+        self._unlink(binding)
+        self._drop_row(binding)
+
+    def _drop_row(self, binding: Binding) -> None:
+        self._rows.drop(RowKind.BINDING, binding.uid)
+
+    def _unlink(self, binding: Binding) -> None:
         del binding.source.outgoing[binding.key]
         binding.destination.incoming = without_item(binding.destination.incoming, binding)
         binding.source.matcher.remove(binding)
-        self._rows.drop(RowKind.BINDING, binding.uid)
         self._invalidate(binding.source)
         if isinstance(binding.destination, ExchangeNode):
             self._links -= 1
@@ -369,15 +382,17 @@ class Vhost:
             if not links[binding.destination]:
                 del links[binding.destination]
 
-    def _detach_exchange(self, node: ExchangeNode) -> list[Binding]:
-        """Remove an exchange and its bindings. Returns those that led to it."""
-        for binding in list(node.outgoing.values()):
-            self._remove_binding(binding)
-        bindings = list(node.incoming)
-        for binding in bindings:
-            self._remove_binding(binding)
+    def _detach_exchange(self, node: ExchangeNode) -> Steps[list[Binding]]:
+        """Remove an exchange and its bindings. Returns those that led to it.
+
+        It is out of reach before it loses a binding of its own. So a message follows all of these, or none.
+        """
+        bindings = [binding for binding in node.incoming if binding.source is not node]
+        yield from each_in_steps(bindings, self._unlink)
         self._invalidate(node)
         del self.exchanges[node.record.name]
+        yield from each_in_steps(node.outgoing.values(), self._remove_binding)
+        yield from each_in_steps(bindings, self._drop_row)
         self._rows.drop(RowKind.EXCHANGE, node.record.uid)
         self._links -= ALTERNATE in node.record.arguments
         alternate = str(node.record.arguments.get(ALTERNATE))
@@ -386,14 +401,17 @@ class Vhost:
             self._alternates.pop(alternate)
         return bindings
 
-    def _auto_delete(self, removed: Iterable[Binding]) -> None:
+    def _auto_delete(self, removed: Iterable[Binding]) -> Steps[None]:
         """Remove auto-delete exchanges that have lost their last binding, and cascade."""
-        work = [binding.source for binding in removed]
+        work = [binding.source for binding in removed if binding.source.record.auto_delete]
         while work:
             node = work.pop()
             exists = self.exchanges.get(node.record.name) is node
             if node.record.auto_delete and not node.outgoing and exists:
-                work.extend(binding.source for binding in self._detach_exchange(node))
+                bindings = yield from self._detach_exchange(node)
+                work += [binding.source for binding in bindings]
+            if work:
+                yield
 
     def count_memory(self, sizes: Sizes) -> None:
         """What is in no row."""

@@ -2,6 +2,8 @@
 
 import gc
 
+import pytest
+
 from node.broker.metadata import changes
 from node.broker.metadata.graph import Binding
 from node.broker.metadata.machine import MetadataMachine
@@ -33,7 +35,8 @@ def test_deleting_an_exchange_does_not_look_at_the_alternates_of_others() -> Non
     assert lines[0] == lines[1]
 
 
-def test_bindings_of_a_deleted_vhost_are_freed_without_the_collector() -> None:
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_bindings_of_a_deleted_vhost_are_freed_without_the_collector(is_restored: bool) -> None:
     def binding_count() -> int:
         return sum(
             [isinstance(each, Binding) and each.source.record.vhost == "v" for each in gc.get_objects()]
@@ -45,7 +48,11 @@ def test_bindings_of_a_deleted_vhost_are_freed_without_the_collector() -> None:
     try:
         before = binding_count()
         for replica in replicas:
-            replica.run(changes.delete_vhost(0, "v"))
+            if is_restored:
+                replica.machine.restore(replica.machine.checkpoint(full=True))
+                replica.machine.restore([])
+            else:
+                replica.run(changes.delete_vhost(0, "v"))
         assert before - binding_count() == 5 * len(replicas)
     finally:
         gc.enable()

@@ -6,6 +6,7 @@ This runs in `apply`, and its results are stored. So a change of it needs a beha
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
+from cluster.replication.steps import Steps
 from node.broker.argument_tables import decode_table
 from node.broker.metadata.audit.commands import SUBSCRIBER_PREFIXES
 from node.broker.metadata.audit.redaction import redacted, redacted_table
@@ -17,6 +18,7 @@ from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import RESERVED_PREFIX, ExchangeRecord, LinkRecord, QueueRecord, Scope
 from node.broker.metadata.rows import RowChange, RowKind
 from node.broker.metadata.state.topology import Topology
+from node.broker.metadata.stepping import STEP_ITEMS, slices_of
 
 SINGLE_MAX: Final = 20
 """Things of a kind that go with something else, and still get a record each."""
@@ -64,15 +66,20 @@ class Fact(NamedTuple):
     uids: Sequence[int] = ()
 
 
-def facts_of(command: int, changed: Sequence[RowChange], topology: Topology) -> list[Fact]:
+def facts_of(command: int, changed: Sequence[RowChange], topology: Topology) -> Steps[list[Fact]]:
     """The fact that the command aims at comes first. A row that is put again as it was is no change."""
-    rows = [row for row in changed if row.new is None or row.old != row.new]
+    rows: list[RowChange] = []
+    for some in slices_of(changed):
+        rows += [row for row in some if row.new is None or row.old != row.new]
+        yield
     target, cause = _TARGETS.get(command, (None, ""))
     if command == ChangeKind.CHANGE_QUEUE:
         return [_arguments_changed(rows, topology)] if rows else []
     groups: dict[tuple[RowKind, bool], list[RowChange]] = {}
     facts: list[Fact] = []
-    for row in rows:
+    for number, row in enumerate(rows, 1):
+        if not number % STEP_ITEMS:
+            yield
         if row.kind is target and not facts:
             facts.append(_fact(row))
         elif row.kind is not RowKind.ONLINE and (row.kind is not RowKind.LINK or len(rows) == 1):
@@ -85,9 +92,10 @@ def facts_of(command: int, changed: Sequence[RowChange], topology: Topology) -> 
         group.sort(key=lambda row: getattr(row.new or row.old, "uid", 0))
         is_unbound = kind is RowKind.EXCHANGE and target is not RowKind.VHOST and group[0].new is None
         own = _together(group) if len(group) > SINGLE_MAX else map(_fact, group)
-        facts += [
-            fact._replace(cause="auto-delete" if is_unbound else cause, is_temporary=is_minor) for fact in own
-        ]
+        yield
+        for fact in own:
+            facts.append(fact._replace(cause="auto-delete" if is_unbound else cause, is_temporary=is_minor))
+            yield
     return facts
 
 

@@ -4,17 +4,18 @@ Uids rise, so all that one user makes before another makes anything is one range
 """
 
 from bisect import bisect_right
-from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from operator import attrgetter
 from typing import Final
 
 from cluster.replication.state_machine import Meta
+from cluster.replication.steps import Steps
 from node.broker.metadata.audit.facts import MADE_KINDS
 from node.broker.metadata.audit.sections import Owner
 from node.broker.metadata.rows import RowChange, RowKind
 from node.broker.metadata.state.context import MetadataContext
+from node.broker.metadata.stepping import slices_of
 
 
 @dataclass(slots=True)
@@ -39,22 +40,26 @@ class Makers:
         self._context = context
         self._ranges: list[Made] = []
 
-    def of(self, uids: Iterable[int]) -> set[Owner | None]:
+    def of(self, uids: Iterable[int]) -> Steps[set[Owner | None]]:
         """None stands for the maker of what is older than this table."""
-        found = set(map(self._find, uids))
-        return {None if at is None else self._ranges[at].maker for at in found}
+        makers: set[Owner | None] = set()
+        for some in slices_of(uids):
+            makers.update(
+                [None if at is None else self._ranges[at].maker for at in set(map(self._find, some))]
+            )
+            yield
+        return makers
 
-    def follow(self, meta: Meta, maker: Owner, changed: Sequence[RowChange]) -> None:
-        rows = [row for row in changed if row.kind in MADE_KINDS]
-        ended = Counter([self._find(row.old.uid) for row in rows if row.new is None])
-        for at in sorted([each for each in ended if each is not None], reverse=True):
-            made = self._ranges[at]
-            made.left -= ended[at]
-            if made.left > 0:
-                self._context.rows.put(_ROW, made.uid, made)
-            else:
-                self._context.rows.drop(_ROW, self._ranges.pop(at).uid)
-        for uid in sorted([row.new.uid for row in rows if row.old is None]):
+    def follow(self, meta: Meta, maker: Owner, changed: Sequence[RowChange]) -> Steps[None]:
+        created = []
+        for some in slices_of(reversed(changed)):  # so that few ranges lie behind one that is removed
+            for kind, old, new in some:
+                if kind in MADE_KINDS and new is None:
+                    self._remove(old.uid)
+                elif kind in MADE_KINDS and old is None:
+                    created.append(new.uid)
+            yield
+        for uid in sorted(created):
             self.add(meta, maker, uid)
 
     def add(self, meta: Meta, maker: Owner, uid: int) -> None:
@@ -73,8 +78,15 @@ class Makers:
         self._ranges.append(made)
         self._context.rows.put(_ROW, made.uid, made)
 
-    def clear(self) -> None:
-        self._ranges.clear()
+    def _remove(self, uid: int) -> None:
+        if (at := self._find(uid)) is None:
+            return
+        made = self._ranges[at]
+        made.left -= 1
+        if made.left:
+            self._context.rows.put(_ROW, made.uid, made)
+        else:
+            self._context.rows.drop(_ROW, self._ranges.pop(at).uid)
 
     def _find(self, uid: int) -> int | None:
         at = bisect_right(self._ranges, uid, key=_first_of) - 1

@@ -14,6 +14,7 @@ from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
 from cluster.replication.state_machine import Meta
+from cluster.replication.steps import Steps
 from node.broker.metadata.audit.commands import (
     ACTORS_MAX,
     ADMINISTRATOR,
@@ -206,7 +207,7 @@ class AuditTrail(MetadataPart):
     def _apply_drop_sections(self, meta: Meta, before_ms: int) -> None:
         self.outboxes.drop_unused(before_ms)
 
-    def end_command(self, meta: Meta, command: int, changed: Sequence[RowChange]) -> None:
+    def end_command(self, meta: Meta, command: int, changed: Sequence[RowChange]) -> Steps[None]:
         """Record what a command that is no prefix has changed."""
         actor, detail = self.actor, self._detail
         self.forget_prefixes()
@@ -215,7 +216,7 @@ class AuditTrail(MetadataPart):
         if len(changed) == 1 and command in _DECLARING and self._context.version >= _SECTIONS_SINCE:
             self._add_creation(meta, actor, detail, changed[0])
             return
-        facts = facts_of(command, changed, self._topology) if changed else []
+        facts = (yield from facts_of(command, changed, self._topology)) if changed else []
         text = "" if facts else detail.text
         if detail.kind and not facts:
             queue = self._topology.queue(detail.vhost, detail.name) if detail.kind == "queue" else None
@@ -229,13 +230,14 @@ class AuditTrail(MetadataPart):
                 [row for row in changed if row.kind is RowKind.LINK] if command == ChangeKind.END_LINK else []
             )
             owner = self._owner_of(links[0].old.creator if links else actor.user, actor.tag)
-            filings = self._file(owner, facts, details)
-            self._makers.follow(meta, owner, changed)
+            filings = yield from self._file(owner, facts, details)
+            yield from self._makers.follow(meta, owner, changed)
         else:
             filings = [_Filing(Owner(MIXED, actor.user))] * len(facts)
         for fact, own, filing in zip(facts, details, filings, strict=True):
             if record := self._add(meta, actor, fact, own._replace(text=text), filing):
                 self.effects.append(Audited(record, own.text))
+            yield
 
     def _add_creation(self, meta: Meta, actor: Actor, detail: Detail, row: RowChange) -> None:
         """The same for the most frequent change. One that is only counted needs no fact."""
@@ -257,11 +259,11 @@ class AuditTrail(MetadataPart):
         """They are in no row, so they must not outlast their entry."""
         self.actor, self._detail = None, _NO_DETAIL
 
-    def record_loss(self, meta: Meta, changed: Sequence[RowChange]) -> None:
+    def record_loss(self, meta: Meta, changed: Sequence[RowChange]) -> Steps[None]:
         """Record what has ended with a node."""
         if self._context.version >= _RECORDS_SINCE:
             self.actor, self._detail = Actor(), Detail(cause="the node of its connection has ended")
-            self.end_command(meta, 0, changed)
+            yield from self.end_command(meta, 0, changed)
             self.effects.clear()
 
     def _owner_of(self, user: str, tag: str) -> Owner:
@@ -270,12 +272,12 @@ class AuditTrail(MetadataPart):
             return _owner(UserClass.ADMINISTRATOR, user)
         return _owner(UserClass.EXTERNAL if stored is None else UserClass.STORED, user)
 
-    def _file(self, owner: Owner, facts: list[Fact], details: list[Detail]) -> list[_Filing]:
+    def _file(self, owner: Owner, facts: list[Fact], details: list[Detail]) -> Steps[list[_Filing]]:
         """What the broker deletes takes the room of its maker, or any user could flood the broker's sections."""
-        makers = [
-            self._makers.of(fact.uids or [fact.uid]) if fact.uid and fact.action != "created" else set()
-            for fact in facts
-        ]
+        makers = []
+        for fact in facts:
+            has_maker = fact.uid and fact.action != "created"
+            makers.append((yield from self._makers.of(fact.uids or [fact.uid])) if has_maker else set())
         has_one_maker = len(set().union(*makers)) == 1
         filings = []
         for fact, detail, made_by in zip(facts, details, makers, strict=True):
@@ -357,7 +359,9 @@ class AuditTrail(MetadataPart):
                 self.effects.append(
                     Audited(self._append(meta, self._summary_stream(meta, tally), tally.summary))
                 )
-        self._clear_tallies()
+        self._tallies.clear()
+        self._tally_counts.clear()
+        self._oldest = None
 
     def _summary_stream(self, meta: Meta, tally: Tally) -> int:
         if tally.user_class == MIXED:
@@ -376,11 +380,6 @@ class AuditTrail(MetadataPart):
         self._oldest = self._oldest or tally
         self._context.rows.put(_row_kind(tally), tally.uid, tally)
 
-    def _clear_tallies(self) -> None:
-        self._tallies.clear()
-        self._tally_counts.clear()
-        self._oldest = None
-
     def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
         if kind is RowKind.AUDIT_SECTION:
             self.outboxes.put_section(uid, Section(*fields))
@@ -391,11 +390,6 @@ class AuditTrail(MetadataPart):
             self._makers.restore(Made(uid, first, last, left, _owner(user_class, user)))
         else:
             self._add_tally(Tally(uid, *fields))
-
-    def clear(self) -> None:
-        self._clear_tallies()
-        self._makers.clear()
-        self.outboxes = Outboxes(self._context)
 
 
 _ENCODE: Final = json.JSONEncoder(separators=(",", ":"), sort_keys=True).encode

@@ -3,6 +3,7 @@
 # ruff: noqa: PLR0917 - every handler takes `meta` and the fields of its command, in order
 
 from cluster.replication.state_machine import Meta
+from cluster.replication.steps import Steps
 from node.broker.argument_tables import decode_table
 from node.broker.metadata.accounts.limits import QUEUES, is_reached, too_many_queues
 from node.broker.metadata.changes import ChangeKind
@@ -63,7 +64,7 @@ class MqttCommands(MetadataPart):
         added: str,
         options: bytes,
         removed: str,
-    ) -> QueueRecord:
+    ) -> Steps[QueueRecord]:
         self._check_version()
         if not session:
             raise PreconditionFailed("no session has the uid 0")
@@ -73,7 +74,7 @@ class MqttCommands(MetadataPart):
         if queue is not None and (queue.session, queue.generation) > (session, generation):
             raise ResourceLocked(f"{describe_queue(vhost, name)} belongs to a newer connection")
         if record is None or queue is None or queue.session < session:
-            record = self._declare(meta, vhost, name, group, arguments)
+            record = yield from self._declare(meta, vhost, name, group, arguments)
             queue = self._mqtt.put_queue(self._context.new_uid(meta), record, client_id, session, generation)
         else:
             self._mqtt.put_generation(queue, generation)
@@ -83,13 +84,15 @@ class MqttCommands(MetadataPart):
 
     def apply_declare_share(
         self, meta: Meta, vhost: str, share_filter: str, group: int, arguments: bytes
-    ) -> QueueRecord:
+    ) -> Steps[QueueRecord]:
         """A queue that has the name already is used with its messages: it may stem from imported definitions."""
         self._check_version()
         if not split_share(share_filter)[0]:
             raise PreconditionFailed("not the filter of a shared subscription")
         name = share_queue_name(share_filter)
-        record = self._topology.queue(vhost, name) or self._declare(meta, vhost, name, group, arguments)
+        record = self._topology.queue(vhost, name) or (
+            yield from self._declare(meta, vhost, name, group, arguments)
+        )
         if record.exclusive:
             raise locked_error(record)
         if record.type == "stream":  # each member would get every message
@@ -100,7 +103,7 @@ class MqttCommands(MetadataPart):
             self._mqtt.change_filters(meta, queue, {share_filter: Subscription(1)}, ())
         return record
 
-    def _declare(self, meta: Meta, vhost: str, name: str, group: int, arguments: bytes) -> QueueRecord:
+    def _declare(self, meta: Meta, vhost: str, name: str, group: int, arguments: bytes) -> Steps[QueueRecord]:
         """A new durable queue, in place of any that has the name."""
         host = self._context.require_vhost(vhost)
         old, limit = host.queues.get(name), self._limits.of(Scope.VHOST, vhost)
@@ -112,7 +115,7 @@ class MqttCommands(MetadataPart):
                 vhost, name, decode_table(arguments), durable=True, exclusive=False, version=version
             )
         if old is not None:
-            self._topology.drop_queue(old.record.uid, QueueEnd.REPLACED)
+            yield from self._topology.drop_queue(old.record.uid, QueueEnd.REPLACED)
         return self._topology.add_queue(
             self._context.new_uid(meta), host, name, group, True, False, arguments, None
         )

@@ -7,11 +7,13 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from cluster.replication.state_machine import Meta
+from cluster.replication.steps import Steps
 from node.broker.compact import TUPLE_SIZE_MAX, share_text
 from node.broker.metadata.records import QueueRecord
 from node.broker.metadata.rows import RowKind
 from node.broker.metadata.state.context import MetadataContext, MetadataPart
 from node.broker.metadata.state.topology import Topology
+from node.broker.metadata.stepping import slices_of
 from node.broker.topics.filter_trie import FilterTrie
 from node.broker.topics.names import split_share
 from node.broker.topics.subscriptions import SubscriberQueue, Subscription, SubscriptionsChanged
@@ -38,6 +40,7 @@ class Subscribers(MetadataPart):
         self._queues: dict[int, SubscriberQueue] = {}
         self._tries: dict[str, FilterTrie[int, Subscription]] = {}  # by vhost; none is empty
         self._members: dict[tuple[str, str], int] = {}  # by vhost and shared filter
+        topology.on_dropping.append(self._drop_filters)
         topology.on_drop.append(self._drop_queue)
 
     def queue(self, uid: int) -> SubscriberQueue | None:
@@ -120,20 +123,16 @@ class Subscribers(MetadataPart):
             case RowKind.SUBSCRIBER_NODE:
                 self.put_node(uid, *fields)
 
-    def clear(self) -> None:
-        self.shard_count = self.subscription_count = 0
-        self.nodes.clear()
-        self._queues.clear()
-        self._tries.clear()
-        self._members.clear()
+    def _drop_filters(self, uid: int) -> Steps[None]:
+        if (queue := self._queues.get(uid)) is not None:
+            for some in slices_of(_uids_by_filter(queue).items()):
+                self._announce(queue, [self._drop_filter(row_uid, queue, text) for text, row_uid in some])
+                if queue.filters:
+                    yield
 
     def _drop_queue(self, uid: int) -> None:
-        queue = self._queues.pop(uid, None)
-        if queue is not None:
-            filters = _uids_by_filter(queue).items()
-            routing = [self._drop_filter(row_uid, queue, topic_filter) for topic_filter, row_uid in filters]
+        if (queue := self._queues.pop(uid, None)) is not None:
             self._context.rows.drop(RowKind.SUBSCRIBER_QUEUE, queue.row_uid)
-            self._announce(queue, routing)
 
     def _put_filter(
         self, uid: int, queue: SubscriberQueue, topic_filter: str, subscription: Subscription

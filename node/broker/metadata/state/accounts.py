@@ -5,7 +5,7 @@
 from collections import deque
 from collections.abc import Iterable, Iterator
 from itertools import islice
-from typing import Any, Final
+from typing import Any, Final, Self
 
 from cluster.replication.state_machine import Meta
 from node.broker.metadata.accounts.passwords import uses_scrypt
@@ -249,6 +249,10 @@ class Accounts(MetadataPart):
         self._drop_standby_tag(record.name)
         self._context.rows.drop(RowKind.USER, record.uid)
 
+    def adopt(self, other: Self) -> None:
+        other.change_count += self.change_count + 1
+        super().adopt(other)
+
     def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
         if kind is RowKind.USER:
             self._put_user(uid, *fields)
@@ -258,15 +262,6 @@ class Accounts(MetadataPart):
             self._put_standby_tag(uid, *fields)
         else:
             self._put_topic_permission(uid, *fields)
-
-    def clear(self) -> None:
-        self._users.clear()
-        self._scrypt_users.clear()
-        self._standby_users.clear()
-        self._permissions.clear()
-        self._topic_permissions.clear()
-        self._changed.clear()
-        self.change_count += 1
 
     def _count_change(self, user: str) -> None:
         self._changed.append(user)

@@ -42,9 +42,6 @@ class Authors(MetadataPart):
     def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:  # noqa: ARG002 - it has one kind
         self._put(uid, AuthorRecord(*fields))
 
-    def clear(self) -> None:
-        self._rows.clear()
-
     def _set(self, meta: Meta, vhost: str, component: str, name: str, *fields: Any) -> None:
         author, rights = fields
         names = (vhost, component, name)

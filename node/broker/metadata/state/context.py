@@ -1,7 +1,7 @@
 """What all parts of the metadata share."""
 
 from collections.abc import Callable
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Self
 
 from cluster.replication.state_machine import Meta
 from node.broker.metadata.records import NAME_SIZE_MAX, UID_INDEX_SHIFT
@@ -12,7 +12,8 @@ from node.errors import NotFound, PreconditionFailed
 from node.sizes import Counted, Holder, Sizes, shallow_bytes
 
 Handlers = dict[int, Callable[..., Any]]
-"""By the kind of their command. Each takes `meta` and the fields after the request id, and returns the reply."""
+"""By the kind of their command. Each takes `meta` and the fields after the request id, and returns the reply.
+One that may take long returns the `Steps` that lead to it."""
 
 
 class MetadataContext(Counted):
@@ -32,12 +33,16 @@ class MetadataContext(Counted):
         self.version: int = NEWEST
         self.effects: list[Any] = []
 
-    def clear(self) -> None:
-        self.rows = MetadataRows()
-        self.routes_version.increment()  # never reset: route caches compare it across a restore
-        self.restores += 1
-        self.vhosts.clear()
-        self.traced.clear()
+    def succeed(self, former: "MetadataContext") -> None:
+        """Go on with what readers keep or compare across a restore."""
+        self.routes_version.value += former.routes_version.value + 1
+        self.routes_version.of_bindings += former.routes_version.of_bindings
+        self.restores = former.restores + 1
+        former.traced.clear()
+        former.traced.update(self.traced)
+        self.traced = former.traced
+        for host in former.vhosts.values():
+            host.discard()
 
     def new_uid(self, meta: Meta) -> int:
         """Allocate `entry index << 16 | ordinal`. An entry that needs over 65,536 uids borrows from the next index."""
@@ -68,8 +73,15 @@ class MetadataPart(Counted):
     def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
         raise NotImplementedError
 
-    def clear(self) -> None:
-        """Forget all, before a restore."""
+    def adopt(self, other: Self) -> None:
+        """Take the state and the context of its twin in another machine. Its ties to other parts stay.
+
+        A tie is a part, a method of one, or a list of such methods whose name begins with `on_`.
+        """
+        for name, value in vars(other).items():
+            if not (isinstance(value, MetadataPart) or callable(value) or name.startswith("on_")):
+                setattr(self, name, value)
+        vars(other).clear()  # it is in a cycle, and would keep the state alive after the next restore
 
     def drop_node(self, node: int) -> None:
         """End all that the clients of a node have here, because its process has ended."""

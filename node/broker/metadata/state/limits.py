@@ -105,11 +105,6 @@ class ResourceLimits(MetadataPart):
             node, session, user, vhost = fields
             self._put_connection(ConnectionRow(uid, Owner(node, session), user, vhost))
 
-    def clear(self) -> None:
-        self._limits.clear()
-        self._connections.clear()
-        self._connection_counts.clear()
-
     def _put(self, row: LimitsRow) -> None:
         self._limits[row.scope, row.name] = row
         self._context.rows.put(RowKind.LIMITS, row.uid, row)

@@ -72,9 +72,6 @@ class Links(MetadataPart):
             vhost, component, name, link, *values = fields
             self._put_progress(self._entries[vhost, component, name], link, uid, *values)
 
-    def clear(self) -> None:
-        self._entries.clear()
-
     # -- commands of operators
 
     def _set(self, meta: Meta, vhost: str, component: str, name: str, *fields: Any) -> bool:

@@ -5,6 +5,7 @@ from dataclasses import replace
 from typing import Any
 
 from cluster.replication.state_machine import Meta
+from cluster.replication.steps import Steps
 from node.broker.metadata.changes import ChangeKind
 from node.broker.metadata.records import NO_MOVE, Move, Phase
 from node.broker.metadata.rows import RowKind
@@ -58,7 +59,7 @@ class Moves(MetadataPart):
         self._context.routes_version.increment()  # so that no cached route leads to the queue
         return True
 
-    def apply_switch(self, _meta: Meta, uid: int, move: int, source: int, target: int) -> bool:
+    def apply_switch(self, _meta: Meta, uid: int, move: int, source: int, target: int) -> Steps[bool]:
         """A move that is newer than the last known one was begun by an entry that a recovery has lost."""
         record, last = self._topology.queue_by_uid(uid), self.last(uid)
         is_due = move > last.id or (move == last.id and last.phase is Phase.DRAINING)
@@ -72,7 +73,7 @@ class Moves(MetadataPart):
         self._put(uid, Move(move, source, target, Phase.SWITCHED))
         self._topology.replace_queue(replace(record, group=target))
         if move > last.id:
-            self._context.rows.sort()
+            yield from self._context.rows.sort()
         return True
 
     def apply_end(self, _meta: Meta, uid: int, move: int) -> bool:
@@ -85,10 +86,6 @@ class Moves(MetadataPart):
     def restore_row(self, _kind: RowKind, move: int, fields: list[Any]) -> None:
         uid, source, target, phase = fields
         self._put(uid, Move(move, source, target, Phase(phase)))
-
-    def clear(self) -> None:
-        self._last.clear()
-        self.active.clear()
 
     def _put(self, uid: int, move: Move) -> None:
         if self.last(uid).id != move.id:

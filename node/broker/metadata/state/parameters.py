@@ -79,9 +79,6 @@ class Parameters(MetadataPart):
     def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
         self._put(Parameter(uid, *fields))
 
-    def clear(self) -> None:
-        self._parameters.clear()
-
     def _put(self, parameter: Parameter) -> None:
         self._parameters[parameter[1:4]] = parameter
         self._context.rows.put(RowKind.PARAMETER, parameter.uid, parameter)

@@ -98,9 +98,6 @@ class Policies(MetadataPart):
         self._context.vhosts[policy.vhost].invalidate_routes()
         self._context.rows.put(RowKind.POLICY, uid, policy)
 
-    def clear(self) -> None:
-        self._policies.clear()
-
     def _put(self, policy: Policy) -> None:
         self._policies.setdefault(policy.vhost, {})[policy.is_operator, policy.name] = policy
         self._update_vhost(policy.vhost)

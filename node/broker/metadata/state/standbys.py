@@ -127,11 +127,6 @@ class Standbys(MetadataPart):
         else:
             self._put_predecessor(Predecessor(*fields))
 
-    def clear(self) -> None:
-        self.retirement = self.predecessor = None
-        self._standbys.clear()
-        self._cleared_id = self._cleared_uid = 0
-
     def _put_retirement(self, retirement: Retirement) -> None:
         self.retirement = retirement
         self._context.rows.put(RowKind.RETIREMENT, retirement.id, retirement)

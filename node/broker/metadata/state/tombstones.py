@@ -9,11 +9,13 @@ from itertools import takewhile
 from typing import Any, NamedTuple
 
 from cluster.replication.state_machine import Meta
+from cluster.replication.steps import Steps
 from node.broker.metadata.changes import ChangeKind, unpack_uids
 from node.broker.metadata.policies.lookup import PolicyLookup
 from node.broker.metadata.records import QueueRecord
 from node.broker.metadata.rows import RowKind
 from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart
+from node.broker.metadata.stepping import each_in_steps
 from node.broker.queue_arguments import settings_of
 from node.broker.version import Behaviour
 
@@ -67,23 +69,17 @@ class Tombstones(MetadataPart):
             self._drop(record.uid)  # a recovery has adopted the queue since
             self._put(self._context.new_uid(_NO_ENTRY), record)
 
-    def apply_drop(self, _meta: Meta, uids: bytes) -> None:
-        for uid in unpack_uids(uids):
-            self._drop(uid)
+    def apply_drop(self, _meta: Meta, uids: bytes) -> Steps[None]:
+        return each_in_steps(unpack_uids(uids), self._drop)
 
-    def drop_all_in(self, vhost: str) -> None:
+    def drop_all_in(self, vhost: str) -> Steps[None]:
         """A new vhost of this name must not get the dead letters."""
-        for record in self.records(vhost):
-            self._drop(record.uid)
+        return each_in_steps([record.uid for record in self.records(vhost)], self._drop)
 
     def restore_row(self, _kind: RowKind, revision: int, fields: list[Any]) -> None:
         uid, vhost, name, group, table, online = fields
         lookup = PolicyLookup(self._context.vhosts[vhost].vhost_policies, settings_of(table).type, name)
         self._put(revision, QueueRecord(uid, vhost, name, group, False, False, table, None, lookup, online))
-
-    def clear(self) -> None:
-        self._by_uid.clear()
-        self._by_group.clear()
 
     def _put(self, revision: int, record: QueueRecord) -> None:
         fields = (record.uid, record.vhost, record.name, record.group, record.table, record.online)

@@ -8,6 +8,7 @@ from dataclasses import replace
 from itertools import chain, islice
 from typing import Any
 
+from cluster.replication.steps import Steps
 from node.broker.argument_tables import decode_table, share_table
 from node.broker.events import EVENT_EXCHANGE, EVENT_VHOST, TRACE_EXCHANGE
 from node.broker.exchanges.exchange_type import KeyIndex
@@ -25,6 +26,8 @@ from node.broker.metadata.vhost import Vhost
 from node.broker.queue_arguments import settings_of
 from node.errors import NotFound, SoftError
 
+STEP_QUEUES = 8
+
 
 class Topology(MetadataPart):
     """Indexes the queues across vhosts; each `Vhost` holds its own graph. `TopologyCommands` validates changes."""
@@ -38,6 +41,7 @@ class Topology(MetadataPart):
         self._queues: dict[int, QueueNode] = {}
         self._by_group: dict[int, dict[int, None]] = {}  # by group, uid
         self._owned: dict[int, dict[int, dict[int, QueueNode]]] = {}  # exclusive queues by node, session, uid
+        self.on_dropping: list[Callable[[int], Steps[None]]] = []  # each gets the uid of a queue that will go
         self.on_drop: list[Callable[[int], None]] = []  # each gets the uid of a queue that is gone
 
     @property
@@ -144,14 +148,18 @@ class Topology(MetadataPart):
         host = self._vhosts.get(vhost)
         if host is None:
             return
+        # By names, because a restore may replace the nodes meanwhile.
+        exchanges = list(host.exchanges)
         if limit is not None:
-            for node in list(host.exchanges.values()):
-                yield from list(islice(node.outgoing.values(), limit))
+            for name in exchanges:
+                yield from list(islice(self.bindings_from(vhost, name).values(), limit))
             return
         # An exchange may have 100,000 bindings, and a queue has few. It takes long to copy a long list in one go.
-        targets: list[QueueNode | ExchangeNode] = [*host.queues.values(), *host.exchanges.values()]
-        for target in targets:
-            yield from list(target.incoming)
+        for is_exchange, names in enumerate((list(host.queues), exchanges)):
+            for name in names:
+                host = self._vhosts.get(vhost, host)
+                if target := (host.exchanges if is_exchange else host.queues).get(name):
+                    yield from list(target.incoming)
 
     def _attached(
         self, vhost: str, name: str, limit: int | None = None, *, is_exchange: bool
@@ -277,11 +285,20 @@ class Topology(MetadataPart):
         if record.changed:
             self._context.rows.drop(RowKind.ONLINE, record.changed)
 
-    def drop_queue(self, uid: int, reason: QueueEnd) -> None:
+    def drop_queues(self, uids: list[int], reason: QueueEnd) -> Steps[None]:
+        for number, uid in enumerate(uids, 1):
+            yield from self.drop_queue(uid, reason)
+            if not number % STEP_QUEUES:
+                yield
+
+    def drop_queue(self, uid: int, reason: QueueEnd) -> Steps[None]:
+        """All that leads to the queue goes first, so no reader is led to a queue without a record."""
         node = self._queues[uid]
         record = node.record
         self._drop_online(record)
-        self._vhosts[record.vhost].remove_queue(node)
+        for on_dropping in self.on_dropping:
+            yield from on_dropping(uid)
+        yield from self._vhosts[record.vhost].remove_queue(node)
         del self._queues[record.uid]
         self._leave_group(record)
         for on_drop in self.on_drop:
@@ -297,18 +314,14 @@ class Topology(MetadataPart):
             self._tombstones.add(record)
         self._context.effects.append(QueueDeleted(record, reason))
 
-    def drop_node(self, node: int) -> None:
-        self.drop_exclusive_queues(node)
-
-    def drop_exclusive_queues(self, node: int, session: int | None = None) -> None:
+    def drop_exclusive_queues(self, node: int, session: int | None = None) -> Steps[None]:
         """Delete the exclusive queues of one session, or of all sessions of a node."""
         sessions = self._owned.get(node, {})
         if session is None:
             uids, reason = [uid for owned in sessions.values() for uid in owned], QueueEnd.ORIGIN_GONE
         else:
             uids, reason = list(sessions.get(session, ())), QueueEnd.SESSION_CLOSED
-        for uid in sorted(uids):  # the order of the sessions differs after a restore
-            self.drop_queue(uid, reason)
+        return self.drop_queues(sorted(uids), reason)  # the order of the sessions differs after a restore
 
     def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
         match kind:
@@ -333,11 +346,6 @@ class Topology(MetadataPart):
             case RowKind.ONLINE:
                 node = self._queues[fields[0]]
                 self.put_online(node, replace(node.record, online=fields[1], changed=uid))
-
-    def clear(self) -> None:
-        self._queues.clear()
-        self._by_group.clear()
-        self._owned.clear()
 
 
 def _record(binding: Binding) -> BindingRecord:

@@ -5,6 +5,7 @@
 from dataclasses import replace
 
 from cluster.replication.state_machine import Meta
+from cluster.replication.steps import Steps
 from cluster.types import transient_group_of
 from node.broker.argument_tables import decode_table, encode_table
 from node.broker.events import EXCHANGES_SINCE, NO_DESTINATION, is_event_exchange
@@ -102,7 +103,7 @@ class TopologyCommands(MetadataPart):
         )
         return ExchangeDeclared(host.add_exchange(record).record, created=True)
 
-    def apply_delete_exchange(self, meta: Meta, vhost: str, name: str, if_unused: bool) -> None:
+    def apply_delete_exchange(self, meta: Meta, vhost: str, name: str, if_unused: bool) -> Steps[None]:
         host = self._context.require_vhost(vhost)
         _check_not_default(name)
         if name.startswith(RESERVED_PREFIX):
@@ -112,7 +113,7 @@ class TopologyCommands(MetadataPart):
             return
         if if_unused and node.outgoing:
             raise PreconditionFailed(f"{describe_exchange(vhost, name)} in use")
-        host.remove_exchange(node)
+        yield from host.remove_exchange(node)
 
     # bindings
 
@@ -156,7 +157,7 @@ class TopologyCommands(MetadataPart):
 
     def apply_unbind_queue(
         self, meta: Meta, vhost: str, queue: str, exchange: str, key: str, arguments: bytes, session: int
-    ) -> None:
+    ) -> Steps[None]:
         host = self._context.require_vhost(vhost)
         _check_not_default(exchange)
         binding = (False, queue, key, arguments)
@@ -164,15 +165,15 @@ class TopologyCommands(MetadataPart):
         if target is not None and node is not None and binding in node.outgoing:
             # Unbinding what is not bound succeeds for any session.
             _check_owner(target, (meta.origin, session))
-        _unbind(host, exchange, binding)
+        return _unbind(host, exchange, binding)
 
     def apply_unbind_exchange(
         self, meta: Meta, vhost: str, destination: str, source: str, key: str, arguments: bytes
-    ) -> None:
+    ) -> Steps[None]:
         host = self._context.require_vhost(vhost)
         _check_not_default(source)
         _check_not_default(destination)
-        _unbind(host, source, (True, destination, key, arguments))
+        return _unbind(host, source, (True, destination, key, arguments))
 
     # queues
 
@@ -236,16 +237,16 @@ class TopologyCommands(MetadataPart):
             )
         return node.record
 
-    def apply_delete_queue(self, meta: Meta, uid: int) -> None:
+    def apply_delete_queue(self, meta: Meta, uid: int) -> Steps[None]:
         if self._topology.queue_by_uid(uid) is not None:
-            self._topology.drop_queue(uid, QueueEnd.DELETED)
+            yield from self._topology.drop_queue(uid, QueueEnd.DELETED)
 
 
-def _unbind(host: Vhost, source: str, key: tuple[bool, str, str, bytes]) -> None:
+def _unbind(host: Vhost, source: str, key: tuple[bool, str, str, bytes]) -> Steps[None]:
     node = host.exchanges.get(source)
     binding = node.outgoing.get(key) if node is not None else None
     if binding is not None:
-        host.unbind(binding)
+        yield from host.unbind(binding)
 
 
 def _check_owner(queue: QueueNode, owner: tuple[int, int]) -> None:

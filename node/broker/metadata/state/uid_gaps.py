@@ -8,6 +8,7 @@ adopted into a vhost of its own, since its name and its vhost are not known. Ado
 from typing import Any
 
 from cluster.replication.state_machine import Meta
+from cluster.replication.steps import Steps
 from node.broker.metadata.changes import ChangeKind
 from node.broker.metadata.records import RECOVERED_VHOST
 from node.broker.metadata.rows import RowKind
@@ -52,7 +53,7 @@ class UidGaps(MetadataPart):
         self._context.rows.last_uid += GAP_SIZE
         self._put(first, self._context.new_uid(meta) - 1)
 
-    def apply_adopt_queue(self, meta: Meta, uid: int, group: int, arguments: bytes) -> None:
+    def apply_adopt_queue(self, meta: Meta, uid: int, group: int, arguments: bytes) -> Steps[None]:
         first = self._gap_of(uid)
         if first is None:
             return
@@ -67,7 +68,7 @@ class UidGaps(MetadataPart):
             name += "+"
         self._topology.add_queue(uid, host, name, group, True, False, arguments, None)
         self._context.new_uid(meta)  # a new revision, so that the shard takes these arguments
-        rows.sort()
+        yield from rows.sort()
 
     def _add_vhost(self, meta: Meta) -> None:
         self._vhosts.apply_add(meta, RECOVERED_VHOST)
@@ -76,9 +77,6 @@ class UidGaps(MetadataPart):
 
     def restore_row(self, _kind: RowKind, uid: int, fields: list[Any]) -> None:
         self._put(uid, *fields)
-
-    def clear(self) -> None:
-        self._gaps.clear()
 
     def _put(self, first: int, last: int) -> None:
         if first <= last:

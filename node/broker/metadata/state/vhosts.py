@@ -95,10 +95,6 @@ class Vhosts(MetadataPart):
         else:
             self._put_metadata(uid, *fields)
 
-    def clear(self) -> None:
-        self._metadata.clear()
-        self._names.clear()
-
     def _put(self, uid: int, name: str) -> None:
         context = self._context
         context.vhosts[name] = Vhost(uid, name, context.rows, context.routes_version)
