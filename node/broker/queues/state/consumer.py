@@ -208,7 +208,7 @@ def _cut(held: list[Held], first: int, last: int, stop: int) -> list[Run]:
     start = bisect_left(held, (first, _NO_RUN))
     if start and held[start - 1][0] + held[start - 1][1][COUNT] > first:
         start -= 1
-    if start >= stop:
+    if start >= stop or first > last:
         return []
     part = held[start:stop]
     kept: list[Held] = []
