@@ -19,6 +19,8 @@ TEXT_BYTES: Final = 56
 """A `str` or `bytes` beside its characters."""
 PAIR_BYTES: Final = 160
 """An item of a table: a pair of numbers, or a key with its value."""
+SMALL_OBJECTS_MAX: Final = 32_768
+"""`Sizes.repeats` forgets the objects that it has seen when they are more."""
 
 
 class Holder(StrEnum):
@@ -98,7 +100,7 @@ class Sizes:
         to_measure, to_count: what the survey has still to do.
     """
 
-    __slots__ = ("_shared", "by_holder", "largest", "to_count", "to_measure")
+    __slots__ = ("_shared", "_small", "by_holder", "largest", "to_count", "to_measure")
 
     def __init__(self) -> None:
         self.by_holder: Counter[Holder] = Counter()
@@ -106,6 +108,7 @@ class Sizes:
         self.to_measure: list[tuple[object, Holder]] = []
         self.to_count: deque[Iterator[None]] = deque()
         self._shared: set[int] = set()
+        self._small: set[int] = set()
 
     def add(self, holder: Holder, size_bytes: int, *, uid: int = 0) -> None:
         """`uid` is that of the queue which has these bytes, and no others of this holder."""
@@ -118,6 +121,16 @@ class Sizes:
         count = len(self._shared)
         self._shared.add(id(shared))
         return len(self._shared) > count
+
+    def repeats(self, objects: Iterable[object]) -> int:
+        """Like `is_new`, for many small objects: how many of them another owner has counted. It may say too few."""
+        ids = set(map(id, objects))
+        new = ids - self._small
+        if len(self._small) > SMALL_OBJECTS_MAX:
+            self._small = ids
+        else:
+            self._small |= new
+        return len(ids) - len(new)
 
     def count_each(self, items: Iterable[T], count: Callable[[T, "Sizes"], None]) -> None:
         """Count the items of a large table, later and in steps. They may have left the table by then."""

@@ -11,6 +11,7 @@ from node.broker.effects import (
     Cancelled,
     Dated,
     Deliver,
+    DeliverMany,
     Followed,
     GetResult,
     MessageCounts,
@@ -35,19 +36,34 @@ ReplyValue = int | Rejection | Overflowed | GetResult | QueueState | SessionOpen
 _new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
 
-def new_counts() -> MessageCounts:
+NodeCounts = dict[int, dict[int, int]]
+"""Messages by the node of their client, and by the uid of their queue. So a queue needs no table of its own."""
+
+
+def new_counts() -> NodeCounts:
     return defaultdict(partial(defaultdict, int))
 
 
+def by_queue(counts: NodeCounts) -> MessageCounts:
+    turned: MessageCounts = {}
+    for node, by_uid in counts.items():
+        for uid in by_uid:
+            if uid in turned:
+                turned[uid][node] = by_uid[uid]
+            else:
+                turned[uid] = {node: by_uid[uid]}
+    return turned
+
+
 class EffectBuffer:
-    """Invariant: it keeps only effects for the local node and those in `relayed`, and one `Deliver` for each consumer.
+    """Invariant: it keeps only effects for the local node and those in `relayed`.
 
     Nothing here may influence the queues.
 
     Attributes:
         items: for the local node.
         others: for the nodes in `relayed`.
-        deliveries: by consumer, the slices of its `Deliver`.
+        deliveries: by consumer, the slices of its `Deliver`, unless a `DeliverMany` has followed that.
         dates: by reader, the times of its `Dated`.
         delivered: the messages for the consumers of all nodes since `QueueMachine.take_traffic`.
         late: ready messages had to wait until this consumer settled others.
@@ -107,7 +123,7 @@ class EffectBuffer:
         if consumer.queue_uid in self.witness.followed:
             self.witness.assigned(consumer, run, first_id)
         origin, number = key = consumer.key
-        self.delivered[consumer.queue_uid][origin] += run[COUNT]
+        self.delivered[origin][consumer.queue_uid] += run[COUNT]
         if origin == self.local_node:
             effects = self.items
         elif origin in self.relayed:
@@ -126,6 +142,14 @@ class EffectBuffer:
         effects.append(_new(Deliver, (number, slices, consumer is self.late and not is_ending, is_ordered)))
         if is_ending and consumer.read_ahead:
             effects.append(Recall(number, needs_reply=True))
+
+    def deliver_many(self, node: int, consumers: list[Consumer], slices: list[Slice], count: int) -> None:
+        """These consumers of a node have just been given the same `count` messages, none of which is followed."""
+        if node == self.local_node or node in self.relayed:
+            for consumer in consumers if self.deliveries else ():
+                self.deliveries.pop(consumer.key, None)
+            first_ids = [consumer.next_id - count for consumer in consumers]
+            self.add(node, DeliverMany([consumer.key[1] for consumer in consumers], first_ids, slices))
 
     def date(self, reader: Consumer, ts: int, end: int) -> None:
         """Call this before the next run is delivered to a reader. `end` is that of its stream."""

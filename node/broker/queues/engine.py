@@ -41,6 +41,7 @@ class Engine:
     Attributes:
         now: the time of the present entry.
         slices_left: of its `ASSIGN_SLICES_MAX`.
+        fanout_offset: its enqueue commands up to this offset are applied, some with an earlier one; see `Fanout`.
         has_refused: messages were refused in it, since its last command `prepare`.
         expired: uids of queues that ended by themselves, and are still in the metadata. The values are not
             replicated: see `QueueMachine.messages_at_expiry`.
@@ -77,6 +78,7 @@ class Engine:
         self.version = self.incarnation = self.queue_changes = 0
         self.now = 0
         self.slices_left = 0
+        self.fanout_offset = -1
         self.has_refused = False
         self.load({}, ())
 
@@ -121,6 +123,7 @@ class Engine:
         effects.items, effects.deliveries, effects.dates, self.witness.marked = [], {}, {}, None
         self.now = effects.now = self.observers.now = now
         self.version, self.incarnation, self.has_refused = version, incarnation, False
+        self.fanout_offset = -1
         self.slices_left = ASSIGN_SLICES_MAX
         return self.timers.next_ts <= now or bool(self.unfinished)
 
@@ -367,8 +370,8 @@ class Engine:
             self.backfill_pending,
             self.to_merge,
             self.with_many_names,
-            self.published,
-            self.effects.delivered,
+            *self.published.values(),
+            *self.effects.delivered.values(),
         ):
             index.pop(queue.uid, None)
         self.dirty.drop(queue)

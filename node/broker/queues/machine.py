@@ -32,7 +32,7 @@ from node.broker.queues.commands import CommandKind, MalformedCommand, Marks, fr
 from node.broker.queues.commands.forgetting import Remembered
 from node.broker.queues.commands.special_ids import AUDIT_UIDS
 from node.broker.queues.consumer_summary import ConsumerSummary, summarize
-from node.broker.queues.effect_buffer import EffectBuffer, new_counts
+from node.broker.queues.effect_buffer import EffectBuffer, by_queue, new_counts
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import admin, gets, reconfigure
 from node.broker.queues.handlers.reconfigure import Backfill
@@ -517,7 +517,7 @@ class QueueMachine:
     def take_traffic(self) -> tuple[MessageCounts, MessageCounts]:
         """Return the messages that were published, and those that consumers have got, since the last call."""
         engine = self._engine
-        traffic = engine.published, engine.effects.delivered
+        traffic = by_queue(engine.published), by_queue(engine.effects.delivered)
         engine.published, engine.effects.delivered = new_counts(), new_counts()
         return traffic
 

@@ -24,6 +24,8 @@ SETTINGS_BYTES: Final = 3 << 10
 LANE_BYTES: Final = 400
 CONSUMER_BYTES: Final = 700
 """With its keys, and its places in the tables of its queue."""
+_REFERENCE_BYTES: Final = 10
+"""A place in a list, which grows in steps."""
 
 
 def count_queue(queue: Queue, sizes: Sizes) -> None:
@@ -43,11 +45,15 @@ def count_queue(queue: Queue, sizes: Sizes) -> None:
     if not queue.is_bare:
         own_bytes += KIND_BYTES * ((queue.kind.history is not None) + len(queue.kind.parked))
         queue.kind.count_memory(uid, sizes)
-        sizes.add(Holder.MESSAGE_INDEX, _index_bytes(queue), uid=uid)
+        sizes.add(Holder.MESSAGE_INDEX, _index_bytes(queue) - _shared_bytes(queue, sizes), uid=uid)
     sizes.add(Holder.QUEUES, own_bytes)
     if consumers.by_key or consumers.dirty:
         sizes.add(Holder.CONSUMERS, _consumers_bytes(queue), uid=uid)
-        sizes.add(Holder.UNACKED_MESSAGES, sum(map(_held_bytes, consumers.by_key.values())), uid=uid)
+        sizes.add(
+            Holder.UNACKED_MESSAGES,
+            sum([_held_bytes(each, sizes) for each in consumers.by_key.values()]),
+            uid=uid,
+        )
 
 
 def _index_bytes(queue: Queue) -> int:
@@ -74,6 +80,16 @@ def _index_bytes(queue: Queue) -> int:
     return size_bytes + sum(map(len, distinct.values())) + (TEXT_BYTES + PAIR_BYTES) * len(distinct)
 
 
+def _shared_bytes(queue: Queue, sizes: Sizes) -> int:
+    """What `_index_bytes` has counted although another queue of a fanout has the same objects."""
+    runs = chain.from_iterable([lane.loose_new_runs() for lane in queue.in_order])
+    pairs = chain(
+        queue.delayed.fresh, queue.kind.history.open_extents() if queue.kind.history is not None else ()
+    )
+    saved_bytes = RUN_BYTES - _REFERENCE_BYTES
+    return saved_bytes * sizes.repeats(runs) + (saved_bytes + PAIR_BYTES) * sizes.repeats(pairs)
+
+
 def _consumers_bytes(queue: Queue) -> int:
     consumers = queue.consumers
     rotations = [*consumers.with_credit.values(), *consumers.with_read_ahead_credit.values()]
@@ -95,8 +111,9 @@ def _consumers_bytes(queue: Queue) -> int:
     )
 
 
-def _held_bytes(consumer: Consumer) -> int:
+def _held_bytes(consumer: Consumer, sizes: Sizes) -> int:
     runs = sum(map(len, consumer.chunks.values()))
+    shared = sizes.repeats([run for _, run in next(iter(consumer.chunks.values()))]) if runs else 0
     pairs = (
         len(consumer.chunks)
         + 2 * len(consumer.dirty_chunks)
@@ -104,4 +121,6 @@ def _held_bytes(consumer: Consumer) -> int:
         + len(consumer.assigned_at)
         + len(consumer.sequences)
     )
-    return (RUN_BYTES + 3 * NUMBER_BYTES) * runs + PAIR_BYTES * pairs
+    return (
+        (RUN_BYTES + 3 * NUMBER_BYTES) * runs - (RUN_BYTES - _REFERENCE_BYTES) * shared + PAIR_BYTES * pairs
+    )

@@ -1,14 +1,13 @@
 """Notes which messages went from one consumer to another. Only such a message may come after later ones."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
+from itertools import product
 from typing import Any
 from unittest.mock import patch
 
-from node.broker.queues.fifo import kind as fifo
-from node.broker.queues.replay import feeding
+from node.broker.queues.effect_buffer import EffectBuffer
 from node.broker.queues.state.consumer import Consumer
-from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET, Run
 from tests.sim.checks.log_model import Place
 
@@ -23,20 +22,11 @@ class Takeovers:
     def watching(self) -> Iterator[None]:
         """Note each assignment that any replica makes."""
         original_hold, original_hold_all = Consumer.hold, Consumer.hold_all
-        uid = 0  # of the queue that is being served
-
-        def serving(original: Callable[..., Any]) -> Callable[..., Any]:
-            def serve(*values: Any, **flags: bool) -> Any:
-                nonlocal uid
-                uid = next(each for each in values if isinstance(each, Queue)).uid
-                return original(*values, **flags)
-
-            return serve
 
         def note(consumer: Consumer, run: Run) -> None:
             for record in range(run[FIRST], run[FIRST] + run[COUNT]):
                 place = (run[LOG_INDEX], run[OFFSET], record)
-                self._holders.setdefault((uid, place), set()).add(consumer.key)
+                self._holders.setdefault((consumer.queue_uid, place), set()).add(consumer.key)
 
         def hold(consumer: Consumer, run: Run) -> int:
             note(consumer, run)
@@ -47,11 +37,15 @@ class Takeovers:
                 note(consumer, run)
             return original_hold_all(consumer, runs)
 
+        original_many = EffectBuffer.deliver_many
+
+        def deliver_many(effects: EffectBuffer, node: int, consumers: list[Consumer], *rest: Any) -> None:
+            for consumer, piece in product(consumers, rest[0]):
+                note(consumer, piece)
+            original_many(effects, node, consumers, *rest)
+
         with (
-            patch.object(fifo, "assign", serving(fifo.assign)),
-            patch.object(fifo.FifoKind, "try_hand_over", serving(fifo.FifoKind.try_hand_over)),
-            patch.object(feeding, "assign", serving(feeding.assign)),
-            patch.object(Queue, "take", serving(Queue.take)),
+            patch.object(EffectBuffer, "deliver_many", deliver_many),
             patch.multiple(Consumer, hold=hold, hold_all=hold_all),
         ):
             yield

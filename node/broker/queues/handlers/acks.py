@@ -1,14 +1,17 @@
 """Applies the commands by which a consumer acks, rejects or returns deliveries."""
 
 from cluster.replication.state_machine import Meta
+from cluster.replication.steps import Steps
 from node.broker.queues.commands.consuming import ACK, UNSENT, decode_requeue, decode_settle, pairs
-from node.broker.queues.commands.framing import MalformedCommand
 from node.broker.queues.engine import Engine
+from node.broker.queues.fanout import loops
 from node.broker.queues.handlers.consuming import serve_or_remove
 from node.broker.queues.kind import Ranges
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.version import Behaviour
+
+_STEP_BYTES = 128 * ACK.size
 
 
 def settle(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
@@ -16,11 +19,12 @@ def settle(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None
     _settle(engine, (meta.origin, number), ranges)
 
 
-def settle_many(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+def settle_many(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Steps[None]:
     if (end - body) % ACK.size or engine.version < Behaviour.RELEASE_1_1:
-        raise MalformedCommand
-    for number, first, last in ACK.iter_unpack(data[body:end]):
-        _settle(engine, (meta.origin, number), (first, last))
+        return
+    for start in range(body, end, _STEP_BYTES):
+        loops.settle_each(engine, meta.origin, data[start : min(start + _STEP_BYTES, end)], _settle)
+        yield
 
 
 def _settle(engine: Engine, key: ConsumerKey, ranges: Ranges) -> None:

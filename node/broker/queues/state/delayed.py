@@ -10,10 +10,10 @@ Replicas may differ in which run is in which block: nothing depends on it.
 from bisect import bisect_left
 from collections.abc import Callable, Container, Iterator, Sequence
 from heapq import heapify, heappop, heappush, heapreplace
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from node.broker.queues.state import columns, packed
-from node.broker.queues.state.runs import COUNT, LOG_INDEX, RETURNS, SIZE, TRAITS, Run, size_of
+from node.broker.queues.state.runs import COUNT, LOG_INDEX, OFFSET, RETURNS, SIZE, TRAITS, Run, size_of
 
 Item = tuple[int, Run]
 """When a run is due, in ms since the epoch, and the run."""
@@ -90,6 +90,18 @@ class DelayedRuns:
         heappush(self.fresh, (due, run))
         if len(self.fresh) >= BLOCK_RUNS:
             self.pack()
+
+    def share_newest(self, index: int, offset: int, equal: dict[Any, Any]) -> None:
+        """Replace the items of the last command by those in `equal`, or add them to it."""
+        fresh, last = self.fresh, len(self.fresh)
+        while last:
+            at = last  # an item that was pushed here has risen towards the root, if it has moved
+            while at and fresh[at - 1][1][: OFFSET + 1] != (index, offset):
+                at >>= 1
+            if not at:
+                return
+            fresh[at - 1] = equal.setdefault(fresh[at - 1], fresh[at - 1])
+            last = last - 1 if at == last else 0
 
     def restore(self, number: int, remainder: Remainder) -> None:
         """Add a block that was saved. Numbers must come in ascending order."""

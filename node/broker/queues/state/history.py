@@ -6,8 +6,10 @@ count references: its owner does, for what it adds and for what it gets back.
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import lru_cache
+from itertools import chain
 from operator import attrgetter
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.lane import BLOCK_RUNS
@@ -232,7 +234,10 @@ class History:
         return sum(self._counts[:number]) + sum(inside)
 
     def loose_runs(self) -> list[Run]:
-        return [extent.run for block in self._blocks if isinstance(block, list) for extent in block]
+        return [extent.run for extent in self.open_extents()]
+
+    def open_extents(self) -> Iterator[Extent]:
+        return chain.from_iterable([block for block in self._blocks if isinstance(block, list)])
 
     @property
     def loose_bytes(self) -> int:
@@ -263,6 +268,11 @@ class History:
         self.size_bytes += size_bytes
         self.head_bytes += head_bytes
         self.acked_bytes += run[COUNT] * run[TRAITS][SIZE]
+
+    def share_newest(self, equal: dict[Any, Any]) -> None:
+        """Replace the last extent by the one in `equal`, or add it to that."""
+        if self._blocks and isinstance(block := self._blocks[-1], list):
+            block[-1] = equal.setdefault(block[-1], block[-1])
 
     def append_joined(self, run: Run, now: int) -> None:
         """Append a run without counting its bytes. It joins the last one if it continues that in the same second."""
@@ -357,10 +367,7 @@ class History:
     def _open(self, number: int) -> list[Extent]:
         block = self._blocks[number]
         if isinstance(block, bytes):
-            more = [columns.column(block, field) for field in (START, TS, BYTES)]
-            evens = map(bool, columns.column(block, IS_EVEN))
-            heads = [columns.column(block, HEAD_BYTES)] if has_heads(block) else []
-            block = self._blocks[number] = list(map(Extent, packed.unpack(block), *more, evens, *heads))
+            block = self._blocks[number] = list(_unpacked(block))
         return block
 
     def _put(self, low: int, high: int, extents: list[Extent]) -> None:
@@ -410,6 +417,14 @@ def _packed(block: _Block) -> bytes:
         return block
     runs, *more, heads = zip(*block, strict=True)
     return packed.pack(runs, *more, heads) if any(heads) else packed.pack(runs, *more)
+
+
+@lru_cache(maxsize=OPEN_BLOCKS)  # the streams of a fanout open equal blocks, and share their extents
+def _unpacked(block: bytes) -> tuple[Extent, ...]:
+    more = [columns.column(block, field) for field in (START, TS, BYTES)]
+    evens = map(bool, columns.column(block, IS_EVEN))
+    heads = [columns.column(block, HEAD_BYTES)] if has_heads(block) else []
+    return tuple(map(Extent, packed.unpack(block), *more, evens, *heads))
 
 
 def _lowest_packed_rank(block: bytes, start: int) -> int:

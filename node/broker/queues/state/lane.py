@@ -103,24 +103,26 @@ class Lane:
     def pack(self) -> None:
         """Pack all runs that were never delivered."""
         if self.packed and self.ready:
-            self.packed.insert(0, (self.ready_number, packed.pack(self.ready)))
+            self.packed.insert(0, (self.ready_number, packed.pack_shared(b"", tuple(self.ready))))
             self.packed_count += len(self.ready)
             self.ready.clear()
         if not self.tail:
             return
-        runs = list(self.tail)
+        runs, start = tuple(self.tail), 0
         self.tail.clear()
         number = self.packed[-1][0] + 1 if self.packed else self.ready_number
         if self.packed and columns.length(self.packed[-1][1]) < BLOCK_RUNS:
             number, block = self.packed.pop()
             self.packed_count -= columns.length(block)
-            runs[:0] = packed.unpack(block)
-        for start in range(0, len(runs), BLOCK_RUNS):
-            self.put_packed(number + start // BLOCK_RUNS, packed.pack(runs[start : start + BLOCK_RUNS]))
+            start = BLOCK_RUNS - columns.length(block)
+            self.put_packed(number, packed.pack_shared(block, runs[:start]))
+            number += 1
+        for each, at in enumerate(range(start, len(runs), BLOCK_RUNS), number):
+            self.put_packed(each, packed.pack_shared(b"", runs[at : at + BLOCK_RUNS]))
 
     def _unpack(self) -> None:
         """Fill `ready`, which is empty, with the runs that come next."""
-        self.ready.extend(packed.unpack(self._pop_block()))
+        self.ready.extend(packed.unpack_shared(self._pop_block()))
         self._join_ends()
 
     def _pop_block(self) -> bytes:
@@ -351,7 +353,10 @@ class Lane:
 
     def loose_runs(self) -> list[Run]:
         """Return all runs that are not packed, also those that came back."""
-        return [*self.ready, *(self.tail if self.packed else ()), *self.returned]
+        return [*self.loose_new_runs(), *self.returned]
+
+    def loose_new_runs(self) -> Iterable[Run]:
+        return chain(self.ready, self.tail) if self.packed else self.ready
 
     @property
     def loose_bytes(self) -> int:

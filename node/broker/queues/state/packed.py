@@ -35,6 +35,23 @@ def unpack(block: bytes) -> list[Run]:
     return list(zip(*fields[:TRAITS], map(shared.setdefault, traits, traits), strict=True))
 
 
+@lru_cache(maxsize=16)
+def pack_shared(front: bytes, runs: tuple[Run, ...]) -> bytes:
+    """Pack the runs of the block `front`, if any, and more. The queues of a fanout share the work and the result."""
+    return pack([*unpack(front), *runs] if front else runs)
+
+
+@lru_cache(maxsize=4)
+def unpack_shared(block: bytes) -> tuple[Run, ...]:
+    """Like `unpack`. The queues of a fanout share the runs, even if their blocks begin with different ones."""
+    return tuple(map(_first_equal, unpack(block)))
+
+
+@lru_cache(maxsize=1024)
+def _first_equal(run: Run) -> Run:
+    return run
+
+
 def run_of(values: Sequence[int]) -> Run:
     """Return the run that a record begins with."""
     traits = (values[6], values[7], values[8])

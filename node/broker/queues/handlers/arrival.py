@@ -1,0 +1,87 @@
+"""Offers the run of an enqueue command to queues, one by one, and answers the command."""
+
+from cluster.replication.state_machine import Meta
+from cluster.replication.version import RELEASE_1_0
+from node.broker.effects import Overflowed, Rejection
+from node.broker.queues.commands import MessageOptions, Range, merge_ranges
+from node.broker.queues.commands.special_ids import UNWARNED
+from node.broker.queues.engine import Engine
+from node.broker.queues.handlers.numbered import admit_numbered
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import PLAIN
+
+Head = tuple[int, int, int, MessageOptions | None]
+"""Of a command: its request id, its offset, the number of its messages, and their options."""
+
+
+def offer(  # noqa: PLR0917 - the hot path: no object, no keywords
+    engine: Engine,
+    meta: Meta,
+    data: bytes,
+    head: Head,
+    queues: list[Queue],
+    sizes: list[int],
+    size_bytes: int,
+) -> list[Range]:
+    """Returns the rejected messages. `sizes` has the bytes of each body, if a queue `counts_bytes`."""
+    request_id, command_offset, count, options = head
+    index, live = meta.index, engine.refcounts.recent
+    is_warned = request_id < UNWARNED or engine.version < RELEASE_1_0
+    rejected: list[Range] = []
+    run_size = -1
+    for queue in queues:
+        engine.enqueued += count
+        engine.published[meta.origin][queue.uid] += count
+        engine.dirty.touched[queue.uid] = None
+        books, size = queue.books, 0
+        if not queue.counts_bytes:
+            shared = size_bytes + (books.odd_bytes if queue.ready_count or queue.stored_bytes else 0)
+            size, books.odd_bytes = shared // count, shared % count
+        if size != run_size:  # or this queue shares the run of the last one
+            run, run_size = (index, command_offset, 0, count, 0, 0, (0, 0, size) if size else PLAIN), size
+        if options is not None and options.source_uid:
+            rejected += admit_numbered(queue, run, options, sizes, meta, engine, data)
+            continue
+        live[index] = live[index] + count if index in live else count
+        books.received += count
+        queue.stored_bytes += count * size
+        if engine.witness.marked:
+            engine.witness.arrived(queue.uid, run, is_followed=queue.kind.HAS_COMPETING_CONSUMERS)
+        if options is not None or not queue.skips_admission:
+            rejected += queue.kind.admit(queue, run, options, sizes, engine, data, is_warned=is_warned)
+        elif not queue.kind.try_hand_over(queue, engine, run):
+            queue.put(run)
+            if queue.consumers.with_credit or queue.consumers.with_read_ahead_credit or queue.is_timed:
+                engine.follow_up(queue)
+    return rejected
+
+
+def answer(
+    engine: Engine,
+    meta: Meta,
+    data: bytes,
+    head: Head,
+    uids: tuple[int, ...],
+    *,
+    missing: int,
+    rejected: list[Range],
+) -> None:
+    """`missing` of the `uids` are no queues here. If one has moved away, all messages count as rejected."""
+    request_id, command_offset, count, options = head
+    if request_id == UNWARNED and engine.version >= RELEASE_1_0:
+        request_id = 0
+    if missing and engine.inbox is not None:
+        taken, effects = engine.inbox.receive(uids, data, command_offset, options)
+        engine.effects.items += effects
+        missing -= taken
+    if missing and not engine.departed.isdisjoint(uids):
+        engine.has_refused = True
+        if options is not None and options.source_uid:  # a dead letter that is merely rejected may be dropped
+            engine.effects.reply(meta, request_id, Rejection.MOVED)
+        else:
+            engine.effects.reply_overflowed(meta, request_id, Overflowed(((0, count - 1),)))
+    elif rejected or meta.origin in engine.effects.unreported_overflows:
+        engine.has_refused = True
+        engine.effects.reply_overflowed(meta, request_id, Overflowed(tuple(merge_ranges(rejected))))
+    elif request_id:
+        engine.effects.reply(meta, request_id, missing)

@@ -1,0 +1,210 @@
+"""A fanout in bulk ends like one that goes queue by queue, and takes less work and memory."""
+
+import random
+from collections import defaultdict
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from cluster.replication.state_machine import Meta, Relayed
+from node.broker.effects import Deliver, DeliverMany, Reply
+from node.broker.queues import commands
+from node.broker.queues.commands import Parts
+from node.broker.queues.commands.consuming import ACK
+from node.broker.queues.commands.special_ids import UNWARNED
+from node.broker.queues.fanout import enqueue as fanout
+from node.broker.queues.fanout import loops, loops_reference
+from node.broker.queues.handlers import publishing
+from node.broker.queues.machine import QueueMachine
+from node.broker.queues.sizes import count_queue
+from node.broker.queues.state import consumer, lane
+from node.sizes import Holder, Sizes
+from tests.broker.queues.driver import Driver, config, enqueue, enqueue_with, packed
+from tests.broker.queues.whole_state import state_bytes, unbalanced
+from tests.sim.checks.memory import Scale
+
+ARGUMENTS: list[dict[str, Any]] = [
+    *[{}] * 4,
+    {"x_max_length": 1000},
+    {"x_max_length": 9},
+    {"x_max_length": 4, "x_message_ttl": 90},
+    {"x_max_length": 0},
+    {"x_max_length": 6, "x_dead_letter_exchange": "dead"},
+    {"x_max_length": 7, "x_overflow": "reject-publish"},
+    {"x_max_length_bytes": 90},
+    {"x_max_length_bytes": 90, "x_overflow": "reject-publish"},
+    {"x_message_ttl": 40},
+    {"x_message_ttl": 0},
+    {"x_max_priority": 2},
+    {"x_max_priority": 3, "x_max_length": 12, "x_message_ttl": 70},
+    {"x_expires": 300},
+    {"x_single_active_consumer": True},
+    {"x_consumer_timeout": 60},
+    {"x_retain_acked": "1h"},
+    {"x_order_by": "routing-key"},
+    {"x_queue_type": "stream"},
+]
+UIDS = range(1, len(ARGUMENTS) + 1)
+OPTIONS: list[dict[str, Any]] = [
+    *[{}] * 8,
+    {"priority": 3},
+    {"priority": 1, "ttl_ms": 60},
+    {"ttl_ms": 25},
+    {"ttl_ms": 0},
+    {"delay_ms": 10},
+    {"source_uid": 99, "source_seq": 1},
+]
+
+
+def _publish(rng: random.Random) -> Iterator[Parts]:
+    uids, options = rng.sample([*UIDS, 1, 99], rng.randint(6, len(UIDS))), rng.choice(OPTIONS)
+    for _ in range(rng.choice((1, 1, 2, 5))):
+        count, request_id = rng.choice((1, 1, 1, 2, 3)), rng.choice((0, 5, 6, UNWARNED, UNWARNED + 7))
+        records = b"".join([packed(1, rng.choice((0, 1, 10, 10, 10))) for _ in range(count)])
+        count += 50 * (rng.random() < 0.03)  # malformed
+        yield (enqueue_with if options else enqueue)(uids, count, records, request_id=request_id, **options)
+
+
+def _acks(rng: random.Random, machine: QueueMachine, origin: int) -> Parts:
+    acks = [999, 1, 1]
+    for (node, number), (holder, _) in sorted(machine._engine.consumers.by_key.items()):
+        first, last = holder.first_held(1), holder.next_id - 1
+        ranges = [*[(first, last)] * 4, (first, first), (last, last), (0, 2**64 - 1), (last, first)]
+        for pair in rng.sample(ranges, rng.choice((0, 1, 1, 1, 2))) if node == origin else ():
+            acks += (number, *pair)
+    return commands.settle_many(acks)
+
+
+def _attach(number: int, uid: int, prefetch: int = 0, *, no_ack: bool = False, priority: int = 0) -> Parts:
+    return commands.attach(
+        0, number, number, uid, prefetch=prefetch, no_ack=no_ack, exclusive=False, priority=priority
+    )
+
+
+def _other(rng: random.Random) -> Parts:
+    uid = rng.choice(UIDS)
+    number, prefetch = 100 * rng.randrange(2) + uid, rng.choice((0, 0, 1, 3, 20))
+    choices = [
+        *[_attach(number, uid, prefetch, no_ack=rng.random() < 0.2, priority=rng.random() < 0.2)] * 5,
+        commands.detach(0, number),
+        commands.close_session(0, number),
+        commands.requeue(number, [(1, 1000)], failed=True),
+        commands.set_read_ahead(number, 4),
+        commands.resize(number, rng.choice((0, 2, 2**64 - 1))),
+        commands.get_one(0, number, 200 + uid, uid),
+        commands.purge(0, uid),
+        commands.pause_queue(0, uid, is_paused=rng.random() < 0.2, by="ann"),
+    ]
+    return rng.choice(choices)
+
+
+def _settle_singly(engine: Any, origin: int, acks: bytes, settle: Any) -> None:
+    for number, first, last in ACK.iter_unpack(acks):
+        settle(engine, (origin, number), (first, last))
+
+
+def _as_seen(effects: list[Any]) -> dict[object, Any]:
+    """What each consumer gets, in its order, and the replies in theirs."""
+    seen: dict[object, Any] = defaultdict(list)
+    for effect in effects:
+        if isinstance(effect, Relayed):
+            seen["relayed"] = _as_seen(effect.by_origin[2])
+        elif isinstance(effect, Deliver | DeliverMany):
+            for each in effect.each() if isinstance(effect, DeliverMany) else [effect]:
+                seen[each.consumer] += each.slices
+        else:
+            seen[type(effect), None if isinstance(effect, Reply) else effect.consumer].append(effect)
+    return seen
+
+
+def _outcome(machine: QueueMachine) -> tuple[object, ...]:
+    assert not unbalanced(machine)
+    queues = machine._engine.queues.values()
+    assert all(0 < queue.due_ts <= due for queue in queues if (due := queue.next_due()))
+    sums = {queue.uid: (queue.stored_bytes, queue.ready_bytes, queue.unacked_count) for queue in queues}
+    counts = dict(machine.live()), machine.take_traffic(), machine.take_enqueued()
+    return state_bytes(machine), sums, counts, sorted(machine.take_dead()), machine.leader_tasks()
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_bulk_leaves_the_state_and_the_effects_of_single_steps(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(fanout, "SPREAD_MAX", 9)
+    monkeypatch.setattr(fanout, "COMMANDS_MAX", 4)
+    monkeypatch.setattr(lane, "BLOCK_RUNS", 4)
+    monkeypatch.setattr(consumer, "HELD_SHIFT", 4)
+    rng, now, bundled = random.Random(seed), 1000, 0
+    single, reference, built = machines = [QueueMachine(1) for _ in range(3)]
+    ways = [
+        (single, 1 << 20, None, _settle_singly),
+        (reference, fanout.QUEUES_MIN, loops_reference.spread, loops_reference.settle_each),
+        (built, fanout.QUEUES_MIN, loops.spread, loops.settle_each),
+    ]
+    batch = [commands.create_queue(0, uid, config(**each)) for uid, each in enumerate(ARGUMENTS, 1)]
+    for index in range(1, 100):
+        origin, now = rng.randint(1, 2), now + rng.choice((0, 1, 5, 20))
+        for _ in range(rng.randint(1, 4)):
+            batch += rng.choice(([*_publish(rng)], [_acks(rng, single, origin)], [_other(rng), _other(rng)]))
+        data, batch, effects = b"".join(map(b"".join, batch)), [], []
+        for machine, queues_min, spread, settle_each in ways:
+            monkeypatch.setattr(publishing, "QUEUES_MIN", queues_min)
+            monkeypatch.setattr(loops, "spread", spread)
+            monkeypatch.setattr(loops, "settle_each", settle_each)
+            machine.relayed = (2,)
+            effects.append(machine.apply(Meta(index, now, origin), data, 0))
+        bundled += DeliverMany in map(type, effects[1])
+        assert (effects[2], built.take_flows()) == (effects[1], reference.take_flows())
+        assert _as_seen(effects[1]) == _as_seen(effects[0])
+        if rng.random() < 0.4:
+            assert _outcome(single) == _outcome(reference) == _outcome(built)
+            rows = [dict(machine.checkpoint(full=False)) for machine in machines]
+            assert rows[0] == rows[1] == rows[2]
+    assert bundled
+
+
+def _many_queues(count: int, arguments: dict[str, Any]) -> tuple[Driver, range]:
+    driver, uids = Driver(), range(1, count + 1)
+    del driver.machines[2]
+    driver.run(*[commands.create_queue(0, uid, config(**arguments)) for uid in uids])
+    return driver, uids
+
+
+@pytest.mark.parametrize(
+    ("arguments", "options"),
+    [
+        ({}, {}),
+        ({"x_max_length": 60}, {}),
+        ({"x_max_length_bytes": 1 << 20, "x_overflow": "reject-publish"}, {}),
+        ({"x_message_ttl": 60_000}, {}),
+        ({"x_max_priority": 5}, {"priority": 2}),
+        ({"x_order_by": "routing-key"}, {}),
+        ({"x_queue_type": "stream"}, {}),
+        ({}, {"delay_ms": 60_000}),
+    ],
+)
+def test_a_backlog_takes_a_few_bytes_in_each_queue(
+    arguments: dict[str, Any], options: dict[str, Any]
+) -> None:
+    driver, uids = _many_queues(100, arguments)
+    queues, weights = driver.machine._engine.queues.values(), []
+    for count in (1, 4, 60):
+        if count == 4:
+            driver.checkpoint()
+        for _ in range(count):
+            driver.run(enqueue_with(uids, 1, packed(1, 300), **options))
+        sizes = Sizes()
+        for queue in queues:
+            count_queue(queue, sizes)
+        weights.append((Scale().weigh(queues), sizes.by_holder[Holder.MESSAGE_INDEX]))
+    real, counted = [(after - before) / (60 * len(uids)) for before, after in zip(*weights[1:], strict=True)]
+    assert real < 20 and counted < 20
+
+
+def test_a_burst_for_many_consumers_is_one_effect_and_is_assigned_at_once() -> None:
+    driver, uids = _many_queues(200, {"x_max_length": 1000})
+    driver.run(*[_attach(uid, uid) for uid in uids])
+    (effect,) = driver.run(*[enqueue(uids, 1, request_id=0)] * 50)
+    assert isinstance(effect, DeliverMany)
+    assert (effect.consumers, len(effect.slices)) == (list(uids), 50)
