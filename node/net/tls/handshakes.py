@@ -14,7 +14,7 @@ from functools import partial
 from typing import Final
 
 from node.auth.failed_logins import RejectionLog
-from node.net.tls.handshake_queue import HandshakeQueue, HandshakeStep
+from node.net.handshake_queue import HandshakeQueue, HandshakeStep
 from node.net.unfinished_handshakes import TIMEOUT_S, UnfinishedHandshakes
 
 THREADS_MAX = 4

@@ -2,8 +2,8 @@
 
 import pytest
 
-from node.net.tls import handshake_queue
-from node.net.tls.handshake_queue import HandshakeQueue, HandshakeStep
+from node.net import handshake_queue
+from node.net.handshake_queue import HandshakeQueue, HandshakeStep
 
 
 def step(number: int) -> HandshakeStep:
