@@ -416,6 +416,7 @@ class NodeCore:
 
     def _follow_health(self) -> None:
         host, frontend = self.host, self.frontend
+        frontend.set_busy(is_busy=host.health.is_only_busy())
         has_news, host.health.has_news = host.health.has_news, False
         if has_news:
             frontend.set_cut_off(is_cut_off=host.health.availability.readiness.is_cut_off)
@@ -468,7 +469,7 @@ class NodeCore:
         return self._flows.is_urgent and bool(self._flows.arrived)
 
     def revoke_stale(self, outputs: list[Output], now_ms: int) -> list[Output]:
-        """Return outputs without the deliveries that a long pause has made stale. Call this just before they are sent.
+        """Return outputs without the deliveries that a long pause may have made stale. Call this just before sending.
 
         They were made under a lease, but meanwhile other consumers may have got the same messages.
         """
@@ -478,7 +479,7 @@ class NodeCore:
         if not host.health.has_stalled:
             return outputs
         host.health.forget_stall()
-        return self.frontend.revoke_deliveries(outputs)
+        return self.frontend.withhold_deliveries(outputs)
 
     def flush(self, now_ms: int) -> Turn:
         """Process all input since the last turn. Returns what to write to the disk, to peers and to clients."""

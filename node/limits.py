@@ -109,6 +109,10 @@ LOGIN_TIMEOUT_MS: Final = 300_000
 """For the node to decide on a login. When a whole fleet returns at once, that may take minutes."""
 REQUEST_TIMEOUT_MS: Final = 10_000
 """How long a request waits for a majority."""
+OVERTIME_MS: Final = LOGIN_TIMEOUT_MS
+"""So much longer it waits while the majority is only busy. A client that is closed would return as more load."""
+RECHECK_MS: Final = 2_000
+"""A deadline that has passed because the node is busy is looked at again after this time."""
 LEAVING_TIMEOUT_MS: Final = REQUEST_TIMEOUT_MS
 """A closing client's pending requests are answered first, for as long as a request may wait."""
 RELEASE_TIMEOUT_MS: Final = REQUEST_TIMEOUT_MS

@@ -4,7 +4,7 @@ A node that is alive but partitioned must disconnect its clients, or they wait f
 serve them. It is cut off in three ways: it has no contact with a majority of the metadata's voters, it lacks its
 lease on the metadata, or it lacks the leader of one group, which a peer has. Shards that have no leader anywhere cut
 nobody off: no other node would do better, and the other shards still work. A node that is stalled (stall_detector.py)
-disconnects its clients, too.
+disconnects its clients, too. One that is merely as busy as the others keeps them (overload.py).
 """
 
 from collections.abc import Mapping
@@ -14,6 +14,7 @@ from itertools import combinations
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.leases import Leases
 from cluster.membership.metadata_lease import MetadataLease
+from cluster.membership.overload import Overload
 from cluster.replication.envelope import Health
 from cluster.replication.group import Handle
 from cluster.types import METADATA_GROUP
@@ -42,8 +43,11 @@ class Availability:
         detector: FailureDetector,
         leases: Leases,
         metadata_lease: MetadataLease,
+        *,
+        overload: Overload,
         now_ms: int,
     ) -> None:
+        self._overload = overload
         self._groups = groups
         self._detector = detector
         self._leases = leases
@@ -75,10 +79,12 @@ class Availability:
 
     def _readiness(self, now_ms: int) -> Readiness:
         detector = self._detector
-        grace_ms = detector.grace_ms
+        grace_ms = detector.grace_ms + self._overload.slack_ms
         if Health.STALLED in detector.health:
             self._behind_ms, self._minority_ms = {}, now_ms
             return Readiness.STALLED
+        if self._is_held_up_by_load(now_ms):
+            self.resume(now_ms)
         if not self.has_majority:
             self._behind_ms, self._minority_ms = {}, now_ms
             is_over = (
@@ -96,6 +102,19 @@ class Availability:
         self._behind_ms = {}
         may_be_electing = self._leases.lapsed and now_ms - self._minority_ms <= grace_ms
         return self.readiness if may_be_electing else Readiness.SERVING
+
+    def _is_held_up_by_load(self, now_ms: int) -> bool:
+        """Whether the leases only wait for work to be done, or the cluster is so slow that no node has its own."""
+        overload, detector = self._overload, self._detector
+        if not overload.is_busy:
+            return False
+        if self.has_majority and self._leases.are_on_their_way():
+            return True
+        return overload.slack_ms > 0 and not any(
+            peer.report is not None and Health.LEASED in peer.report.health
+            for peer in detector.peers.values()
+            if not peer.ended and now_ms - peer.heard_ms <= detector.grace_ms + overload.slack_ms
+        )
 
     def failures_tolerated(self) -> int:
         """How many more nodes may fail now, whichever they are, so that every group still has a quorum."""

@@ -56,6 +56,14 @@ class Leases:
                 return False
         return not self.lapsed
 
+    def are_on_their_way(self) -> bool:
+        """Whether each group without a lease follows its leader, and has room on the disk to pass its barrier."""
+        return all(
+            request_id
+            and not (isinstance(group := self._groups[gid], Group) and group.throttle.is_backing_off)
+            for gid, request_id in self.lapsed.items()
+        )
+
     def revoke(self, group: int) -> None:
         """This node's epoch in a group has ended, and with it all barriers."""
         self.lapsed[group] = 0

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 
 from cluster.membership.failure_detector import FailureDetector
+from cluster.membership.overload import Overload
 from cluster.membership.peer import Peer
 from cluster.replication.envelope import Health
 from cluster.replication.group import Group
@@ -24,7 +25,9 @@ class SessionExpiry:
         peers: Mapping[int, Peer],
         proxies: Mapping[int, TransientProxy],
         detector: FailureDetector,
+        overload: Overload,
     ) -> None:
+        self._overload = overload
         self._groups = groups
         self._peers = peers
         self._proxies = proxies
@@ -34,6 +37,10 @@ class SessionExpiry:
         self._stalled: dict[tuple[int, int], int] = {}
         # Group -> last term in which this node has led it, and since when.
         self._led: dict[int, tuple[int, int]] = {}
+
+    @property
+    def _grace_ms(self) -> int:
+        return self._detector.grace_ms + self._overload.slack_ms
 
     def end_origins(self, roster: Roster, now_ms: int, turn: Turn) -> None:
         """As a leader, propose to end the pipelines of dead processes."""
@@ -78,7 +85,7 @@ class SessionExpiry:
             elif not proxy.via and detector.has_majority(metadata.configuration.voters):
                 proxy.progress_ms = now_ms
                 continue
-            elif now_ms - proxy.progress_ms > VOUCHED_GRACES * detector.grace_ms:
+            elif now_ms - proxy.progress_ms > VOUCHED_GRACES * self._grace_ms:
                 turn.unreachable.append(proxy.id)
             else:
                 continue
@@ -86,7 +93,7 @@ class SessionExpiry:
 
     def _death_reason(self, node: int, boot: int, now_ms: int, led_ms: int) -> str:
         """Why this node, which has led a group for `led_ms`, takes a peer's process for dead. Empty if it does not."""
-        peer, grace_ms = self._peers[node], self._detector.grace_ms
+        peer, grace_ms = self._peers[node], self._grace_ms
         if boot < peer.boot:
             return "it has restarted"
         if self._detector.reports_health(node, Health.STALLED):
@@ -108,5 +115,5 @@ class SessionExpiry:
         That majority is this node and its contacts. Any other would overlap with it.
         """
         detector = self._detector
-        is_over = min(now_ms - peer.alive_ms, led_ms) > VOUCHED_GRACES * detector.grace_ms
+        is_over = min(now_ms - peer.alive_ms, led_ms) > VOUCHED_GRACES * self._grace_ms
         return is_over and detector.has_majority(self._groups[METADATA_GROUP].configuration.voters)

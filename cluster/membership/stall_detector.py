@@ -43,6 +43,12 @@ BUSY_SHARE = 4
 SATURATED = 0.8
 """A process that uses or awaits the processor for this share of the time is the cause of its own backlog."""
 SMOOTHING_MS = 1_000
+LOADED = 0.5
+"""A process that wants the processor for this share of the time shows how much of it it can get."""
+SHARE_MS = 30_000
+"""That is remembered for so long. A node with a small share is quick only until it gets the clients of another."""
+PASS_MS = 100
+"""The processor time of one pass of the event loop under load."""
 
 
 @dataclass(slots=True)
@@ -71,6 +77,25 @@ class _Bucket:
         self.off_ms = 0 if self.is_on else self.off_ms + step_ms
 
 
+class _Peak:
+    """The longest recent delay; 0 if none was long enough to matter in a comparison."""
+
+    def __init__(self) -> None:
+        self.ms = self._run_ms = 0
+        self._peaks: deque[tuple[int, int]] = deque()  # (`_run_ms`, delay); the delays descend
+
+    def observe(self, delay_ms: int, *, step_ms: int) -> None:
+        self._run_ms += step_ms
+        peaks = self._peaks
+        while peaks and self._run_ms - peaks[0][0] > RECOVERY_MS:
+            peaks.popleft()
+        if delay_ms * OUTLIER_FACTOR >= LATE_MS:
+            while peaks and peaks[-1][1] <= delay_ms:
+                peaks.pop()
+            peaks.append((self._run_ms, delay_ms))
+        self.ms = peaks[0][1] if peaks else 0
+
+
 class _Delay:
     """One kind of delay, and the states that follow from it. `cause` names it in reports."""
 
@@ -79,13 +104,6 @@ class _Delay:
         self._degraded = _Bucket(DEGRADED_MS)
         self._stalled = _Bucket(max(grace_ms - PAUSE_MS_MAX, 2 * DEGRADED_MS))
         self._alarming = _Bucket(2 * max(grace_ms, RECOVERY_MS))
-        self._run_ms = 0
-        self._peaks: deque[tuple[int, int]] = deque()  # (`_run_ms`, delay); the delays descend
-
-    @property
-    def peak_ms(self) -> int:
-        """The longest recent delay; 0 if none was long enough to matter in a comparison."""
-        return self._peaks[0][1] if self._peaks else 0
 
     @property
     def is_in_doubt(self) -> bool:
@@ -100,14 +118,6 @@ class _Delay:
         return self._cause if self._alarming.is_on else Health(0)
 
     def observe(self, delay_ms: int, *, step_ms: int, usual_ms: Callable[[], int | None]) -> None:
-        self._run_ms += step_ms
-        peaks = self._peaks
-        while peaks and self._run_ms - peaks[0][0] > RECOVERY_MS:
-            peaks.popleft()
-        if delay_ms * OUTLIER_FACTOR >= LATE_MS:
-            while peaks and peaks[-1][1] <= delay_ms:
-                peaks.pop()
-            peaks.append((self._run_ms, delay_ms))
         usual = usual_ms() if delay_ms >= LATE_MS else None
         is_outlier = usual is not None and delay_ms >= OUTLIER_FACTOR * usual
         for bucket, late_ms, may_fill in (
@@ -132,6 +142,8 @@ class StallDetector:
         waiting_ms: for how long a write has been in flight, without the pauses of this process.
         ticked_ms: the time of the last tick. Set it in place of a `tick` that is punctual and has nothing to time.
         timed_turn: the one whose write is being timed; 0: none.
+        write_peak, pause_peak: for the reports. A pause counts there even if the process was busy in it.
+        processor_share: the part of a core that the process has lately got when it wanted one.
     """
 
     def __init__(
@@ -145,6 +157,9 @@ class StallDetector:
         self._processor_ms = processor_ms
         self.disk = _Delay(Health.SLOW_DISK, grace_ms)
         self.loop = _Delay(Health.STARVED, grace_ms)
+        self.write_peak, self.pause_peak = _Peak(), _Peak()
+        self.processor_share = 1.0
+        self._loaded_ms = 0  # when that was measured
         self.health = Health(0)
         self.waiting_ms = self.ticked_ms = 0
         self.timed_turn = 0
@@ -168,12 +183,17 @@ class StallDetector:
         step_ms = rested_ms + min(step_ms - rested_ms, 2 * TICK_MS)
         self._time_write(step_ms, written=written, durable=durable)
         self.disk.observe(max(self.waiting_ms, self._took_ms), step_ms=step_ms, usual_ms=self._usual_ms)
+        self.write_peak.observe(max(self.waiting_ms, self._took_ms), step_ms=step_ms)
         if self.health or self.is_in_doubt:
             self.health = self.disk.health | self.loop.health
 
     @property
     def is_in_doubt(self) -> bool:
         return self.disk.is_in_doubt or self.loop.is_in_doubt
+
+    @property
+    def is_saturated(self) -> bool:
+        return self._used + self._waited >= SATURATED
 
     def _time_loop(
         self, step_ms: int, rested_ms: int, *, used_ms: int, waited_ms: int, backlog_ms: int
@@ -184,10 +204,20 @@ class StallDetector:
         self._waited += (waited_ms - self._waited * step_ms) / span_ms
         gap_ms = step_ms - rested_ms
         pause_ms = 0 if used_ms * BUSY_SHARE >= gap_ms else gap_ms - TICK_MS
-        delay_ms = max(pause_ms, backlog_ms if self._used + self._waited >= SATURATED else 0)
+        delay_ms = max(pause_ms, backlog_ms if self.is_saturated else 0)
+        self._measure_share()
+        expected_ms = round(PASS_MS / self.processor_share) - PASS_MS
+        self.pause_peak.observe(max(delay_ms, gap_ms - TICK_MS, expected_ms), step_ms=step_ms)
         # The load of a busy node would overwhelm the next one, too.
         may_yield = pause_ms >= LATE_MS or self._used * BUSY_SHARE < 1
         self.loop.observe(delay_ms, step_ms=step_ms, usual_ms=self._usual_ms if may_yield else lambda: None)
+
+    def _measure_share(self) -> None:
+        if self._used + self._waited >= LOADED:
+            self.processor_share = max(self._used / (self._used + self._waited), 0.01)
+            self._loaded_ms = self.ticked_ms
+        elif self.ticked_ms - self._loaded_ms > SHARE_MS:
+            self.processor_share = 1.0
 
     def _time_write(self, step_ms: int, *, written: int, durable: int) -> None:
         if self.timed_turn > durable:

@@ -8,6 +8,7 @@ from cluster.membership.availability import Availability, Readiness
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.leases import Leases
 from cluster.membership.metadata_lease import MetadataLease
+from cluster.membership.overload import Overload
 from cluster.membership.stall_detector import LATE_MS, PAUSE_MS_MAX, StallDetector
 from cluster.multiraft.open_turn import OpenTurn
 from cluster.multiraft.replica_set import ReplicaSet
@@ -44,11 +45,17 @@ class HealthMonitor:
     ) -> None:
         self.detector = detector
         self.stalls = StallDetector(detector.grace_ms, usual_ms=self.usual_ms, processor_ms=processor_ms)
+        self.overload = Overload()
         self.leases = Leases(replicas.handles, detector)
         metadata = replicas.groups[METADATA_GROUP]
         self.metadata_lease = MetadataLease(metadata, detector, self.leases, clock, open_turn.note_lease_news)
         self.availability = Availability(
-            replicas.handles, detector, self.leases, self.metadata_lease, clock.now_ms
+            replicas.handles,
+            detector,
+            self.leases,
+            self.metadata_lease,
+            overload=self.overload,
+            now_ms=clock.now_ms,
         )
         self.shortage = Health(0)
         self.has_stalled = self._is_drained = False
@@ -84,6 +91,14 @@ class HealthMonitor:
         voters = self._replicas.groups[METADATA_GROUP].configuration.voters
         return self.detector.usual_ms(voters, self.clock.now_ms)
 
+    def backlog_ms(self) -> int:
+        return self.detector.backlog_ms(self.clock.now_ms)
+
+    def is_only_busy(self) -> bool:
+        """Whether answers are late because of the load, and not because some group lacks its leader."""
+        overload = self.overload
+        return overload.is_busy and (overload.slack_ms > 0 or self.leases.are_on_their_way())
+
     def resume(self, pause_ms: int) -> None:
         """This node stood still. That is no silence of the others, but they may have taken it for dead."""
         now_ms = self.clock.now_ms
@@ -111,7 +126,10 @@ class HealthMonitor:
             stalls.ticked_ms = now_ms
             return
         stalls.tick(now_ms, written=written, durable=durable, backlog_ms=detector.backlog_ms(now_ms))
-        detector.write_ms, detector.pause_ms = stalls.disk.peak_ms, stalls.loop.peak_ms
+        detector.write_ms, detector.pause_ms = stalls.write_peak.ms, stalls.pause_peak.ms
+        voters = self._replicas.groups[METADATA_GROUP].configuration.voters
+        self.overload.update(detector, voters, now_ms, is_saturated=stalls.is_saturated)
+        self.overload.processor_share = stalls.processor_share
         if stalls.is_in_doubt:
             self.calm_until_ms = 0
         if self.calm_until_ms:

@@ -247,7 +247,9 @@ class Host:
             self.open.note_lease_news,
         )
         self.upgrade = Upgrade(options.version, groups, peers)
-        self._session_expiry = SessionExpiry(groups, peers, self.transients.proxies, detector)
+        self._session_expiry = SessionExpiry(
+            groups, peers, self.transients.proxies, detector, self.health.overload
+        )
         self.membership = MembershipManager(
             self.node,
             options.roster,

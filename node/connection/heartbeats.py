@@ -37,6 +37,9 @@ class Heartbeats:
     def is_due(self, now_ms: int) -> bool:
         return self._send_ms > 0 and now_ms - self.sent_ms >= self._send_ms // 2
 
+    def is_overdue(self, now_ms: int) -> bool:
+        return self.interval_ms > 0 and now_ms >= self.received_ms + self.interval_ms + self._grace_ms
+
     def is_client_dead(self, now_ms: int) -> bool:
         """Whether the client has been silent for too long.
 
@@ -46,4 +49,4 @@ class Heartbeats:
         checked_ms, self._checked_ms = self._checked_ms, now_ms
         if now_ms - max(checked_ms, self.received_ms + self.interval_ms) > self._grace_ms:
             self.received_ms = now_ms
-        return self.interval_ms > 0 and now_ms >= self.received_ms + self.interval_ms + self._grace_ms
+        return self.is_overdue(now_ms)

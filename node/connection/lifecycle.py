@@ -251,6 +251,16 @@ class ProtocolConnection(ABC, Generic[Event]):
         """When to call `tick` next. Ask again after each change of the state."""
         return min(self._deadline_ms, self._heartbeats.due_ms)
 
+    def is_client_late(self, now_ms: int) -> bool:
+        """Whether `tick` would miss a heartbeat, or a step of the handshake."""
+        return now_ms >= self._deadline_ms if self.state is HANDSHAKE else self._heartbeats.is_overdue(now_ms)
+
+    def excuse(self, now_ms: int) -> None:
+        """The client's time begins anew, because the delay is the node's."""
+        self.now_ms = self._heartbeats.received_ms = now_ms
+        if self.state is HANDSHAKE:
+            self._enter(HANDSHAKE)
+
     def tick(self, now_ms: int) -> EventsOf[Event]:
         """Send a heartbeat that is due, and end a connection whose client or session was silent for too long."""
         events: EventsOf[Event] = []

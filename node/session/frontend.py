@@ -8,7 +8,7 @@ turn depends on its runs and effects, and not on the number of connections.
 """
 
 from collections import Counter
-from collections.abc import Callable, Container, Iterable, Mapping, Sized
+from collections.abc import Callable, Collection, Iterable, Mapping, Sized
 from functools import partial
 from itertools import islice
 from typing import Any, Final
@@ -33,9 +33,9 @@ from node.broker.metadata.effects import LimitsChanged, QueueDeleted, RowsChange
 from node.broker.metadata.records import Scope
 from node.broker.queues import commands
 from node.broker.topics.subscriptions import SubscriptionsChanged
-from node.connection.lifecycle import CLOSED
+from node.connection.lifecycle import CLOSED, State
 from node.errors import ConnectionForced
-from node.limits import RELEASE_TIMEOUT_MS, SHUTDOWN_RELEASE_TIMEOUT_MS
+from node.limits import OVERTIME_MS, RELEASE_TIMEOUT_MS, SHUTDOWN_RELEASE_TIMEOUT_MS
 from node.session.access.connection_limits import count_open
 from node.session.access.remote_grant import Answers
 from node.session.access.revocation import Revocation
@@ -43,6 +43,7 @@ from node.session.access.token_scopes import Grant, Identity
 from node.session.clients.client import ClientSession, SessionFactory
 from node.session.clients.connection import ClientConnection
 from node.session.clients.shared_port import SharedPort, UndecidedClient
+from node.session.clients.withheld_output import WithheldOutput
 from node.session.context import SessionContext, SessionOptions
 from node.session.delivery.chunk_reader import ChunkReader
 from node.session.delivery.fanouts import Fanouts
@@ -84,7 +85,7 @@ class Frontend:
 
     __slots__ = (
         "_condemned", "_context", "_fanouts", "_held", "_is_cut_off", "_is_retired", "_lapsed", "_lease", "_node",
-        "_revocation", "_sessions", "_undecided", "effect_handlers", "is_draining",
+        "_revocation", "_sessions", "_undecided", "_withheld", "effect_handlers", "is_draining",
         "lag_control", "left_over", "moves", "services",
     )  # fmt: skip
 
@@ -96,6 +97,7 @@ class Frontend:
         self._context = SessionContext(options, node, self._sessions)
         self._revocation = Revocation(self._context, self._sessions)
         self._fanouts = Fanouts(self._context.consumers)
+        self._withheld = WithheldOutput()
         self._lease = node.lease
         self._held = HeldInput(self._sessions, self._context.pressure.paused, self._context.outputs)
         self.lag_control = self._context.lag_control
@@ -114,7 +116,7 @@ class Frontend:
         )
         self.services: tuple[Service, ...] = ()
         self._is_cut_off = self._is_retired = False
-        self._lapsed: Container[int] = ()
+        self._lapsed: Collection[int] = ()
         self.is_draining = False  # the node leaves its cluster, and takes no new clients
 
     # The shell's side: sockets and time
@@ -251,6 +253,8 @@ class Frontend:
             context.requests.expire()
         if self._held.waiting:
             self._held.release(is_leased=self._lease.is_valid)
+        if self._withheld.conns:
+            self._settle_withheld()
         context.memory.tick()
         if context.consumers.fed or self.lag_control.unread.by_uid:
             self.lag_control.watch(context.consumers.fed, now_ms)
@@ -275,6 +279,19 @@ class Frontend:
             or self.lag_control.unread.by_uid
         )  # fmt: skip
         return 0 if is_busy else context.timers.due_ms
+
+    def set_busy(self, *, is_busy: bool) -> None:
+        """Deadlines wait for a cluster that is slow but works; see cluster/membership/overload.py."""
+        self._context.requests.overtime_ms = OVERTIME_MS if is_busy else 0
+
+    def admit(self, conn: int) -> None:
+        """A client has had to wait before its first bytes are read. The time for its handshake begins only now."""
+        if (session := self._sessions.get(conn)) is not None:
+            session.core.excuse(self._node.now_ms())
+
+    def state_of(self, conn: int) -> State:
+        session = self._sessions.get(conn)
+        return CLOSED if session is None else session.core.state
 
     def is_connected(self, conn: int) -> bool:
         """Whether the answer to a CheckLogin could still reach its client."""
@@ -317,13 +334,14 @@ class Frontend:
     def set_cut_off(self, *, is_cut_off: bool) -> None:
         """While the node is cut off from its cluster, it has no clients: they are closed with 320, or refused."""
         if is_cut_off and not self._is_cut_off:
+            self._revoke_withheld()
             self._report_closes(self._sessions.values(), "cut_off", CUT_OFF)
         self._is_cut_off = is_cut_off
         if is_cut_off and self._sessions:
             self.lag_control.release_all()
             self._force_close(self._sessions.values(), CUT_OFF)
 
-    def watch_leases(self, groups: Container[int]) -> None:
+    def watch_leases(self, groups: Collection[int]) -> None:
         """Deliver no message of a group while it is among these. The caller keeps them up to date."""
         self._lapsed = self._context.locator.lapsed = groups
 
@@ -332,19 +350,35 @@ class Frontend:
         self._is_retired = is_retired
         self._context.locator.lapsed = _ALL_GROUPS if is_retired else self._lapsed
 
-    def watch_sockets(self, backlog_of: Callable[[int], SocketBacklog]) -> None:
-        """`backlog_of` tells how much the socket of a connection holds for its client."""
+    def watch_sockets(
+        self, backlog_of: Callable[[int], SocketBacklog], has_unread: Callable[[int], bool] = lambda _: False
+    ) -> None:
+        """They tell how much the socket of a connection holds for its client, and whether it holds input."""
         self.lag_control.unread.backlog_of = backlog_of
+        self._context.timers.has_unread = has_unread
 
-    def revoke_deliveries(self, outputs: list[Output]) -> list[Output]:
-        """Return outputs without what is written to clients that consume. These clients are closed with 320."""
+    def withhold_deliveries(self, outputs: list[Output]) -> list[Output]:
+        """Return outputs without what is written to clients that consume; see withheld_output.py."""
         sessions = [self._sessions.get(output.conn) for output in outputs if isinstance(output, Write)]
-        revoked = {
-            each.conn: each for each in sessions if each is not None and each.consumes and not each.ended
-        }
-        self._report_closes(revoked.values(), "session_expired", GROUP_RESET)
-        self._fail_now(revoked.values(), GROUP_RESET)  # nothing may follow the gap in their output
-        return [output for output in outputs if not (isinstance(output, Write) and output.conn in revoked)]
+        consuming = [each.conn for each in sessions if each is not None and each.consumes and not each.ended]
+        self._withheld.add(consuming, self._node.now_ms())
+        return self._withheld.filter(outputs)
+
+    def _settle_withheld(self) -> None:
+        requests = self._context.requests
+        if not self._lapsed:
+            self._context.outputs.extend(self._withheld.take())
+        elif self._node.now_ms() - self._withheld.since_ms > requests.timeout_ms + requests.overtime_ms:
+            self._revoke_withheld()
+
+    def _revoke_withheld(self) -> None:
+        """Close these clients with 320. Nothing else may follow the gap in their output."""
+        revoked = [self._sessions[conn] for conn in self._withheld.conns if conn in self._sessions]
+        self._context.outputs.extend([each for each in self._withheld.take() if isinstance(each, Close)])
+        self._report_closes(revoked, "session_expired", GROUP_RESET)
+        for session in revoked:
+            self._context.faults.guard(session, session.core.data_to_send)
+        self._fail_now(revoked, GROUP_RESET)
 
     def sessions(self) -> list[ClientSession]:
         return list(self._sessions.values())
@@ -500,6 +534,7 @@ class Frontend:
 
     def on_group_reset(self, group: int) -> None:
         """Close the connections that have something in `group`: this node's epoch there has ended, and its sessions."""
+        self._revoke_withheld()
         waiters = self._context.requests.take_group(group)
         if group == METADATA_GROUP:
             self._context.metadata_sync.restart()
@@ -557,7 +592,7 @@ class Frontend:
             outputs += context.outputs
             context.outputs.clear()
         dirty = context.dirty
-        if not dirty:
+        if not dirty and not self._withheld.conns:
             return outputs
         budget_bytes = context.options.output_bytes_max
         context.output_budget.sent()
@@ -581,7 +616,7 @@ class Frontend:
             is_over = core.state is CLOSED or (session.has_hung_up and not session.has_input)
             if is_over and not context.closes.defer(session, self._drop):
                 outputs.append(self._remove(session))
-        return outputs
+        return self._withheld.filter(outputs) if self._withheld.conns else outputs
 
     def _drop(self, session: ClientSession) -> None:
         if self._sessions.get(session.conn) is session:

@@ -14,7 +14,7 @@ from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, TypeVa
 from cluster.types import METADATA_GROUP
 from node.broker.events import INTERNAL_USER
 from node.errors import AmqpError
-from node.limits import NEVER_MS
+from node.limits import NEVER_MS, RECHECK_MS
 from node.session.clients.connection import ClientConnection
 from node.session.clients.timers import BUCKET_MS, Timers
 from node.session.faults import Faults, Owner
@@ -98,6 +98,8 @@ class _Wait:
             self._task.requests.timers.at(self.due_ms, self, self._task.owner)
         elif not self._has_deadline:
             self.fire()
+        elif now_ms < self.due_ms + self._task.requests.overtime_ms:
+            self._task.requests.timers.after(RECHECK_MS, self, self._task.owner)
         elif self._signal.waits.pop(self, False) is None:
             self._task.expired()
 
@@ -256,9 +258,20 @@ class PendingRequests:
     Attributes:
         waits: for a signal or a time, by the id of their session; 0: those of the node itself.
         readable: a read that has raised `RepairPending` may succeed now. It fires with each tick, too.
+        overtime_ms: is added to each deadline for a group, while the cluster is only busy.
     """
 
-    __slots__ = ("_open", "deadlines", "faults", "node", "readable", "timeout_ms", "timers", "waits")
+    __slots__ = (
+        "_open",
+        "deadlines",
+        "faults",
+        "node",
+        "overtime_ms",
+        "readable",
+        "timeout_ms",
+        "timers",
+        "waits",
+    )
 
     def __init__(self, node: NodeInterface, timers: Timers, timeout_ms: int) -> None:
         self.node = node
@@ -266,6 +279,7 @@ class PendingRequests:
         self.faults: Faults = timers.faults
         self.timeout_ms = timeout_ms
         self.waits: dict[int, dict[_Wait, None]] = {}
+        self.overtime_ms = 0
         self.readable = Signal()
         self._open: dict[int, tuple[Waiter, int]] = {}
         # All requests have the same timeout, and the clock is monotonic. So this stays sorted.
@@ -329,7 +343,7 @@ class PendingRequests:
         self._open.pop(request_id, None)
 
     def expire(self) -> None:
-        now_ms = self.node.now_ms()
+        now_ms = self.node.now_ms() - self.overtime_ms
         deadlines = self.deadlines
         while deadlines and (deadlines[0][0] <= now_ms or deadlines[0][1] not in self._open):
             entry = self._open.pop(deadlines.popleft()[1], None)

@@ -140,3 +140,16 @@ def test_client_that_misses_its_heartbeats_is_closed_and_logged(
     assert client.is_open
     broker.wait(400)
     assert (client.is_open, "missed heartbeats" in caplog.text) == (False, dialect.protocol != "mqtt")
+
+
+def test_heartbeat_that_the_node_has_not_read_yet_is_not_missed(broker: Broker) -> None:
+    client = broker.client()
+    (session,) = broker.cores[1].frontend.sessions()
+    session.core._heartbeats.begin(1_000, session.node.now_ms(), send_ms=0)
+    session.set_timer()
+    session.context.timers.has_unread = lambda _: True
+    broker.wait(3_000)
+    assert client.is_open
+    session.context.timers.has_unread = lambda _: False
+    broker.wait(2_200)
+    assert not client.is_open

@@ -6,6 +6,7 @@ many connections there are.
 
 from collections.abc import Callable
 from heapq import heappop, heappush
+from itertools import islice
 from typing import Final, Protocol
 
 from cluster.cluster_time import TICK_MS
@@ -17,6 +18,8 @@ from node.session.interfaces import NodeInterface
 BUCKET_MS: Final = TICK_MS
 """The time of a timer is rounded up to a multiple of this, because a node does not tick more often."""
 EMPTY_BUCKETS_MAX: Final = 1_000
+FIRED_MAX: Final = 1_000
+"""In one tick. Clients that have connected together are due together, and each heartbeat is a write to a socket."""
 
 
 class TimerTarget(Protocol):
@@ -46,12 +49,15 @@ class Timer:
 
 
 class Timers:
-    __slots__ = ("_buckets", "_closes", "_dropped", "_node", "_times", "faults")
+    """`has_unread` tells whether input of a connection waits for the node. Then the client is not late."""
+
+    __slots__ = ("_buckets", "_closes", "_dropped", "_node", "_times", "faults", "has_unread")
 
     def __init__(self, node: NodeInterface, paced: closes.Closes) -> None:
         self._closes = paced
         self._node = node
         self.faults = paced.faults
+        self.has_unread: Callable[[int], bool] = lambda _: False
         self._buckets: dict[int, dict[TimerTarget, Owner | None]] = {}  # by the time of each bucket
         self._times: list[int] = []  # a heap of the same times
         self._dropped = 0  # timers since the empty buckets were dropped
@@ -94,8 +100,12 @@ class Timers:
     def tick(self) -> None:
         now_ms, times = self._node.now_ms(), self._times
         due: dict[TimerTarget, Owner | None] = {}
-        while times and times[0] <= now_ms:
-            due |= self._buckets.pop(heappop(times))
+        while times and times[0] <= now_ms and len(due) < FIRED_MAX:
+            bucket = self._buckets[times[0]]
+            if len(due) + len(bucket) <= FIRED_MAX:
+                due |= self._buckets.pop(heappop(times))
+            else:
+                due |= {target: bucket.pop(target) for target in list(islice(bucket, FIRED_MAX - len(due)))}
         for target in due:
             target.timer_due_ms = NEVER_MS
         # After a network failure, all clients time out at once.

@@ -5,7 +5,7 @@ from types import FrameType
 
 from node.limits import HANDSHAKE_TIMEOUT_MS, NEVER_MS
 from node.session.clients.closes import WORK_MAX, Closes
-from node.session.clients.timers import BUCKET_MS, EMPTY_BUCKETS_MAX, Timers
+from node.session.clients.timers import BUCKET_MS, EMPTY_BUCKETS_MAX, FIRED_MAX, Timers
 from node.session.faults import Faults
 from tests.leftovers import held_by
 from tests.session.loopback import Loopback
@@ -115,3 +115,14 @@ def test_timers_that_end_connections_are_spread_over_ticks() -> None:
         counts.append(len(ended))
         broker.tick(BUCKET_MS)
     assert counts == [2, 4, 5]
+
+
+def test_crowd_of_timers_fires_over_several_ticks() -> None:
+    broker, bells = Loopback(), [Bell() for _ in range(FIRED_MAX + 2)]
+    timers = Timers(broker, Closes(Faults(int, [])))
+    for bell in bells:
+        timers.at(1500, bell)
+    _pass(broker, timers, 1500)
+    timers.drop(bells[-1])
+    _pass(broker, timers, 2000)
+    assert [bell.fired_ms for bell in bells] == [[1500]] * FIRED_MAX + [[1550], []]

@@ -8,6 +8,7 @@ from tests.sim.disk import Copy
 from tests.sim.faults.budget import Budget
 from tests.sim.faults.disks import DiskFaults
 from tests.sim.faults.members import MemberFaults
+from tests.sim.faults.slowness import Slowness
 from tests.sim.world import LinkRules, SimNode
 
 if TYPE_CHECKING:
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
 
 DAMAGE_MS_MAX = 1_000
 RESTART_MS = (0, 5, 50, 300, 1_200)
+SLOW_PAUSES_MS = (60, 250, 700)
 
 
 class Faults:
@@ -30,16 +32,26 @@ class Faults:
         self.budget = Budget(run)
         self.members = None if run.has_fixed_members else MemberFaults(self)
         self._disks = None
+        self._slowness: Slowness | None = None
         if run.is_calm:
             return
         self.world.relay_trouble = run.limits.relay_trouble
         if not spares_stores:
             self._plan_damage()
             self._disks = DiskFaults(run, self.counts)
+        if "slow nodes" in run.traits:
+            self._slow_down()
         weights = {kind: weight for kind, weight in run.limits.faults.items() if weight}
         self._kinds, self._weights = list(weights), list(weights.values())
         if weights:
             self._plan()
+
+    def _slow_down(self) -> None:
+        """One node, or all at once."""
+        chance, nodes = random.Random(f"slowness {self.run.seed}"), list(self.world.nodes)
+        slow = chance.choice((nodes, [chance.choice(nodes)]))
+        self.counts["slow nodes"] = len(slow)
+        self._slowness = Slowness(self.world, chance, slow, chance.choice(SLOW_PAUSES_MS))
 
     def _plan(self) -> None:
         self.world.after(self.rng.randint(1, 2 * self.run.limits.fault_ms), self._inject)
@@ -276,7 +288,7 @@ class Faults:
     def stop(self) -> None:
         """Nothing goes wrong any more: all links, disks and processes work."""
         self.stopped = True
-        for part in (self._disks, self.members):
+        for part in (self._disks, self._slowness, self.members):
             if part is not None:
                 part.stop()
         if self.run.is_calm:

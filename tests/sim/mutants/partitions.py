@@ -14,7 +14,7 @@ from tests.sim.mutants.members import Patch, found_as
 def a_lease_never_lapses(patch: Patch) -> None:
     """A node that comes back delivers what it was assigned before it went away."""
     patch.setattr(Leases, "update", lambda leases: leases.lapsed.clear())
-    patch.setattr(Frontend, "revoke_deliveries", lambda frontend, outputs: outputs)
+    patch.setattr(Frontend, "withhold_deliveries", lambda frontend, outputs: outputs)
 
 
 def a_refusal_stays_with_the_owner(patch: Patch) -> None:

@@ -1,0 +1,111 @@
+"""Busy is not cut off: nodes that are all slow keep their clients, with the product's own times."""
+
+import random
+
+import pytest
+
+from cluster.membership.overload import SLACK_GRACES_MAX
+from cluster.replication.envelope import Health
+from cluster.timeouts import SESSION_GRACE_MS
+from node.session.interfaces import Write
+from tests.amqp_client import Confirmed
+from tests.sim.faults.slowness import Slowness
+from tests.sim.scenarios.test_cluster import step
+from tests.sim.scenarios.test_partitions import close_reason, flags, publish
+from tests.sim.scenarios.test_stalls import starve, watch, with_queue
+
+
+@pytest.mark.parametrize(
+    ("pause_ms", "has_lost_one"), [(900, False), (2_500, False), (2_500, True), (7_000, False)]
+)
+def test_equally_slow_nodes_close_nobody(pause_ms: int, has_lost_one: bool) -> None:
+    watched = watch(3)
+    cluster, (clients, leader) = watched.cluster, with_queue(watched)
+    for client in clients.values():
+        client.amqp.consume(1, "q")
+        step(cluster, client)
+    slowness = Slowness(cluster.world, random.Random(pause_ms), clients, pause_ms)
+    if has_lost_one:
+        cluster.crash(leader)
+        del clients[leader]
+    for number in range(8):
+        for node, client in clients.items():
+            client.amqp.publish(1, "", "q", b"x")
+            client.amqp.declare(1, f"q{node}.{number}", durable=True)
+            client.flush()
+        cluster.world.run(until_ms=cluster.world.now_ms + 5_000)
+    slowness.stop()
+    watched.run(6_000)
+    assert [close_reason(client) for client in clients.values()] == [[]] * len(clients)
+    confirms = [e for client in clients.values() for e in client.events if isinstance(e, Confirmed) and e.ok]
+    delivered = [flag for client in clients.values() for flag in flags(client)]
+    assert sum(len(each.seqs) for each in confirms) == len(delivered) == 8 * len(clients)
+    assert has_lost_one or not any(delivered)
+
+
+def test_node_that_is_cut_off_from_slow_nodes_still_sends_its_clients_away() -> None:
+    watched = watch(3)
+    world, (clients, _) = watched.cluster.world, with_queue(watched)
+    Slowness(world, random.Random(1), clients, 900)
+    watched.run(3_000)
+    world.isolate(3)
+    watched.run(3 * SESSION_GRACE_MS)
+    assert [client.is_open for client in clients.values()] == [True, True, False]
+
+
+def test_only_a_slow_majority_gains_time_and_only_while_it_is_slow() -> None:
+    watched = watch(3)
+    overloads = [core.host.health.overload for core in watched.cluster.cores.values()]
+    one = starve(watched, [1], stop_ms=700)
+    watched.run(3_000)
+    assert not any(each.slack_ms or each.is_busy for each in overloads)
+    two = starve(watched, [2], stop_ms=700)
+    watched.run(3_000)
+    assert all(0 < each.slack_ms <= SLACK_GRACES_MAX * SESSION_GRACE_MS for each in overloads)
+    one.clear()
+    two.clear()
+    watched.run(12_000)
+    assert not any(each.slack_ms or each.is_busy for each in overloads)
+
+
+@pytest.mark.parametrize(("peers_percent", "is_stalled"), [(10, False), (90, True)])
+def test_starved_node_yields_only_to_nodes_that_get_more(peers_percent: int, is_stalled: bool) -> None:
+    """The peers are punctual either way."""
+    watched = watch(3)
+    world, begun_ms = watched.cluster.world, watched.cluster.world.now_ms
+    stalls = {node: core.host.health.stalls for node, core in watched.cluster.cores.items()}
+    for node in (2, 3):
+        stalls[node]._processor_ms = lambda: tuple(
+            (world.now_ms - begun_ms) * each // 100 for each in (peers_percent, 100 - peers_percent)
+        )
+    watched.run(2_000)
+    starve(watched, [1], stop_ms=1_500)
+    watched.run(8_000)
+    assert (Health.STALLED in stalls[1].health) is is_stalled
+
+
+@pytest.mark.parametrize(("paused", "is_kept"), [([1, 2, 3], True), ([3], False)])
+def test_delivery_that_a_long_pause_has_overtaken_waits_for_the_lease(
+    paused: list[int], is_kept: bool
+) -> None:
+    watched = watch(3)
+    cluster, (clients, _) = watched.cluster, with_queue(watched)
+    world, consumer, unsent = cluster.world, clients[3], []
+    consumer.amqp.consume(1, "q")
+    step(cluster, consumer)
+
+    def keep_unsent(sim, turn) -> None:
+        if sim.id == 3:
+            unsent.extend(turn.outputs)
+            turn.outputs = []
+
+    world.on_flush.append(keep_unsent)
+    publish(cluster, clients[1], "q")
+    world.on_flush.pop()
+    assert [type(each) for each in unsent] == [Write]
+    starve(watched, paused, stop_ms=7_000).clear()
+    world.run(until_ms=world.now_ms + 6_999)
+    assert cluster.cores[3].revoke_stale(unsent, world.now_ms) == []
+    watched.run(3_000)
+    assert flags(consumer) == ([False] if is_kept else [])
+    assert [code for code, _ in close_reason(consumer)] == ([] if is_kept else [320])
