@@ -2,7 +2,8 @@
 
 The loop schedules a turn once, at the end of the current pass of the event loop. So the node answers together what its
 sockets, its links and its disk brought in this pass: with one write to the disk and one envelope for each peer. No
-timer waits for more input. A busy node gathers more, because its turns take longer.
+timer waits for more input. A busy node gathers more, because its turns take longer. It hears its peers first
+(pacer.py).
 
 A core at rest sleeps through its ticks (multiraft/rest.py), so its clock gets old. Each input sets the clock first.
 """
@@ -17,6 +18,7 @@ from typing import Any, Protocol
 
 from cluster.cluster_time import TICK_MS
 from cluster.interfaces import GroupWrite
+from cluster.pacer import Pacer
 from cluster.raft.lazy_followers import COMMIT_MS_MAX
 from cluster.replication.checksums import Divergence
 from cluster.replication.envelope import Envelope, PeerProtocolError
@@ -127,6 +129,7 @@ class Driver:
         on_roster: Callable[[Roster], None] = lambda _: None,
         on_later_boot: Callable[[int], None] = lambda _: None,
         on_tick: Callable[[], None] = lambda: None,
+        backlog_ms: Callable[[], int] = lambda: 0,
     ) -> None:
         """Take over a core. `attach` must follow before any input.
 
@@ -139,7 +142,9 @@ class Driver:
             on_roster: takes `Turn.roster`.
             on_later_boot: takes `Turn.later_boot`.
             on_tick: called after each tick of the core. What it submits is part of the next turn.
+            backlog_ms: see `Pacer`.
         """
+        self.pacer = Pacer(backlog_ms)
         self._core = core
         self._clock = clock
         self._on_failure = on_failure
@@ -157,8 +162,6 @@ class Driver:
         self._is_asleep = False
         self._tick_due_ms = 0
         self._chores: list[_Chore] = []
-        self.receive: Callable[[Envelope], None] = partial(self._input, core.receive)
-        """Takes an envelope. Raises PeerProtocolError if the link should end."""
         self.persisted: Callable[[int], None] = partial(self._input, core.persisted)
         self.ticked_s = 0.0
         """`time.perf_counter` just before the core was last told the time by a tick."""
@@ -212,6 +215,11 @@ class Driver:
         if not self._is_scheduled:
             self._is_scheduled = True
             self._loop.call_soon(self._turn)
+
+    def receive(self, envelope: Envelope) -> None:
+        """Raises PeerProtocolError if the link should end."""
+        self.pacer.quiet_polls = 0
+        self._input(self._core.receive, envelope)
 
     def prefetched(self) -> None:
         self._input(self._core.prefetched)
@@ -267,9 +275,13 @@ class Driver:
             self._stall_timer = self._loop.call_later(LATE_S, self._check_pending)
 
     def _turn(self) -> None:
+        if self.pacer.is_catching_up:
+            self.pacer.after_peers(self._turn)
+            return
         self._is_scheduled = False
         if self._stopped:
             return
+        began_s = time.perf_counter()
         try:
             # Clients go first: a consumer works on its next message while its ack goes to the groups.
             if outputs := self._core.take_output():
@@ -278,6 +290,7 @@ class Driver:
                 self._take_turn()
             if self._is_asleep:
                 self._plan_tick()
+            self.pacer.end_turn(time.perf_counter() - began_s)
         except Exception as error:  # noqa: BLE001 - the root of a task
             self._fail(error)
 

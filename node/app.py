@@ -241,6 +241,7 @@ class Node:
             on_roster=lambda _: self._follower.follow(),
             on_later_boot=self._on_later_boot,
             on_tick=self._on_tick,
+            backlog_ms=core.host.health.backlog_ms,
         )
         self._build_clients()
         self._writer = Writer(store, loop, driver.persisted, self._fail)
@@ -280,6 +281,8 @@ class Node:
             config.connections_max,
             config.proxy_protocol_from,
             check_lease=self._check_lease,
+            pacer=self._driver.pacer,
+            overload=core.host.health.overload,
         )
         self._ports = ClientPorts(
             config, self._listener, self._resources.tls, partial(sessions_of, config, core)

@@ -7,17 +7,19 @@ import asyncio
 import socket
 import time
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
+from cluster.pacer import Pacer
 from node.auth.failed_logins import RejectionLog
 from node.config.addresses import Address
-from node.net.client_socket import ClientSocket
 from node.net.layer import ProtocolFactory
+from node.net.paced_input import PacedInput
 from node.system.file_descriptors import REMEDY, budget
 
 BACKLOG: Final = 65535
 """Linux lowers it to net.core.somaxconn."""
-ACCEPTED_MAX: Final = 16
+ACCEPTED_MAX: Final = 64
 """Clients that are accepted on one socket in one turn. After the failure of a node thousands come at once."""
 BACKOFF_S: Final = 0.1
 """If the kernel cannot accept a client, the client stays in the backlog. Without a pause the loop would spin."""
@@ -28,8 +30,11 @@ ALARM_S: Final = 60.0
 class Acceptor:
     """The listening sockets for clients."""
 
-    def __init__(self, rejections: RejectionLog, now_s: Callable[[], float] = time.monotonic) -> None:
+    def __init__(
+        self, rejections: RejectionLog, pacer: Pacer, now_s: Callable[[], float] = time.monotonic
+    ) -> None:
         self._rejections = rejections
+        self._pacer = pacer
         self._now_s = now_s
         self._listening: list[socket.socket] = []
         self._opening: set[asyncio.Task[None]] = set()
@@ -55,7 +60,20 @@ class Acceptor:
 
     def _add_reader(self, listening: socket.socket, factory: ProtocolFactory) -> None:
         if listening in self._listening:
-            asyncio.get_running_loop().add_reader(listening.fileno(), self._accept, listening, factory)
+            asyncio.get_running_loop().add_reader(listening.fileno(), self._on_ready, listening, factory)
+
+    def _on_ready(self, listening: socket.socket, factory: ProtocolFactory) -> None:
+        """New clients stay in the kernel's backlog until those that wait in the node have been served."""
+        if self._pacer.waiting:
+            asyncio.get_running_loop().remove_reader(listening.fileno())
+            self._pacer.defer(partial(self._resume, listening, factory))
+        else:
+            self._accept(listening, factory)
+
+    def _resume(self, listening: socket.socket, factory: ProtocolFactory) -> None:
+        if listening in self._listening:
+            self._add_reader(listening, factory)
+            self._accept(listening, factory)
 
     def _accept(self, listening: socket.socket, factory: ProtocolFactory) -> None:
         loop, shares = asyncio.get_running_loop(), budget()
@@ -87,7 +105,7 @@ class Acceptor:
 
 async def _open(client: socket.socket, peer: tuple[str, int], factory: ProtocolFactory) -> None:
     protocol = factory()
-    if isinstance(protocol, ClientSocket):
+    if isinstance(protocol, PacedInput):
         protocol.accepted_from = peer
     try:
         client.setblocking(False)

@@ -7,6 +7,7 @@ from typing import Final, Protocol, cast
 
 from node.auth.client_address import is_loopback
 from node.config.addresses import Address
+from node.net.paced_input import PacedInput, paced_input_of
 from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY
 from node.net.remains import remains_of
 from node.net.sockets import unsent_bytes
@@ -68,7 +69,6 @@ class ClientSocket(asyncio.Protocol):
         "_received",
         "_sent",
         "_transport",
-        "accepted_from",
         "conn",
         "is_paused",
         "kind",
@@ -92,7 +92,6 @@ class ClientSocket(asyncio.Protocol):
         self._received, self._sent = ByteCounter(start), ByteCounter(start)
         self._close_timer: asyncio.TimerHandle | None = None  # runs until the client closes its side, too
         self.conn = conn
-        self.accepted_from = ("", 0)  # a socket that is reset already no longer tells its peer
         self.peer = ""  # address and port of the client
         self.local, self.kind = NO_SOCKET, NETWORK
         self.is_paused = False
@@ -102,11 +101,17 @@ class ClientSocket(asyncio.Protocol):
         """Of the connection, as the API shows it; "": the client is this node."""
         return "" if self.local is NO_SOCKET else f"{self.peer} -> {self.local.address}"
 
+    @property
+    def paced_input(self) -> PacedInput | None:
+        return paced_input_of(self._transport)
+
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # A cast and no isinstance, because the transports of uvloop do not derive from those of asyncio.
         self._transport = transport = cast("asyncio.Transport", transport)
         transport.set_write_buffer_limits(high=BEHIND_BYTES)
-        peer = transport.get_extra_info("peername") or self.accepted_from
+        if (paced := self.paced_input) is not None:
+            paced.conn = self.conn
+        peer = transport.get_extra_info("peername") or (paced.accepted_from if paced else ("", 0))
         self.peer = str(Address(*peer[:2]))
         self.kind = transport.get_extra_info("client_kind", NETWORK)
         own = transport.get_extra_info("sockname")

@@ -2,16 +2,13 @@
 
 import asyncio
 from collections.abc import Callable
-from typing import Final, cast
+from typing import cast
 
 from node.net.remains import remains_of
-from node.net.socketless import Socketless
+from node.net.socketless import GONE
 from node.net.unfinished_handshakes import UnfinishedHandshakes
 
 ProtocolFactory = Callable[[], asyncio.Protocol]
-
-GONE: Final = Socketless(asyncio.Protocol(), {}, is_closed=True)
-"""In place of a socket that is lost. A call to that one might raise."""
 
 
 class Layer(asyncio.Protocol, asyncio.Transport):
@@ -69,6 +66,10 @@ class Layer(asyncio.Protocol, asyncio.Transport):
         self._release_client(exc)
 
     # asyncio.Transport, towards the client's protocol
+
+    def get_protocol(self) -> asyncio.BaseProtocol:
+        """The lowest one, which the socket itself calls."""
+        return self._socket.get_protocol()
 
     def is_closing(self) -> bool:
         return self._socket.is_closing()

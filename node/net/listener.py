@@ -8,13 +8,17 @@ from time import perf_counter
 from typing import assert_never
 
 from cluster.membership.metadata_lease import CLOCK_AGE_MS_MAX
+from cluster.membership.overload import Overload
+from cluster.pacer import Pacer
 from cluster.rate_limited_log import RateLimitedLog
 from node.auth.failed_logins import PERIOD_S, FailedLoginLog, RejectionLog
 from node.auth.remote.server import Principal
 from node.config.addresses import Network
 from node.net.acceptor import Acceptor
+from node.net.admission import LoginAdmission
 from node.net.client_socket import READ_BYTES_MAX, ClientSocket
 from node.net.layer import ProtocolFactory
+from node.net.paced_input import PacedInput, Pacing
 from node.net.proxy_protocol import Proxies
 from node.session.access.remote_grant import Answers
 from node.session.clients.client import Row, SessionFactory
@@ -79,6 +83,8 @@ class Listener:
         proxies: Sequence[Network] = (),
         *,
         check_lease: Callable[[], None] = lambda: None,
+        pacer: Pacer | None = None,
+        overload: Overload | None = None,
     ) -> None:
         """No client is accepted before `start`.
 
@@ -104,9 +110,11 @@ class Listener:
         self._refusals = RejectionLog("requests")
         self._oversized = RateLimitedLog(logger, "oversized deliveries", PERIOD_S)
         self._faults = RateLimitedLog(logger, "internal errors", FAULT_PERIOD_S, level=logging.ERROR)
-        self._acceptor = Acceptor(self._rejections)
+        pacer = pacer or Pacer()
+        self._pacing = Pacing(pacer, LoginAdmission(pacer, overload or Overload(), frontend))
+        self._acceptor = Acceptor(self._rejections, pacer)
         self._proxies = Proxies(proxies, self._rejections)
-        frontend.watch_sockets(self._backlog_of)
+        frontend.watch_sockets(self._backlog_of, self._has_unread)
 
     async def start(
         self,
@@ -119,7 +127,7 @@ class Listener:
         if wrap is not None:
             accept = wrap(accept)
         for each in listening:
-            self._acceptor.start(each, self._proxies.before(accept))
+            self._acceptor.start(each, self._proxies.before(partial(PacedInput, accept, self._pacing)))
 
     def stop_accepting(self) -> None:
         """Refuse new clients. Connected ones stay."""
@@ -209,6 +217,10 @@ class Listener:
         client = self._sockets.get(conn)
         return client.backlog() if client is not None else SocketBacklog()
 
+    def _has_unread(self, conn: int) -> bool:
+        client = self._sockets.get(conn)
+        return client is not None and (paced := client.paced_input) is not None and paced.has_unread
+
     def name_of(self, conn: int) -> str:
         """The name of a connection, as in `socket_stats`; "" if it is closed."""
         client = self._sockets.get(conn)
@@ -261,14 +273,25 @@ class Listener:
                 case PauseReading():
                     client.pause_reading()
                 case ResumeReading():
-                    client.resume_reading()
-                    self.received(output.conn, b"")
+                    self._resume(client)
                 case LoginRefused() | RequestRefused():
                     self._log_refusal(client, output)
                 case OversizedDelivery(_, stream, offset, frame_max):
                     self._oversized.warn(OVERSIZED % (client.peer, offset, stream, frame_max))
                 case _:
                     assert_never(output)
+
+    def _resume(self, client: ClientSocket) -> None:
+        """Thousands resume together when a lease returns or an alarm ends."""
+        client.resume_reading()
+        if client.paced_input is None:
+            self._handle_buffered(client)
+        else:
+            self._pacing.pacer.run(partial(self._handle_buffered, client))
+
+    def _handle_buffered(self, client: ClientSocket) -> None:
+        if not client.is_paused or client.paced_input is None:
+            self.received(client.conn, b"", perf_counter())
 
     def _check(self, request: CheckLogin | CheckAccess) -> None:
         if isinstance(request, CheckLogin):

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import Any, Final
 
 
 class Socketless(asyncio.Transport):
@@ -40,6 +40,9 @@ class Socketless(asyncio.Transport):
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
         """A client that can fall behind goes by `BEHIND_BYTES`, as every socket does."""
 
+    def get_protocol(self) -> asyncio.BaseProtocol:
+        return self._protocol
+
     def is_closing(self) -> bool:
         return self._is_closed
 
@@ -50,3 +53,7 @@ class Socketless(asyncio.Transport):
             asyncio.get_running_loop().call_soon(self._protocol.connection_lost, None)
 
     close = write_eof = abort
+
+
+GONE: Final = Socketless(asyncio.Protocol(), {}, is_closed=True)
+"""In place of a socket that is lost. A call to that one might raise."""

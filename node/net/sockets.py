@@ -3,8 +3,10 @@
 import errno
 import fcntl
 import logging
+import select
 import socket
 import sys
+import termios
 from typing import Any
 
 from node.config.addresses import Address
@@ -87,9 +89,25 @@ def _bound(family: int, target: tuple[Any, ...], *, is_shared: bool) -> socket.s
 
 def unsent_bytes(descriptor: int) -> int:
     """What the kernel has taken for a TCP socket and not sent yet. 0 if it does not tell: only Linux does."""
+    return _queued_bytes(descriptor, _SIOCOUTQNSD)
+
+
+def unread_bytes(descriptor: int) -> int:
+    """What the kernel has received for a socket, and the node has not read yet."""
+    return _queued_bytes(descriptor, termios.FIONREAD)
+
+
+def has_peer_closed(descriptor: int) -> bool:
+    """Whether the other end has closed or reset a socket, even behind bytes that are unread."""
+    poll = select.poll()
+    poll.register(descriptor, select.POLLRDHUP)
+    return bool(poll.poll(0))
+
+
+def _queued_bytes(descriptor: int, request: int) -> int:
     if descriptor < 0:
         return 0
     try:
-        return int.from_bytes(fcntl.ioctl(descriptor, _SIOCOUTQNSD, bytes(4)), sys.byteorder)
+        return int.from_bytes(fcntl.ioctl(descriptor, request, bytes(4)), sys.byteorder)
     except OSError:
         return 0

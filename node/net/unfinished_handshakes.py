@@ -2,6 +2,8 @@
 
 Whoever reaches a port can begin handshakes and never end them. So each client has little time, and if there are too
 many, the one that has waited longest is aborted. Each layer has a list of its own: a flood evicts nobody from another.
+
+A client whose bytes the node has not got round to owes nothing. It is neither late nor evicted.
 """
 
 import asyncio
@@ -10,6 +12,7 @@ from typing import Final
 from node.auth.failed_logins import RejectionLog
 from node.config.addresses import Address
 from node.limits import HANDSHAKE_TIMEOUT_MS
+from node.net.paced_input import paced_input_of
 
 WAITING_MAX: Final = 2_000
 """In each list. With TLS, a socket takes up to 40 KiB of memory."""
@@ -28,24 +31,36 @@ class UnfinishedHandshakes:
         self._evicted = evicted.format(count=WAITING_MAX)
         self._late = late.format(seconds=round(TIMEOUT_S))
         self._waiting: dict[asyncio.Transport, tuple[float, asyncio.TimerHandle]] = {}  # the oldest first
+        self._excused: dict[asyncio.Transport, asyncio.TimerHandle] = {}  # these wait for the node
 
     def add(self, client: asyncio.Transport, waited_s: float = 0.0) -> None:
         """Wait for a client until `remove`. `waited_s` is what the earlier steps of its handshake have taken."""
         if len(self._waiting) >= WAITING_MAX:
-            self.abort(next(iter(self._waiting)), self._evicted)
+            self._expire(next(iter(self._waiting)), self._evicted)
         loop = asyncio.get_running_loop()
         self._waiting[client] = (
             loop.time(),
-            loop.call_later(TIMEOUT_S - waited_s, self.abort, client, self._late),
+            loop.call_later(TIMEOUT_S - waited_s, self._expire, client, self._late),
         )
 
     def remove(self, client: asyncio.Transport) -> float:
         """Wait no longer. Returns how long the wait was; 0 if the client is not in the list."""
+        if client in self._excused:
+            self._excused.pop(client).cancel()
         if client not in self._waiting:
             return 0.0
         since_s, timer = self._waiting.pop(client)
         timer.cancel()
         return asyncio.get_running_loop().time() - since_s
+
+    def _expire(self, client: asyncio.Transport, reason: str) -> None:
+        if (paced := paced_input_of(client)) is not None and paced.has_unread:
+            self.remove(client)
+            self._excused[client] = asyncio.get_running_loop().call_later(
+                TIMEOUT_S, self._expire, client, self._late
+            )
+        else:
+            self.abort(client, reason)
 
     def abort(self, client: asyncio.Transport, reason: str) -> None:
         self.remove(client)
@@ -57,7 +72,7 @@ class UnfinishedHandshakes:
 
     def close(self) -> None:
         """Abort all that wait, without a line in the log."""
-        for client in list(self._waiting):
+        for client in [*self._waiting, *self._excused]:
             self.remove(client)
             client.abort()
 

@@ -37,6 +37,9 @@ class Link(asyncio.Transport):
         self._socket = socket
         socket.connection_made(self)
 
+    def get_protocol(self) -> asyncio.BaseProtocol:
+        return self._socket
+
     # The client's side
 
     def send(self, data: bytes) -> None:

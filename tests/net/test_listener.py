@@ -14,6 +14,7 @@ from typing import Any, cast
 import pytest
 
 from node.config.addresses import Address, parse_networks
+from node.connection.lifecycle import LOGGING_IN, State
 from node.errors import InternalError
 from node.net import acceptor
 from node.net.client_socket import BEHIND_BYTES, READ_BYTES_MAX, ClientSocket
@@ -36,14 +37,23 @@ class Recorder:
         self.received = bytearray()
         self.unread_bytes: list[int] = []
         self.pinned_bytes = 0
+        self.states: dict[int, State] = {}
         self.modest: set[int] = set()
         self.overdraft_bytes = 0
 
     def is_modest(self, conn: int) -> bool:
         return conn in self.modest
 
-    def watch_sockets(self, backlog_of: Callable[[int], SocketBacklog]) -> None:
-        self.backlog_of = backlog_of
+    def watch_sockets(
+        self, backlog_of: Callable[[int], SocketBacklog], has_unread: Callable[[int], bool]
+    ) -> None:
+        self.backlog_of, self.has_unread = backlog_of, has_unread
+
+    def admit(self, conn: int) -> None:
+        self.calls.append(("admit", conn))
+
+    def state_of(self, conn: int) -> State:
+        return self.states.get(conn, LOGGING_IN)
 
     def connect(self, _speaks: object, conn: int, peer: str, *, loopback: bool, **_socket: object) -> None:
         self.calls.append(("connect", conn, peer.rpartition(":")[0], loopback))

@@ -81,6 +81,9 @@ def test_session_gets_the_real_address_and_the_bytes_behind_the_header(
 
 def test_loopback_of_a_proxy_on_another_machine_is_not_this_machine() -> None:
     class Relayed(asyncio.Transport):
+        def get_protocol(self) -> asyncio.BaseProtocol:
+            return asyncio.Protocol()
+
         def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
             pass
 

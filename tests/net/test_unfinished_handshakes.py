@@ -13,6 +13,9 @@ class Client(asyncio.Transport):
         super().__init__({"peername": ("127.0.0.1", port)})
         self.aborted = asyncio.Event()
 
+    def get_protocol(self) -> asyncio.BaseProtocol:
+        return asyncio.Protocol()
+
     def abort(self) -> None:
         self.aborted.set()
 

@@ -1,26 +1,23 @@
 """The TLS handshakes in flight: those that wait for their clients, and the threads that compute the others.
 
 A handshake computes for up to some milliseconds, which the event loop does not have. So a few threads do it; OpenSSL
-releases the GIL. A client waits as long for a thread, in each step, as the node waits for the client in all together.
+releases the GIL. They take the steps in batches: to wake a thread costs a good part of a step.
 """
 
 import asyncio
 import os
 import ssl
-import time
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
-from typing import Final
+from typing import Final, Protocol
 
 from node.auth.failed_logins import RejectionLog
-from node.net.handshake_queue import HandshakeQueue, HandshakeStep
-from node.net.unfinished_handshakes import TIMEOUT_S, UnfinishedHandshakes
+from node.net.handshake_queue import HandshakeQueue
+from node.net.unfinished_handshakes import UnfinishedHandshakes
 
 THREADS_MAX = 4
 """Handshakes that are computed at once, and never on more than half of the cores: the others are for messages."""
-STEPS_PER_THREAD_MAX = 4
-"""Steps submitted to a thread in advance, so that it need not wait for the event loop. Nothing can overtake them."""
+BATCH_STEPS_MAX = 32
+"""Steps that a thread takes at once, so that it need not wait for a busy event loop. Nothing can overtake them."""
 
 _REASONS: Final = {
     "UNSUPPORTED_PROTOCOL": "it speaks no newer TLS than 1.1",
@@ -41,8 +38,14 @@ def describe(error: ssl.SSLError) -> str:
     return _REASONS.get(reason) or f"TLS fails: {reason.replace('_', ' ').lower()}"
 
 
-class TooBusyError(Exception):
-    """No thread had time for a step of a handshake."""
+class Handshake(Protocol):
+    def is_abandoned(self) -> bool:
+        """Whether the client has gone, so that the next step would be in vain. Then its socket is closed."""
+
+    def compute_step(self) -> bool | Exception:
+        """Called in a thread. Returns whether the handshake is done, or why it has failed."""
+
+    def on_step_done(self, result: bool | Exception) -> None: ...
 
 
 class Handshakes:
@@ -57,8 +60,8 @@ class Handshakes:
         )
         threads = max(1, min(THREADS_MAX, (os.cpu_count() or 1) // 2))
         self._threads = ThreadPoolExecutor(threads, "tls")
-        self._steps = HandshakeQueue()
-        self._free_slots = threads * STEPS_PER_THREAD_MAX
+        self._steps = HandshakeQueue[Handshake]()
+        self._free_threads = threads
 
     def close(self) -> None:
         """Abort the waiting clients, and cancel the steps that have not begun."""
@@ -66,31 +69,30 @@ class Handshakes:
         self._steps = HandshakeQueue()
         self._threads.shutdown(wait=False, cancel_futures=True)
 
-    def compute(
-        self, address: str, run: Callable[[], bool], done: Callable[[bool | Exception], None]
-    ) -> None:
-        """Run a handshake step in a thread. `done` gets its result or exception, or a TooBusyError.
+    def compute(self, address: str, handshake: Handshake) -> None:
+        """Have a thread take the next step. `address` is the client's, without the port."""
+        if not self._steps:
+            asyncio.get_running_loop().call_soon(self._dispatch)
+        self._steps.add(address, handshake)
 
-        `address` is the client's, without the port.
-        """
-        evicted = self._steps.add(address, HandshakeStep(run, done, time.monotonic()))
-        if evicted is not None:
-            evicted.done(TooBusyError())
-        self._dispatch()
+    def discard(self, handshake: Handshake) -> None:
+        self._steps.discard(handshake)
 
     def _dispatch(self) -> None:
-        while self._free_slots and (step := self._steps.take()):
-            if time.monotonic() - step.since_s > TIMEOUT_S:
-                step.done(TooBusyError())
-                continue
-            self._free_slots -= 1
-            future = asyncio.get_running_loop().run_in_executor(self._threads, step.run)
-            future.add_done_callback(partial(self._on_step_done, step))
+        steps = self._steps
+        while self._free_threads and steps:
+            taken = [steps.take() for _ in range(min(-(-len(steps) // self._free_threads), BATCH_STEPS_MAX))]
+            batch = [each for each in taken if not each.is_abandoned()]
+            self._free_threads -= 1
+            self._threads.submit(self._compute_batch, batch, asyncio.get_running_loop())
 
-    def _on_step_done(self, step: HandshakeStep, future: asyncio.Future[bool]) -> None:
-        if future.cancelled():
-            return  # the node ends
-        self._free_slots += 1
-        self._dispatch()
-        error = future.exception()
-        step.done(error if isinstance(error, Exception) else future.result())
+    def _compute_batch(self, batch: list[Handshake], loop: asyncio.AbstractEventLoop) -> None:
+        results = [each.compute_step() for each in batch]
+        loop.call_soon_threadsafe(self._on_batch_done, batch, results)
+
+    def _on_batch_done(self, batch: list[Handshake], results: list[bool | Exception]) -> None:
+        self._free_threads += 1
+        loop = asyncio.get_running_loop()
+        for handshake, result in zip(batch, results, strict=True):
+            loop.call_soon(handshake.on_step_done, result)  # so that a bug in one leaves the others alone
+        loop.call_soon(self._dispatch)

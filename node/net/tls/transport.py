@@ -10,11 +10,13 @@ import ssl
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from node.net.layer import GONE, Layer, ProtocolFactory
+from node.net.layer import Layer, ProtocolFactory
 from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY
-from node.net.tls.handshakes import Handshakes, TooBusyError, describe
+from node.net.socketless import GONE
+from node.net.sockets import has_peer_closed
+from node.net.tls.handshakes import Handshakes, describe
 from node.net.tls.server_name import server_name
-from node.net.unfinished_handshakes import TIMEOUT_S, peer_of
+from node.net.unfinished_handshakes import peer_of
 
 TlsWrapper = Callable[[ProtocolFactory], ProtocolFactory]
 """Wraps a protocol factory in TLS."""
@@ -33,8 +35,10 @@ class TlsTransport(Layer):
     __slots__ = (
         "_context",
         "_handshakes",
+        "_has_eof",
         "_hello",
         "_incoming",
+        "_is_computing",
         "_name_of",
         "_outgoing",
         "_server_name",
@@ -58,6 +62,8 @@ class TlsTransport(Layer):
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls: ssl.SSLObject | None = None  # made as late as possible: it takes much memory
         self._user = ""
+        self._is_computing = False  # a step of the handshake waits for a thread, or has one
+        self._has_eof = False  # it came during that step
         self._hello = b""  # what has come of the first record, until that is whole
         self._server_name: str | None = None
         self._ticket_bytes = 0  # in `_outgoing`, which wait for the first write
@@ -75,7 +81,9 @@ class TlsTransport(Layer):
         if self._client is not None:
             self._read(self._client, data)
         elif self._socket is not GONE:
-            self._waited_s += self._unfinished.remove(self)
+            waited_s = self._unfinished.remove(self)
+            if self._tls is not None:  # before its first step, the client may have waited to be admitted
+                self._waited_s += waited_s
             if self._tls is None and data[0] != HANDSHAKE_RECORD:
                 without = "it speaks without TLS, and this port is for TLS only"
                 self._refuse(UNTRUSTED_PROXY if data.startswith(PROXY_SIGNATURES) else without)
@@ -85,34 +93,43 @@ class TlsTransport(Layer):
                 self._hello = hello if self._server_name is None else b""
             self._socket.pause_reading()  # nobody else may touch `_incoming` while a thread reads it
             self._incoming.write(data)
-            self._handshakes.compute(peer_of(self).host, self._handshake_step, self._on_step_done)
+            self._is_computing = True
+            self._handshakes.compute(peer_of(self).host, self)
 
     def eof_received(self) -> bool:
         """Many clients close without a close_notify."""
         if self._client is not None:
             self._client.eof_received()
-        return False
+        self._has_eof = True
+        return self._is_computing
 
     def _on_lost(self) -> None:
         self._handshakes.connections -= 1
+        self._handshakes.discard(self)
 
     # The handshake
 
-    def _handshake_step(self) -> bool:
-        """Take the next step, in a thread. Returns whether it was the last one."""
-        if self._socket is GONE:
-            return False  # the client has gone while it waited for the thread
-        if self._tls is None:
-            self._tls = self._context.wrap_bio(self._incoming, self._outgoing, server_side=True)
+    def is_abandoned(self) -> bool:
+        """Only the first step counts, which is the dear one. Behind the last, a client may send a message and close."""
+        raw = self._socket.get_extra_info("socket") if self._tls is None and not self.is_closing() else None
+        if raw is not None and has_peer_closed(raw.fileno()):
+            self.abort()
+        return self.is_closing()
+
+    def compute_step(self) -> bool | Exception:
         try:
+            if self._tls is None:
+                self._tls = self._context.wrap_bio(self._incoming, self._outgoing, server_side=True)
             self._tls.do_handshake()
+            self._user = self._name_of(self._tls)
         except ssl.SSLWantReadError:
             return False
-        self._user = self._name_of(self._tls)
+        except Exception as error:  # noqa: BLE001 - it is raised in the event loop
+            return error
         return True
 
-    def _on_step_done(self, result: bool | Exception) -> None:
-        """`result` is whether the handshake is complete, or the step's exception."""
+    def on_step_done(self, result: bool | Exception) -> None:
+        self._is_computing = False
         if self._socket is GONE:
             return
         match result:
@@ -120,19 +137,20 @@ class TlsTransport(Layer):
                 self._flush()  # the alert tells the client
                 self._refuse(describe(result))
                 return
-            case TooBusyError():
-                self._refuse(f"the node had no time for its handshake for {TIMEOUT_S:.0f} s")
-                return
             case Exception():
                 self.abort()  # nothing else would ever end it
                 raise result
         if not (result and self._defer_tickets()):
             self._flush()
-        self._socket.resume_reading()
-        if not result:
+        if not self._has_eof:
+            self._socket.resume_reading()
+        if result:
+            self._read(self._serve(), b"")  # the client may have sent more with its last step
+        else:
             self._unfinished.add(self, self._waited_s)
-            return
-        self._read(self._serve(), b"")  # the client may have sent more with its last step
+        if self._has_eof and not self.is_closing():
+            self.eof_received()
+            self._socket.close()
 
     def _defer_tickets(self) -> bool:
         """Keep the session tickets that end a handshake of TLS 1.3 for the first write. Returns whether they wait.

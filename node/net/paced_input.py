@@ -1,0 +1,151 @@
+"""The lowest protocol on a client's socket. It keeps what the node has no time for in this pass (cluster/pacer.py).
+
+It lies below TLS and WebSocket, so their work waits too. It is no transport: the protocols above write to the socket.
+"""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass
+from time import perf_counter
+from typing import Final, cast
+
+from cluster.pacer import Pacer
+from node.net.admission import LoginAdmission
+from node.net.socketless import GONE
+from node.net.sockets import unread_bytes
+
+KEPT_BYTES_MAX: Final = 64 << 10
+"""Of one client. One that sends more is served at once, because only then can back-pressure stop it."""
+ALL_KEPT_BYTES_MAX: Final = 32 << 20
+"""The same for all clients together: 20,000 hellos of TLS with post-quantum keys."""
+GIVEN_UP_S: Final = 1.0
+"""A client that closes after it has waited so long to be admitted has given up. An earlier one wanted no answer."""
+
+
+@dataclass(slots=True)
+class Pacing:
+    """What the sockets of a node share."""
+
+    pacer: Pacer
+    admission: LoginAdmission
+    kept_bytes: int = 0
+
+
+class PacedInput(asyncio.Protocol):
+    """Attributes:
+    conn: the number of its session; 0: it has none yet.
+    accepted_from: a socket that is reset already no longer tells its peer.
+    """
+
+    __slots__ = (
+        "_above", "_arrived_s", "_has_eof", "_is_new", "_kept", "_pacing", "_socket", "accepted_from", "conn",
+    )  # fmt: skip
+
+    def __init__(self, factory: Callable[[], asyncio.Protocol], pacing: Pacing) -> None:
+        self._above = factory()
+        self._pacing = pacing
+        self._socket: asyncio.Transport = GONE
+        self._kept = b""
+        self._has_eof = False  # behind `_kept`
+        self._is_new = True  # nothing has come yet
+        self._arrived_s = 0.0  # while it waits to be admitted
+        self.accepted_from = ("", 0)
+        self.conn = 0
+
+    @property
+    def has_unread(self) -> bool:
+        """Whether the client has sent something that the node has not got round to."""
+        own = self._socket.get_extra_info("socket")
+        return bool(self._kept) or (own is not None and unread_bytes(own.fileno()) > 0)
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        began_s = perf_counter()
+        self._socket = cast("asyncio.Transport", transport)  # uvloop's do not derive from asyncio's
+        self._above.connection_made(transport)
+        self._pacing.pacer.left_s -= perf_counter() - began_s
+        self.accepted_from = ("", 0)
+
+    def data_received(self, data: bytes) -> None:
+        pacer = self._pacing.pacer
+        if self._is_new:
+            self._arrive(data)
+        elif self._kept:
+            self._keep(data)
+        elif pacer.left_s > 0:
+            began_s = perf_counter()
+            self._above.data_received(data)
+            pacer.left_s -= perf_counter() - began_s
+        else:
+            pacer.defer(self.flush)
+            self._keep(data)
+
+    def _arrive(self, data: bytes) -> None:
+        self._is_new = False
+        admission = self._pacing.admission
+        if admission.try_admit(self):
+            self.data_received(data)
+            return
+        self._arrived_s = perf_counter()
+        admission.wait(self, (self._socket.get_extra_info("peername") or ("",))[0])
+        self._keep(data)
+
+    def _keep(self, data: bytes) -> None:
+        self._kept += data
+        self._pacing.kept_bytes += len(data)
+        if len(self._kept) > KEPT_BYTES_MAX or self._pacing.kept_bytes > ALL_KEPT_BYTES_MAX:
+            self.flush()
+
+    def _take(self) -> bytes:
+        data, self._kept, self._arrived_s = self._kept, b"", 0.0
+        self._pacing.kept_bytes -= len(data)
+        return data
+
+    def flush(self) -> None:
+        """Pass on what is kept, as the event loop would have."""
+        if self._socket.is_closing():
+            return
+        has_eof, self._has_eof = self._has_eof, False
+        try:
+            if data := self._take():
+                self._above.data_received(data)
+            if has_eof and not self._above.eof_received():
+                self._socket.close()
+        except Exception:
+            self._socket.abort()
+            raise
+
+    def eof_received(self) -> bool:
+        if self._has_given_up:
+            self._take()
+            self._pacing.admission.remove(self)
+        self._has_eof = True
+        if not self._kept:
+            self._pacing.pacer.run(self.flush)
+        return True
+
+    @property
+    def _has_given_up(self) -> bool:
+        return self._arrived_s > 0 and perf_counter() - self._arrived_s >= GIVEN_UP_S
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """This cannot wait: only now can the rest of a broken socket be read (remains.py)."""
+        exc = None if self._has_given_up else exc
+        self._socket = GONE
+        self._pacing.admission.remove(self)
+        try:
+            if (data := self._take()) and exc is not None:
+                self._above.data_received(data)
+        finally:
+            self._above.connection_lost(exc)
+
+    def pause_writing(self) -> None:
+        self._above.pause_writing()
+
+    def resume_writing(self) -> None:
+        self._above.resume_writing()
+
+
+def paced_input_of(transport: asyncio.BaseTransport | None) -> PacedInput | None:
+    """That below a socket or a layer. None: there is no socket, or it is not one of a client port."""
+    lowest = transport.get_protocol() if transport is not None else None
+    return lowest if isinstance(lowest, PacedInput) else None

@@ -1,0 +1,135 @@
+"""Clients of a node that has no time for them yet, on real sockets."""
+
+import asyncio
+import contextlib
+import socket
+import struct
+from collections.abc import AsyncIterator
+
+import pytest
+
+from node.auth.failed_logins import RejectionLog
+from node.connection.lifecycle import OPEN
+from node.net import admission, paced_input, unfinished_handshakes
+from node.net.layer import Layer
+from tests.net.loops import run
+from tests.net.test_listener import Server
+
+
+@pytest.fixture(autouse=True)
+def _two_slots(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name, value in {"SLOTS_MIN": 2, "SLOTS_MAX": 2, "HOLD_S": 1_000}.items():
+        monkeypatch.setattr(admission, name, value)
+
+
+class Crowd(Server):
+    def __init__(self) -> None:
+        super().__init__()
+        self.pacing = self.listener._pacing
+        self.clients: list[socket.socket] = []
+
+    async def arrive(self, *hellos: bytes) -> None:
+        for hello in hellos:
+            self.clients.append(socket.create_connection(("127.0.0.1", self.port)))
+            await self.send(hello)
+
+    async def send(self, data: bytes) -> None:
+        """From the last client. Returns when the node has read it."""
+        wanted = self._read_bytes() + len(data)
+        self.clients[-1].sendall(data)
+        await self.until(lambda: self._read_bytes() == wanted)
+
+    def _read_bytes(self) -> int:
+        return len(self.frontend.received) + self.pacing.kept_bytes
+
+    def end_last(self, *, is_reset: bool) -> None:
+        self.clients[-1].setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", is_reset, 0))
+        self.clients[-1].close()
+
+
+@contextlib.asynccontextmanager
+async def serving(wrap: object = None) -> AsyncIterator[Crowd]:
+    crowd = Crowd()
+    await crowd.start([crowd.socket], wrap)
+    try:
+        yield crowd
+    finally:
+        for client in crowd.clients:
+            client.close()
+        crowd.listener.close()
+
+
+def test_logins_begin_as_others_end_and_the_newest_first() -> None:
+    async def scenario() -> None:
+        async with serving() as crowd:
+            await crowd.arrive(b"", b"a", b"b", b"c", b"d")
+            assert crowd.frontend.received == b"ab", "a silent socket has no slot"
+            assert [crowd.frontend.has_unread(conn) for conn in (1, 2, 4)] == [False, False, True]
+            crowd.frontend.states[2] = OPEN
+            await crowd.until(lambda: crowd.frontend.received == b"abd")
+            assert ("admit", 5) in crowd.frontend.calls
+            crowd.end_last(is_reset=False)
+            await crowd.until(lambda: crowd.frontend.received == b"abdc")
+
+    run(scenario())
+
+
+def test_logins_that_do_not_end_keep_nobody_out(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario() -> None:
+        async with serving() as crowd:
+            await crowd.arrive(b"a", b"b", b"c")
+            monkeypatch.setattr(admission, "HOLD_S", 0)
+            await crowd.until(lambda: crowd.frontend.received == b"abc")
+
+    run(scenario())
+
+
+@pytest.mark.parametrize("is_reset", [False, True])
+@pytest.mark.parametrize("has_given_up", [False, True])
+def test_client_that_closes_while_it_waits(
+    monkeypatch: pytest.MonkeyPatch, has_given_up: bool, is_reset: bool
+) -> None:
+    monkeypatch.setattr(paced_input, "GIVEN_UP_S", 0 if has_given_up else 1_000)
+
+    async def scenario() -> None:
+        async with serving() as crowd:
+            await crowd.arrive(b"a", b"b", b"c")
+            crowd.end_last(is_reset=is_reset)
+            if not has_given_up:
+                crowd.frontend.states[1] = OPEN
+            await crowd.until(lambda: ("disconnect", 3) in crowd.frontend.calls)
+            assert crowd.frontend.received == (b"ab" if has_given_up else b"abc")
+            assert crowd.pacing.kept_bytes == 0
+
+    run(scenario())
+
+
+def test_input_waits_in_order_and_within_its_bound(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(paced_input, "KEPT_BYTES_MAX", 3)
+
+    async def scenario() -> None:
+        async with serving() as crowd:
+            await crowd.arrive(b"a")
+            crowd.pacing.pacer.left_s, crowd.pacing.pacer.is_catching_up = 0, True
+            await crowd.send(b"bcd")
+            assert crowd.frontend.received == b"a"
+            await crowd.send(b"e")
+            assert crowd.frontend.received == b"abcde"
+
+    run(scenario())
+
+
+def test_handshake_that_waits_for_the_node_is_not_evicted(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(unfinished_handshakes, "WAITING_MAX", 1)
+    monkeypatch.setattr(admission.LoginAdmission, "_poll", lambda _: None)
+    monkeypatch.setattr(admission.LoginAdmission, "try_admit", lambda *_: False)
+    unfinished = unfinished_handshakes.UnfinishedHandshakes(RejectionLog("clients"), evicted="", late="")
+
+    async def scenario() -> None:
+        async with serving(lambda factory: lambda: Layer(factory, unfinished)) as crowd:
+            await crowd.arrive(b"a", b"b", b"c")
+            await asyncio.sleep(0)
+            assert crowd.pacing.kept_bytes == 3
+            unfinished.close()
+
+    run(scenario())
