@@ -43,6 +43,7 @@ import node.session.flow_control.consumer_lag
 import node.session.publishing.route_cache
 from cluster.raft.core import RaftOptions
 from node.protocols.mqtt.options import MqttOptions
+from node.protocols.mqtt.session import rounds
 
 CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (cluster.replication.compactor, "CHECKPOINT_ENTRIES", (1, 3, 10, 40, 20_000)),
@@ -203,6 +204,11 @@ class Limits:
         limits.relay_trouble = apart.choice((0, 10, 40))
         limits.constants.append((cluster.replication.intake, "QUEUED_BYTES_MAX", apart.choice((1, 16 << 20))))
         limits.constants += [(owner, name, apart.choice(values)) for owner, name, values in BUDGETS]
+        crowds = random.Random(str(rng.getstate()[1][:5]))
+        limits.constants += [
+            (rounds, "CROWDED_SHARDS", crowds.choice((1, 2, rounds.CROWDED_SHARDS))),
+            (rounds, "COHORT_MAX", crowds.choice((2, rounds.COHORT_MAX))),
+        ]
         limits.fault_ms = rng.choice((10, 30, 80))
         limits.actor_ms = rng.choice((10, 30, 80))
         limits.election_ticks = rng.choice((3, 5, 10))

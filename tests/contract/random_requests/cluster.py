@@ -11,7 +11,7 @@ from node.broker.metadata import changes
 from node.broker.version import NEWEST, Behaviour
 from node.config.settings import Config, load
 from node.core import NodeCore
-from node.protocols.mqtt.session import service
+from node.protocols.mqtt.session import rounds, service
 from node.protocols.mqtt.session.publishing import batch
 from node.protocols.stream.connection import unpacking
 from node.runtime.protocols import services_of
@@ -55,6 +55,7 @@ def draw_limits(rng: Random) -> Limits:
         (service, "READS_MAX", 1),
         (batch, "BATCH_RUNS_MAX", 2),
         (unpacking, "STEP_BYTES", 1_000),
+        (rounds, "CROWDED_SHARDS", 1),
     )
     return Limits(
         constants=[bound for bound in bounds if rng.random() < 0.25],

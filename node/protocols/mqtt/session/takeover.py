@@ -56,6 +56,7 @@ def _repeat(session: MqttClient, attempt: Attempt) -> Generator[None, Any, objec
     successions, attempts = session.context.successions, 0
     with successions.arriving(session.id) as newcomer:
         while not newcomer.is_vouched_for:
+            yield from session.service.rounds.join(session.script)
             reply = yield from attempt(successions.must_wait(newcomer, session.home))
             if reply is not Rejection.PRECEDED:
                 return reply

@@ -51,11 +51,11 @@ class Device:
 
 
 class Fleet:
-    def __init__(self, nodes: int = 3, *, upgraded_from: int = 0, **options: Any) -> None:
+    def __init__(self, nodes: int = 3, *, shards: int = 3, upgraded_from: int = 0, **options: Any) -> None:
         """`upgraded_from`: the version of each node until its first restart."""
         limits = Limits(silent_ms_max=GRACE_MS, mqtt=MqttOptions(**options))
         self.cluster = SimCluster(
-            1, nodes, limits=limits, is_upgraded=upgraded_from > 0, old_version=upgraded_from
+            1, nodes, shards, limits=limits, is_upgraded=upgraded_from > 0, old_version=upgraded_from
         )
         self.cores, self.world = self.cluster.cores, self.cluster.world
         self._count = 0

@@ -113,6 +113,21 @@ def test_late_first_subscribe_leaves_no_filter_for_later_connections(fleet: Flee
     assert (last.connack and last.connack.is_present, last.messages()) == (True, [])
 
 
+def test_late_first_subscribe_leaves_nothing_in_the_queue_of_the_next_connection(fleet: Fleet) -> None:
+    old, publisher = fleet.kept("a", node=2), fleet.connect()
+    with holding_back(fleet, 2, METADATA_GROUP):
+        old.send(wire.subscribe(2, ("t", 1)))
+        new = fleet.kept("a", node=3)
+        new.send(wire.unsubscribe(3, "t"))
+        fleet.wait(RELEASE_TIMEOUT_MS + 1_000)
+    publisher.publish("t", qos=1)
+    new.take()
+    new.subscribe(("u", 1))
+    publisher.publish("t")
+    publisher.publish("u")
+    assert new.messages() == [("u", b"x")]
+
+
 def test_late_unsubscribe_of_a_connection_that_was_given_up_is_void(fleet: Fleet) -> None:
     old = fleet.kept("a", node=2)
     old.subscribe(("t", 1))

@@ -1,17 +1,24 @@
-"""The subscriptions of a kept session: its filters are in the metadata, and lead to its queue."""
+"""The subscriptions of a kept session: its filters are in the metadata, and lead to its queue.
 
-from collections.abc import Iterator, Mapping, Sequence
+Filters count only once the home shard has attached the queue to the session, and SUBACK waits for that. A session's
+first connection declares the queue and its filters in one command. If it loses the session before the attach, that
+command may arrive at any later time, even after an UNSUBSCRIBE. Later connections delete such a queue.
+"""
+
+from collections.abc import Generator, Iterator, Mapping, Sequence
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from cluster.interfaces import RepairPending
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection, SessionOpened, StaleIds
+from node.broker.metadata import changes
 from node.broker.metadata.mqtt import changes as mqtt_changes
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.topics.subscriptions import Subscription, session_queue_name
+from node.broker.version import Behaviour
 from node.errors import AmqpError, ResourceLocked
 from node.protocols.mqtt.records import pack_records
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
@@ -24,7 +31,7 @@ from node.protocols.mqtt.session.retained import RetainedScan
 from node.protocols.mqtt.session.subscribing.subscriptions import Requested, Subscriptions, is_shared
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.flow_control import charges
-from node.session.pending_requests import Script, Signal
+from node.session.pending_requests import Script, Signal, Task
 
 QUEUE_DELETED: Final = "the queue of the session is deleted"
 
@@ -60,6 +67,9 @@ class KeptSubscriptions(Subscriptions):
         record = metadata.topology.queue(session.vhost, session_queue_name(session.client_id))
         queue = metadata.subscribers.queue(record.uid) if record is not None else None
         if record is not None and queue is not None and queue.session == session.uid:
+            # After a rollback, the shard may only have lost the attach.
+            if not (opened.queue_uid or opened.stale_ids) and (yield from self._delete_if_void(record)):
+                return
             filters = dict(queue.filters)
             if error := (yield from session.decided(partial(queue_error, session, record.name, "read"))):
                 raise refusal_of(session, error)
@@ -71,8 +81,10 @@ class KeptSubscriptions(Subscriptions):
             self.filters, self._may_have_old_values = filters, True
             for topic_filter in self.filters:
                 self._count(topic_filter, 1)
-            yield from self._attach(record)
+            yield from self._attach(session.script, record)
             assert self._consumer is not None, "it is attached"
+            if not session.service.options.queues_qos0:
+                self._consumer.qos0_after = session.node.applied_index(session.home)
             self._consumer.removed_qos = opened.removed_qos
             if opened.pinned_qos:
                 self._consumer.pinned_qos = dict(opened.pinned_qos)
@@ -95,13 +107,26 @@ class KeptSubscriptions(Subscriptions):
             yield from self._remove(list(errors))
 
     def rejoin_shares(self) -> Script:
-        for share in list(filter(is_shared, self.filters)):
-            yield from self.shares.join(share, self.filters[share])
-        self.begin()
+        if self._share_count:
+            for share in list(filter(is_shared, self.filters)):
+                yield from self.shares.join(share, self.filters[share])
+            self.begin()
 
     def declare_queue(self) -> Script:
         if not self.queue_uid:
-            yield from self._commit({}, ())
+            record = yield from self._commit({}, ())
+            if (yield from self._delete_if_void(record)):
+                record = yield from self._commit({}, ())
+            yield from self._attach(self.session.script, record)
+
+    def _delete_if_void(self, record: QueueRecord) -> Generator[None, Any, bool]:
+        """For a queue that no earlier connection has attached. Returns whether it had filters, and so is deleted."""
+        session = self.session
+        queue = session.node.metadata.subscribers.queue(record.uid)
+        if queue is None or not queue.filters or queue.generation > session.generation:
+            return False
+        yield from session.script.ask(METADATA_GROUP, changes.delete_queue, record.uid)
+        return True
 
     def _charge_of(self, filters: Sequence[str]) -> charges.Charge:
         return charges.KEPT_FILTER.times(len(filters), sum(map(len, filters)))
@@ -109,20 +134,50 @@ class KeptSubscriptions(Subscriptions):
     def _add(self, added: Mapping[str, Subscription], retained: Requested) -> Script:
         if not added:
             return
-        yield from self.declare_queue()  # see `_void_late`
+        session = self.session
+        is_first = not self.queue_uid and session.generation == session.uid
+        if is_first and session.node.has_version(METADATA_GROUP, Behaviour.RELEASE_1_1):
+            yield from self._add_with_queue(added, retained)
+            return
+        yield from self.declare_queue()
         assert self._consumer is not None, "it is attached"
         self._consumer.is_held = True
-        known = self.session.node.metadata.subscribers.queue(self.queue_uid)
+        known = session.node.metadata.subscribers.queue(self.queue_uid)
         is_new = known is None or any(known.filters.get(key) != value for key, value in added.items())
         if is_new:
             yield from self._pin_qos(self._consumer, self._consumer.removed_qos)
         # An UNSUBSCRIBE of an earlier connection may be on its way, until a write of this one makes it void.
-        if is_new or (known is not None and known.generation != self.session.generation):
+        is_written = is_new or (known is not None and known.generation != session.generation)
+        is_reply_held = session.node.has_version(METADATA_GROUP, Behaviour.RELEASE_1_0)
+        if is_written:
             yield from self._commit(added, ())
         self._use(added)
-        yield from self.session.service.interest.await_metadata(self.session.script)
+        if not (is_written and is_reply_held):
+            yield from session.service.interest.await_metadata(session.script)
         if retained:
-            yield from self._copy_retained(RetainedScan(self.session.service, self.session.vhost, retained))
+            yield from self._copy_retained(RetainedScan(session.service, session.vhost, retained))
+
+    def _add_with_queue(self, added: Mapping[str, Subscription], retained: Requested) -> Script:
+        """The reply is held until all nodes route by the filters. Then the attach and the read share a round."""
+        session, attached = self.session, Signal()
+        record = yield from self._commit(added, ())
+        yield from session.service.rounds.join(session.script)
+        attaching = session.requests.run(self._attach_aside, record, attached, session=session)
+        if session.has_crashed:
+            return
+        self._use(added)
+        if retained:
+            yield from self._copy_retained(RetainedScan(session.service, session.vhost, retained))
+        if attaching.is_busy:
+            yield from session.script.wait(attached)
+
+    def _attach_aside(self, task: Task, record: QueueRecord, attached: Signal) -> Script:
+        try:
+            yield from self._attach(task, record)
+        except Refusal as refusal:
+            self.session.fail(refusal)
+        else:
+            attached.fire()
 
     def _remove(self, removed: Sequence[str]) -> Script:
         consumer = self._consumer
@@ -138,7 +193,7 @@ class KeptSubscriptions(Subscriptions):
     def _void_late(self, removed: Sequence[str]) -> Script:
         """A node that was given up may have one on its way, or it may have arrived since this connection resumed.
 
-        Not so without a queue: a connection writes filters only after it has attached the queue as the session's owner.
+        Not so without a queue: then the filters of earlier connections are void.
         """
         session = self.session
         known = session.node.metadata.subscribers.queue(self.queue_uid)
@@ -179,7 +234,9 @@ class KeptSubscriptions(Subscriptions):
             if subscription.no_local:
                 self.no_local_queue = self.queue_uid
 
-    def _commit(self, added: Mapping[str, Subscription], removed: Sequence[str]) -> Script:
+    def _commit(
+        self, added: Mapping[str, Subscription], removed: Sequence[str]
+    ) -> Generator[None, Any, QueueRecord]:
         session, metadata = self.session, self.session.node.metadata
         other = metadata.topology.queue(session.vhost, session_queue_name(session.client_id))
         is_foreign = other is not None and metadata.subscribers.queue(other.uid) is None
@@ -206,20 +263,19 @@ class KeptSubscriptions(Subscriptions):
                 else Refusal(Reason.QUOTA_EXCEEDED, record.text)
             )
         assert isinstance(record, QueueRecord), record
-        if not self.queue_uid:
-            yield from self._attach(record)
-        elif record.uid != self.queue_uid:
+        if self.queue_uid not in (0, record.uid):
             raise Refusal(Reason.ADMINISTRATIVE_ACTION, QUEUE_DELETED)
+        return record
 
-    def _attach(self, record: QueueRecord) -> Script:
+    def _attach(self, script: Task, record: QueueRecord) -> Script:
         session = self.session
         self.queue_uid = record.uid
         consumer = self._consumer = SessionConsumer(self.outbound, record, self._on_cancel)
         if self._stale_ids is not None:
             consumer.stale_ids = StaleIdRelease(self.outbound, self._stale_ids)
         session.context.queue_creator.ensure(record)
-        reply = yield from session.script.ask(
-            session.home, mqtt_commands.attach_session, session.id, session.uid, record.uid, consumer.id,
+        reply = yield from session.service.rounds.ask(
+            script, session.home, mqtt_commands.attach_session, session.id, session.uid, record.uid, consumer.id,
             window=consumer.capped_window,
         )  # fmt: skip
         if reply is Rejection.EXCLUSIVE_USE:
@@ -231,8 +287,6 @@ class KeptSubscriptions(Subscriptions):
                 else Refusal(Reason.ADMINISTRATIVE_ACTION, QUEUE_DELETED)
             )
         consumer.first_new_id = reply
-        if not session.service.options.queues_qos0:
-            consumer.qos0_after = session.node.applied_index(session.home)
 
     def _on_cancel(self, _consumer: QueueConsumer) -> None:
         self.session.leave(Refusal(Reason.ADMINISTRATIVE_ACTION, QUEUE_DELETED))
@@ -242,7 +296,8 @@ class KeptSubscriptions(Subscriptions):
         session = self.session
         assert self._consumer is not None, "there is a filter"
         if self._may_have_old_values:
-            yield from session.script.ask(session.home, commands.sync_point)
+            yield from session.service.rounds.join(session.script)
+            yield from session.service.rounds.ask(session.script, session.home, commands.sync_point)
         read_after = session.node.applied_index(session.home)
         while not scan.is_done:
             # During an alarm, the client must take one page before the next is stored.
@@ -263,7 +318,10 @@ class KeptSubscriptions(Subscriptions):
             if count:
                 self._consumer.expect_copies(count, read_after)
                 targets = commands.targets([self.queue_uid])
-                yield from session.script.ask(session.home, commands.enqueue, targets, count, packed)
+                yield from session.service.rounds.join(session.script)
+                yield from session.service.rounds.ask(
+                    session.script, session.home, commands.enqueue, targets, count, packed
+                )
 
     def _await_copies(self, consumer: SessionConsumer) -> Script:
         session = self.session
