@@ -9,7 +9,7 @@ from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.session.interfaces import NodeInterface
 
-CREATED_MAX = 65536
+CREATED_MAX = 1 << 20
 """A node remembers so many creations. If there are more, it starts over, which only costs redundant commands."""
 
 
