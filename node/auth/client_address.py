@@ -16,6 +16,8 @@ FORWARDING_HEADERS: Final = frozenset(
 @lru_cache(maxsize=256)  # each connection asks several times, and parsing is slow
 def is_loopback(host: str | None) -> bool:
     """Whether an address is this machine's own, also where an IPv6 socket took an IPv4 connection."""
+    if host and ":" not in host and "127." not in host:  # a fleet has more addresses than the cache
+        return False
     try:
         address = ipaddress.ip_address(_bare(host or ""))
     except ValueError:
@@ -31,6 +33,8 @@ def is_forwarding_header(name: str) -> bool:
 
 def network_of(host: str) -> str:
     """The addresses among which one machine can choose: an IPv6 network of 64 bits, or one IPv4 address."""
+    if host.replace(".", "").isdigit():
+        return host
     try:
         address = ipaddress.ip_address(_bare(host))
     except ValueError:

@@ -9,7 +9,7 @@ slow hash all the same, so that the time of a refusal does not reveal who exists
 """
 
 import asyncio
-import hmac
+import hashlib
 import os
 import secrets
 from collections import OrderedDict
@@ -137,6 +137,6 @@ class PasswordChecks:
             cache.popitem(last=False)
 
     def _digest(self, record: UserRecord | None, user: str, password: str) -> bytes:
-        """The cache key: an HMAC that reveals nothing of the password, and changes with the user's stored hash."""
+        """The cache key: a keyed hash that reveals nothing of the password, and changes with the user's stored hash."""
         stored = record.password_hash if record is not None else b""
-        return hmac.digest(self._key, repr((stored, user, password)).encode(), "sha256")
+        return hashlib.blake2s(repr((stored, user, password)).encode(), key=self._key).digest()

@@ -80,7 +80,7 @@ def admit(config: Config, answer: Identity | str, address: str, *, is_alone: boo
         return answer
     if answer.grant is None and not config.stored_user_login:
         return STORED_USERS_OFF
-    is_closed = config.opens_guest_while_alone and not is_alone
-    must_be_local = answer.user in config.loopback_users or (is_closed and answer.user == "guest")
+    is_closed = answer.user == "guest" and not is_alone and config.opens_guest_while_alone
+    must_be_local = answer.user in config.loopback_users or is_closed
     is_local = config.trust_loopback and is_loopback(address)
     return NOT_LOOPBACK if must_be_local and not is_local else answer

@@ -60,6 +60,7 @@ def _verify(script: Task, session: ClientSession, credentials: Login) -> Generat
     if isinstance(answer, str) and not isinstance(answer, TryLater):
         yield from _await_latest(script, session)
         if session.node.metadata.accounts.user(credentials.user) != known:
+            yield from _await_current(script, session)
             answer = yield from _check(script, session, credentials)
     return answer
 
@@ -101,6 +102,7 @@ def renew_token(script: Task, session: ClientSession, token: str) -> Script:
     """Adopt the scopes of a new token of the same user, also for running subscriptions. Raises LoginFailed."""
     answer: Identity | str = "the new secret is no token"
     if is_token(token):
+        yield from _await_current(script, session)
         answer = yield from _check(script, session, Login(session.handshake.mechanism, session.user, token))
     if isinstance(answer, Identity) and _principal(answer) != _principal(
         Identity(session.user, session.grant)
@@ -152,8 +154,7 @@ def _decide_vhost(script: Task, session: ClientSession, vhost: str) -> Generator
 
 
 def _check(script: Task, session: ClientSession, credentials: Login) -> Generator[None, Any, Identity | str]:
-    """Ask the shell. Returns who the client is, or why it is refused."""
-    yield from _await_current(script, session)
+    """Ask the shell, while the metadata is current. Returns who the client is, or why it is refused."""
     mechanism, user, password, vhost = credentials
     address = session.peer.rpartition(":")[0]
     session.context.outputs.append(

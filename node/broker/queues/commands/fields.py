@@ -23,7 +23,8 @@ def pack_blob(value: bytes) -> bytes:
 
 
 def pack_text(value: str) -> bytes:
-    return pack_blob(value.encode("utf-8", "surrogateescape"))
+    encoded = value.encode("utf-8", "surrogateescape")
+    return U32.pack(len(encoded)) + encoded
 
 
 def pack_numbers(code: str, values: Collection[int]) -> bytes:
@@ -46,11 +47,18 @@ class FieldReader:
         return self.offset < self._end
 
     def fixed(self, layout: struct.Struct) -> tuple[int, ...]:
-        return layout.unpack_from(self._data, self._skip(layout.size))
+        start = self.offset
+        self.offset += layout.size
+        if self.offset > self._end:
+            raise MalformedCommand
+        return layout.unpack_from(self._data, start)
 
     def blob(self) -> bytes:
-        (size,) = self.fixed(U32)
-        return self._data[self._skip(size) : self.offset]
+        start = self.offset + U32.size
+        self.offset = end = start + int.from_bytes(self._data[self.offset : start])
+        if end > self._end:
+            raise MalformedCommand
+        return self._data[start:end]
 
     def text(self) -> str:
         return self.blob().decode("utf-8", "surrogateescape")
@@ -63,7 +71,7 @@ class FieldReader:
         return struct.unpack_from(f">{count}{code}", self._data, self._skip(count * struct.calcsize(code)))
 
     def finish(self) -> None:
-        if self.has_more:
+        if self.offset < self._end:
             raise MalformedCommand
 
     def _skip(self, size: int) -> int:

@@ -14,10 +14,8 @@ from node.broker.queues.commands.fields import (
     FieldReader,
     decode_texts,
     pack_blob,
-    pack_flags,
     pack_numbers,
     pack_text,
-    unpack_flags,
 )
 from node.broker.queues.commands.framing import (
     HEAD,
@@ -39,6 +37,7 @@ DERIVED_IDS = 32_767
 
 _OPEN = struct.Struct(">QQQBII")
 _SUCCESSION = struct.Struct(">QBQ")  # the end of `open_session`, which release 0.4 lacks
+_IN_TURN, _IS_EXTERNAL = 1, 2  # its flags
 _OWNER = struct.Struct(">QQQ")  # request id, connection, session
 _ATTACH = struct.Struct(">QQQQQQ")
 _END = struct.Struct(">QQQBIQ")
@@ -47,6 +46,7 @@ _PIN = struct.Struct(">QQQb")
 _LIST = struct.Struct(">QQIB")
 _STORE = struct.Struct(">QQQQQQ")
 _READ = struct.Struct(">QQI")
+_new = tuple.__new__  # makes a named tuple in a third of the time
 
 
 class Owner(NamedTuple):
@@ -129,7 +129,7 @@ def open_session(
     """
     head = _OPEN.pack(request_id, connection, vhost, clean_start, expiry_s, will_delay_s)
     fields = pack_text(client_id) + pack_text(user) + pack_blob(will)
-    flags = pack_flags(in_turn, is_external)
+    flags = _IN_TURN * in_turn | _IS_EXTERNAL * is_external
     tail = _SUCCESSION.pack(replaces, flags, hung_up_accepted_ms) if replaces or flags else b""
     return frame(CommandKind.OPEN_SESSION, head + fields + tail)
 
@@ -139,7 +139,7 @@ def decode_open_session(data: bytes, body: int, end: int) -> OpenSession:
     fields = (*reader.fixed(_OPEN), reader.text(), reader.text(), reader.blob())
     replaces, flags, accepted_ms = reader.fixed(_SUCCESSION) if reader.has_more else (0, 0, 0)
     reader.finish()
-    return OpenSession._make((*fields, replaces, *unpack_flags(flags, 2), accepted_ms))
+    return _new(OpenSession, (*fields, replaces, flags & _IN_TURN > 0, flags & _IS_EXTERNAL > 0, accepted_ms))
 
 
 def attach_session(
@@ -157,7 +157,7 @@ def attach_session(
 
 def decode_attach_session(data: bytes, body: int, end: int) -> tuple[Owner, int, int, int]:
     request_id, connection, session, uid, consumer, window = decode_exact(_ATTACH, data, body, end)
-    return Owner(request_id, connection, session), uid, consumer, window
+    return _new(Owner, (request_id, connection, session)), uid, consumer, window
 
 
 def end_connection(
@@ -177,7 +177,7 @@ def end_connection(
 
 def decode_end_connection(data: bytes, body: int, end: int) -> tuple[Owner, bool, int, int]:
     request_id, connection, session, has_will, expiry_s, first_unsent = decode_exact(_END, data, body, end)
-    return Owner(request_id, connection, session), bool(has_will), expiry_s, first_unsent
+    return _new(Owner, (request_id, connection, session)), bool(has_will), expiry_s, first_unsent
 
 
 def pin_qos(

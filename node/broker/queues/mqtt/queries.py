@@ -6,6 +6,7 @@ from itertools import islice
 
 from cluster.replication.state_machine import Meta
 from node.broker.effects import Rope
+from node.broker.queues.commands.framing import U64, decode_head
 from node.broker.queues.mqtt import commands, pages
 from node.broker.queues.mqtt.commands import Position
 from node.broker.queues.mqtt.pages import SessionInfo, TopicInfo
@@ -25,13 +26,15 @@ ENTRY_BYTES_MAX = 4 * PAGE_BYTES_MAX
 
 
 def read_retained(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
-    request_id, vhost, filters, position = commands.decode_read_retained(data, body, end)
-    if not state.engine.effects.is_awaited(meta, request_id):
+    if not state.engine.effects.is_awaited(meta, decode_head(U64, data, body, end)[0]):
         return
+    request_id, vhost, filters, position = commands.decode_read_retained(data, body, end)
     work = state.read_work
     if work.index != meta.index:
         work.index, work.steps, work.size_bytes = meta.index, 0, 0
-    if work.steps < ENTRY_STEPS_MAX and work.size_bytes < ENTRY_BYTES_MAX:
+    if vhost not in state.retained.by_vhost:
+        pieces = pages.encode_retained_page({}, None)
+    elif work.steps < ENTRY_STEPS_MAX and work.size_bytes < ENTRY_BYTES_MAX:
         pieces = _read_page(_tree(state, vhost), filters, position, meta.ts, work)
     else:
         pieces = pages.encode_retained_page({}, position)

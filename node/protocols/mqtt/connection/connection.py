@@ -329,7 +329,8 @@ class Connection(ProtocolConnection[Event]):
 
     def _check_answer(self, count: int) -> None:
         """Raise if the client could not take the SUBACK or UNSUBACK for so many filters."""
-        if len(packets.suback(5, 1, bytes(count))) > self._packet_bytes_max:
+        is_limited = self._packet_bytes_max < PACKET_BYTES_MAX
+        if is_limited and len(packets.suback(5, 1, bytes(count))) > self._packet_bytes_max:
             text = (
                 f"the answer to {count} filters exceeds the client's Maximum Packet Size; send fewer at once"
             )

@@ -61,7 +61,11 @@ class Reader:
         return value
 
     def binary(self, what: str) -> bytes:
-        return self.take(self.two_bytes(what), what)
+        start = self.offset + 2
+        self.offset = end = start + int.from_bytes(self.data[self.offset : start])
+        if end > self.end:
+            raise malformed(f"{what} is cut off")
+        return self.data[start:end]
 
     def string(self, what: str) -> str:
         return decode_string(self.binary(what), what)
