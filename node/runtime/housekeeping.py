@@ -12,9 +12,10 @@ from node.runtime.resource_alarms import ResourceAlarms
 from node.runtime.resync import ResyncTask
 from node.runtime.startup import Resources
 from node.system import logs
-from node.system.memory import HeapTrimmer, trim
+from node.system.memory import HeapTrimmer, collect_if_short, trim
 
 INTERVAL_MS = 1_000
+COLLECT_MS = 600_000
 RESTING_INTERVALS = 5
 """A node in deep rest looks for alarms only in one of so many intervals. Most of them would end its rest."""
 
@@ -36,6 +37,7 @@ class Housekeeping:
         """Run all tasks now, and then every `INTERVAL_MS`."""
         self._run(driver)
         driver.repeat(INTERVAL_MS, partial(self._run, driver))
+        driver.repeat(COLLECT_MS, collect_if_short)
 
     def _run(self, driver: Driver) -> None:
         if self._is_stopped:

@@ -9,6 +9,7 @@ import gc
 import os
 import re
 import resource
+import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -25,8 +26,10 @@ GEN0_THRESHOLD = 1_000
 """Allocations between two young collections. One takes less than a millisecond."""
 GEN1_THRESHOLD = 2
 """Young collections between two of the middle generation. One takes one or two milliseconds."""
+FULL_GC_BLOCKS_MAX = 1_000_000
+"""With more allocated objects, a full collection would stop the node for too long."""
 FULL_GC_ALLOCATIONS = 500_000_000
-"""Allocations between two full collections. One takes 0.2 s with 5,000 connections."""
+"""Allocations between two full collections."""
 LARGE_BYTES = 4 << 20
 """Only a password check or a large message takes more at once. In the heap, such a block would leave a hole."""
 LARGE_PARTS = 1024
@@ -35,6 +38,7 @@ FREE_TOP_BYTES_MAX = 16 << 20
 """So much may stay free at the top of the heap, so that a busy node does not return and take it all the time."""
 STACK_BYTES = 2 << 20
 """Enough for Python's recursion limit. The threads of a node use some 16 KiB."""
+_NEVER = (1 << 31) - 1
 _TRIM_THRESHOLD, _MMAP_THRESHOLD, _ARENA_MAX = -1, -3, -8  # malloc.h
 
 ALARM_SHARE = 0.8
@@ -214,8 +218,15 @@ def tune_gc() -> None:
     Cycles are rare: a client's connection leaves none, and a broken link to another node leaves a few.
     """
     gc.freeze()
-    gc.set_threshold(GEN0_THRESHOLD, GEN1_THRESHOLD, FULL_GC_ALLOCATIONS // (GEN0_THRESHOLD * GEN1_THRESHOLD))
+    gc.set_threshold(GEN0_THRESHOLD, GEN1_THRESHOLD, _NEVER)
     gc.enable()
+
+
+def collect_if_short() -> None:
+    """Make a full collection if one is due, unless the heap is large. The few cycles then wait until it has shrunk."""
+    is_due = gc.get_count()[2] * GEN0_THRESHOLD * GEN1_THRESHOLD >= FULL_GC_ALLOCATIONS
+    if is_due and sys.getallocatedblocks() <= FULL_GC_BLOCKS_MAX:
+        gc.collect()
 
 
 def tune_malloc() -> None:
