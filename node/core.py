@@ -25,6 +25,7 @@ from node.broker.metadata.audit.trail import Audited
 from node.broker.metadata.effects import QueueDeleted
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues import commands
+from node.broker.queues.commands.costs import ShardCosts
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.streams import commands as streams
 from node.broker.queues.transient import TransientQueueMachine, decode_rejection
@@ -208,6 +209,8 @@ class NodeCore:
         return next(service for service in self._services if isinstance(service, kind))
 
     def _follow_handle(self, handle: Handle) -> None:
+        if handle.id != METADATA_GROUP:
+            handle.pipeline.costs = ShardCosts()
         if isinstance(handle, Group) and isinstance(handle.machine, QueueMachine):
             self.shards[handle.id] = self.queues[handle.id] = handle.machine
             self.exit_counts.watch(handle.id, handle.machine)

@@ -10,14 +10,19 @@ node in the place of a client).
 Nobody waits for a background batch. The leader defers it until another batch comes, or until its next tick, so that
 both share a round of consensus. It delays no later batch of its pipeline.
 
+A few bytes can ask for much work. Such costly commands enter the log at the pace at which they are applied, so that the
+commands of other nodes find a short log. Here they wait, and cheap commands that do not depend on them go ahead.
+
 An epoch ends when the node's process ends, when the group declares the node gone, or when the node had to install a
 snapshot. A batch that was not applied by then will never be applied.
 """
 
 import struct
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
+from itertools import accumulate, pairwise
+from typing import Protocol
 
 from cluster.replication.envelope import Expect
 from cluster.types import OWN_BYTES
@@ -38,6 +43,12 @@ BATCH_BESIDE_BYTES_MIN = 16 * 1024
 consensus costs as much for one message as for a hundred, and two small rounds at once slow each other down."""
 UNAPPLIED_BYTES_MAX = 8 * 1024 * 1024
 """Formed batches of one pipeline that are not applied yet. A leader may have to keep them for each node and group."""
+COST_IN_FLIGHT_MAX = 4_096
+"""Of the formed batches of one pipeline, in the unit of `CommandCosts`."""
+COSTLY_IN_FLIGHT_MIN = 4
+"""So many costly commands may be in flight whatever they cost: equal ones are much cheaper together."""
+OVERTAKEN_MAX = 1_024
+"""So many of the waiting commands are searched for those that may go ahead."""
 PATIENCE_BYTES = 4 * 1024 * 1024
 REQUEST_AGAIN_MS = 100
 """Least time between two requests for the same part of a pipeline: each makes the other end send all that follows."""
@@ -54,6 +65,19 @@ UNKNOWN = (0, ENDED)
 RESTORED_EPOCH = 0
 """In a restored group, the epoch of the origins of the cluster that was backed up. Every real epoch is higher."""
 RESTORED_ROW = _ROW.pack(RESTORED_EPOCH, 1)
+
+
+class CommandCosts(Protocol):
+    """To the cluster, commands are opaque. The owner of the state machines judges them."""
+
+    part_bytes_min: int
+    """A command whose first part is shorter is cheap."""
+
+    def cost(self, parts: Sequence[bytes]) -> int:
+        """How many things the command changes. 0: it is cheap."""
+
+    def overtakers(self, previous: Sequence[bytes], held: Iterable[Sequence[bytes]]) -> Iterable[int]:
+        """The positions of the `held` commands that may go ahead of the others, right behind `previous`."""
 
 
 @dataclass(slots=True)
@@ -89,6 +113,8 @@ class CommandPipeline:
     is_awaited: bool = False  # somebody waits for them
     # Whether a batch may go beyond `OWN_BYTES`; if not, its group is touched later.
     admits: Callable[[], bool] = lambda: True
+    costs: CommandCosts | None = None
+    _costly: deque[tuple[int, int]] = field(default_factory=deque)  # (commands before it, cost) until applied
     _parts: list[bytes] = field(default_factory=list)
     _ends: list[tuple[int, int]] = field(default_factory=list)  # (parts, bytes) after each gathered command
     _bytes: int = 0
@@ -127,8 +153,13 @@ class CommandPipeline:
         if not is_deferred:
             self.is_awaited = True
         self._parts.extend(parts)
+        size = 0
         for part in parts:
-            self._bytes += len(part)
+            size += len(part)
+        self._bytes += size
+        costs = self.costs
+        if costs and size >= costs.part_bytes_min <= len(parts[0]) and (cost := costs.cost(parts)):
+            self._costly.append((self.submitted, cost))
         self._ends.append((len(self._parts), self._bytes))
         self.submitted += 1
         self.has_gathered = True
@@ -155,7 +186,7 @@ class CommandPipeline:
         formed: list[PendingBatch] = []
         start = start_bytes = done = 0
         first_command = self.submitted - len(self._ends)
-        count = len(self._ends)
+        count = self._admit_costly() if self._costly else len(self._ends)
         while done < count and self.unapplied_bytes < UNAPPLIED_BYTES_MAX:
             last = done
             while last + 1 < count and self._ends[last + 1][1] - start_bytes <= BATCH_BYTES_MAX:
@@ -173,14 +204,50 @@ class CommandPipeline:
         if formed and self.is_awaited and not (self._turns_in_flight and self.pending[-1].turn == turn):
             self._turns_in_flight += 1
         self.pending.extend(formed)
-        if done == count:
+        if first_command + done == self.submitted:
             self._parts, self._ends, self._bytes = [], [], 0
             self.has_gathered = self.is_awaited = self._is_due = False
-        else:
+        elif done:
             self._parts = self._parts[start:]
             self._ends = [(parts - start, size - start_bytes) for parts, size in self._ends[done:]]
             self._bytes -= start_bytes
         return formed
+
+    def _admit_costly(self) -> int:
+        """How many of the gathered commands may leave now."""
+        total = 0
+        for number, (before, cost) in enumerate(self._costly):
+            total += cost
+            if total > COST_IN_FLIGHT_MAX and number >= COSTLY_IN_FLIGHT_MIN:
+                if count := before - (self.submitted - len(self._ends)):
+                    self._let_overtake(count)
+                return count
+        return len(self._ends)
+
+    def _let_overtake(self, count: int) -> None:
+        """Join cheap commands to the last one that leaves now. Each leaves an empty one in its place.
+
+        So `applied` still counts only commands before which all others are applied.
+        """
+        assert self.costs is not None
+        start, start_bytes = self._ends[count - 2] if count > 1 else (0, 0)
+        span = slice(count - 1, count + OVERTAKEN_MAX)
+        ends = [start, *[end for end, _ in self._ends[span]]]
+        last, *held = [self._parts[first:end] for first, end in pairwise(ends)]
+        room_bytes = BATCH_BYTES_MAX - sum(map(len, last))
+        for position in list(self.costs.overtakers(last, held)):
+            room_bytes -= sum(map(len, held[position]))
+            if room_bytes < 0:
+                break
+            last += held[position]
+            held[position] = []
+        commands = (last, *held)
+        self._parts[start : ends[-1]] = [part for parts in commands for part in parts]
+        sizes = accumulate([sum(map(len, parts)) for parts in commands])
+        self._ends[span] = [
+            (start + end, start_bytes + size)
+            for end, size in zip(accumulate(map(len, commands)), sizes, strict=True)
+        ]
 
     def accept_applied(self, seq: int) -> None:
         """This node has applied all batches up to seq."""
@@ -190,6 +257,8 @@ class CommandPipeline:
             self.applied = batch.upto
             if not batch.is_background and (not self.pending or self.pending[0].turn != batch.turn):
                 self._turns_in_flight -= 1
+        while self._costly and self._costly[0][0] < self.applied:
+            self._costly.popleft()
 
     def take_expect(self, leader: int, expect: Expect, now_ms: int) -> int:
         """A leader is ready for this pipeline. Returns the seq from which to send it again; 0: that was just done."""
@@ -215,6 +284,7 @@ class CommandPipeline:
         self.submitted = self.applied = 0
         self._bytes = self.unapplied_bytes = 0
         self.pending.clear()
+        self._costly.clear()
         self._turns_in_flight = 0
         self._parts, self._ends = [], []
         self.has_gathered = self.is_awaited = self._is_due = False
