@@ -221,6 +221,7 @@ class Node:
             store,
             boot=environment.boot,
             marks=bootstrap.marks,
+            loaded=bootstrap.loaded,
             now_ms=self._clock.now_ms(),
         )
         self._resync_task = bootstrap.attach(core.host)

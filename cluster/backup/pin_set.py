@@ -148,6 +148,10 @@ class PinSet:
 
     def _save(self) -> Iterator[Answer | Pause]:
         for group in self._groups:
+            group.compactor.gather_ahead(is_amid_entry=group.is_amid_entry)
+        while any(group.compactor.is_gathering for group in self._groups):
+            yield Pause.WAIT
+        for group in self._groups:
             if group.is_amid_entry:
                 continue
             if self._since is None:

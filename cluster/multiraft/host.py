@@ -35,6 +35,7 @@ from cluster.repair.consistency_check import ConsistencyCheck
 from cluster.repair.entry_repair import EntryRepair
 from cluster.repair.snapshot_receivers import SnapshotReceivers
 from cluster.repair.snapshot_senders import SnapshotSenders
+from cluster.replication.checkpoint import Loaded
 from cluster.replication.envelope import (
     Batch,
     Envelope,
@@ -74,6 +75,7 @@ class HostOptions:
         version: the newest version that the state machines of this program know (cluster/replication/version.py).
         processor_ms: the processor time that this process has used, and that it has waited for.
         work_ns: the clock by which a turn's budget is spent (cluster/replication/steps.py).
+        loaded: by group, stored checkpoints that are loaded already. The host takes them out.
     """
 
     node: int
@@ -88,6 +90,7 @@ class HostOptions:
     copy_bytes_per_s_max: int = 0
     processor_ms: Callable[[], tuple[int, int]] = lambda: (0, 0)
     work_ns: Callable[[], int] = int
+    loaded: dict[int, Loaded] = field(default_factory=dict)
 
 
 class Host:
@@ -170,6 +173,7 @@ class Host:
             newest=own.version,
             outbox_ticks=outbox_ticks(own.silent_ms_max),
             budget=self.budget,
+            loaded=own.loaded.pop(pipeline.group, None),
         )
 
     def _open_repairs(self) -> None:

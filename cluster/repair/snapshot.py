@@ -14,6 +14,7 @@ snapshot_senders.py and snapshot_receivers.py run the transfers of a node.
 
 from collections.abc import Callable, Generator, Iterable, Iterator
 from dataclasses import dataclass, field
+from itertools import islice
 
 from cluster.cluster_time import TICK_MS
 from cluster.interfaces import LogStore, ReadPending, RepairPending
@@ -26,6 +27,8 @@ BURST_MS = 2 * TICK_MS
 PART_BYTES_MAX = 128 * 1024
 """The last entry of a part may exceed it. Each part is read, sent and written beside the data that clients wait for."""
 PARTS_IN_FLIGHT_MAX = 2
+READ_ROWS_MAX = 2_048
+"""Rows of the checkpoint that a sender reads in one turn."""
 PART_INDEXES_MAX = 1024
 """Rows that are looked at for one part. Millions of dead ones may wait for their trims."""
 
@@ -53,6 +56,10 @@ class SnapshotSender:
     finished: bool = False  # the last part was sent
     lacks_entry: bool = False  # the next part waits for an entry that must come from another member first
     is_follow_up: bool = False  # the member stands where its last snapshot has left it
+    unread: Iterator[tuple[bytes, bytes]] | None = (
+        None  # the checkpoint must not change until this is None again
+    )
+    _rows: list[tuple[bytes, bytes]] = field(default_factory=list)
     _parts: Iterator[SnapshotPart | None] | None = None
     _in_flight_max: int = PARTS_IN_FLIGHT_MAX  # nothing follows a large part until it has arrived
 
@@ -60,15 +67,22 @@ class SnapshotSender:
         """The member wants the state, and has the entries up to `applied`. `entry` raises as `EntryRepair.entry`."""
         if self._parts is None:
             indexes = store.stored_below(self.group, self.meta.index, applied)
-            self._parts = self._make_parts(indexes, entry, list(store.rows(self.group)))
+            self._parts = self._make_parts(indexes, entry, self._rows)
+            self.unread = iter(store.rows(self.group))
+            self.read_rows()
+
+    def read_rows(self) -> None:
+        self._rows += (rows := list(islice(self.unread or (), READ_ROWS_MAX)))
+        if len(rows) < READ_ROWS_MAX:
+            self.unread = None
 
     def close(self) -> None:
         """Free the rows and entries now. The generator refers to this sender, so they would wait for a full GC."""
-        self._parts = None
+        self._parts, self._rows = None, []
 
     @property
     def has_begun(self) -> bool:
-        return self._parts is not None
+        return self._parts is not None and self.unread is None
 
     def next_parts(self) -> list[SnapshotPart]:
         parts: list[SnapshotPart] = []

@@ -3,6 +3,8 @@
 A sender has only a few parts in flight, so a receiver slows it down by deferring its replies: until the part is
 durable, and while the rate limit is exceeded. That bounds the sum over all senders, whatever release they run.
 A follow-up snapshot has no rate limit (snapshot_senders.py).
+
+A complete snapshot is loaded in steps, beside the old state. The reply to its last part waits for that.
 """
 
 from collections import deque
@@ -15,7 +17,7 @@ from cluster.raft import catch_up_throttle
 from cluster.raft.rpc import InstallSnapshot
 from cluster.repair.snapshot import SnapshotReceiver, part_bytes, rate_limit
 from cluster.repair.snapshot_senders import STALLED_MS_MAX
-from cluster.replication.checkpoint import is_state
+from cluster.replication.checkpoint import Loaded
 from cluster.replication.envelope import (
     PeerProtocolError,
     SnapshotAccept,
@@ -25,12 +27,13 @@ from cluster.replication.envelope import (
 )
 from cluster.replication.group import Group
 from cluster.replication.messenger import Messenger
+from cluster.replication.steps import Steps
 from cluster.replication.turn import GroupOutput
 from cluster.roster import Roster
 from cluster.types import Entry
 
 KEEPALIVE_MS = STALLED_MS_MAX // 5
-"""How often a sender that waits for the rate limit gets the accept again, so that it does not give up."""
+"""How often a sender that waits for the rate limit or a load gets the accept again, so that it does not give up."""
 
 
 @dataclass(slots=True)
@@ -40,6 +43,13 @@ class _Answer:
     receiver: SnapshotReceiver
     message: SnapshotAccept | SnapshotPartReply
     turn: int | None
+
+
+@dataclass(slots=True)
+class _Load:
+    answer: _Answer
+    loaded: Loaded
+    steps: Steps[None]
 
 
 class SnapshotReceivers:
@@ -66,6 +76,8 @@ class SnapshotReceivers:
         self._write = write
         self._receivers: dict[int, SnapshotReceiver] = {}
         self._completed: dict[int, int] = {}  # by group: the index of the last snapshot that came whole
+        self._loads: dict[int, _Load] = {}  # by group; the first one is running
+        self._malformed: dict[int, int] = {}  # by group: the sender of a snapshot that has failed to load
         self._unwritten: deque[_Answer] = deque()
         self._throttled: list[_Answer] = []
         self.is_busy = False  # answers may wait, and any turn may send one
@@ -81,10 +93,12 @@ class SnapshotReceivers:
         """The local replica is deleted."""
         self._receivers.pop(gid, None)
         self._completed.pop(gid, None)
+        self._loads.pop(gid, None)
 
     def _receive_offer(self, node: int, offer: SnapshotOffer) -> None:
         group = self._groups[offer.group]
-        if offer.term < group.raft.term or group.installing:
+        self._blame(node, offer.group)
+        if offer.term < group.raft.term or group.installing or offer.group in self._loads:
             return
         receiver = SnapshotReceiver(node, offer.term, offer.meta, offer.transfer)
         receiver.start_after = self._stored_until(group, offer.meta.index)
@@ -107,6 +121,8 @@ class SnapshotReceivers:
     def _receive_part(self, node: int, part: SnapshotPart) -> None:
         group, receiver = self._groups[part.group], self._receivers.get(part.group)
         reply = SnapshotPartReply(part.group, part.term, part.index, part.number, True, part.transfer)
+        if part.group in self._loads and self._loads[part.group].answer.receiver.matches(node, part):
+            return
         if receiver is None or not receiver.matches(node, part) or not receiver.add(part):
             self._messenger.send(node, reply._replace(ok=False))
             return
@@ -119,12 +135,20 @@ class SnapshotReceivers:
         if not receiver.is_follow_up:
             self._limit.take(size_bytes, self._clock.now_ms)
         has_written = self._write_entries(group, receiver)
-        self._unwritten.append(_Answer(receiver, reply, None if has_written else 0))
-        self.is_busy = True
-        if receiver.complete:
-            del self._receivers[part.group]
-            self._completed[part.group] = receiver.meta.index
-            self._install(group, receiver)
+        answer, self.is_busy = _Answer(receiver, reply, None if has_written else 0), True
+        if not receiver.complete:
+            self._unwritten.append(answer)
+            return
+        del self._receivers[part.group]
+        loaded = Loaded(receiver.meta, group.machine.blank())
+        self._loads[part.group] = _Load(answer, loaded, loaded.read(receiver.rows))
+        self._load_more()
+        self._blame(node, part.group)
+
+    def _blame(self, node: int, gid: int) -> None:
+        """A link can end only at a message. So a load that fails in a later turn is reported at the next offer."""
+        if self._malformed.pop(gid, None) == node:
+            raise PeerProtocolError(f"a snapshot of group {gid} that cannot be restored")
 
     def is_too_large(self, receiver: SnapshotReceiver) -> bool:
         """Whether a snapshot brings more than this node can take, because its disk is full."""
@@ -152,19 +176,29 @@ class SnapshotReceivers:
         except (KeyError, DamagedRow):
             return False
 
-    def _install(self, group: Group, receiver: SnapshotReceiver) -> None:
-        """If Raft takes the position, its next Ready has the snapshot, and the group writes the rows."""
-        if not is_state(receiver.rows, receiver.meta, group.machine):
-            raise PeerProtocolError(f"a snapshot of group {group.id} that cannot be restored")
-        group.staged = receiver.rows
-        group.raft.step(InstallSnapshot(receiver.sender, group.node, receiver.term, receiver.meta))
-        group.touch()
+    def _load_more(self) -> None:
+        gid, load = next(iter(self._loads.items()))
+        group, receiver = self._groups[gid], load.answer.receiver
+        group.touch()  # for another turn
+        try:
+            if not group.budget.run(gid, load.steps, group.budget.share_ns // 2):
+                return
+        except Exception:  # noqa: BLE001 - malformed rows may raise anything
+            self._malformed[gid] = receiver.sender
+        else:
+            self._completed[gid] = receiver.meta.index
+            self._unwritten.append(load.answer)
+            message = InstallSnapshot(receiver.sender, group.node, receiver.term, receiver.meta)
+            group.stage(message, receiver.rows, load.loaded)
+        del self._loads[gid]
 
     def send(self, *, open_turn: int, durable_turn: int) -> None:
-        """Send the answers that may leave. Call this in each turn while `is_busy`."""
-        for answer in self._unwritten:
+        """Go on loading, and send the answers that may leave. Call this in each turn while `is_busy`."""
+        for answer in (*self._unwritten, *[load.answer for load in self._loads.values()]):
             if answer.turn is None:
                 answer.turn = open_turn
+        if self._loads:
+            self._load_more()
         while self._unwritten and (self._unwritten[0].turn or 0) <= durable_turn:
             self._throttled.append(self._unwritten.popleft())
         now_ms = self._clock.now_ms
@@ -175,11 +209,11 @@ class SnapshotReceivers:
                 self._throttled.append(answer)
             else:
                 self._messenger.send(answer.receiver.sender, answer.message)
-        self.is_busy = bool(self._unwritten or self._throttled)
-        if self._throttled and now_ms >= self._keepalive_at_ms:
+        self.is_busy = bool(self._unwritten or self._throttled or self._loads)
+        if (self._throttled or self._loads) and now_ms >= self._keepalive_at_ms:
             self._keepalive_at_ms = now_ms + KEEPALIVE_MS
-            for gid in sorted({answer.message.group for answer in self._throttled}):
-                receiver = self._receivers[gid]
+            waiting = (*self._throttled, *[load.answer for load in self._loads.values()])
+            for gid, receiver in {answer.message.group: answer.receiver for answer in waiting}.items():
                 self._messenger.send(receiver.sender, receiver.accept(gid))
 
     def _can_wait(self, answer: _Answer) -> bool:

@@ -90,6 +90,15 @@ class SnapshotSenders:
         now_ms = self._clock.now_ms
         is_exceeded = not self._limit.has_refilled(0, now_ms)
         for sender in self.transfers.values():
+            if sender.unread is not None:
+                group = self._groups[sender.group]
+                if (
+                    not group.installing and group.compactor.checkpoint is sender.meta
+                ):  # or it no longer leads
+                    sender.read_rows()
+                    sender.moved_at_ms = now_ms
+                    group.touch()
+                continue
             if is_exceeded and not sender.is_follow_up:
                 if sender.has_begun and sender.received == sender.sent:
                     sender.moved_at_ms = now_ms  # it waits for this node alone

@@ -9,6 +9,8 @@ from cluster.replication.incarnations import Incarnations
 from cluster.replication.origin import Origins
 from cluster.replication.roster_register import RosterRegister
 from cluster.replication.state_machine import Row, StateMachine
+from cluster.replication.steps import Steps
+from cluster.replication.version import FIRST
 from cluster.types import SnapshotMeta
 
 INCARNATIONS_ROW = b"i"
@@ -41,33 +43,56 @@ def changed_rows(state: GroupState) -> list[Row]:
     return rows
 
 
+def early_rows(state: GroupState) -> list[Row]:
+    """Some of `changed_rows`, while they are many."""
+    return [(MACHINE_ROWS + k, v) for k, v in state.machine.take_early_rows()]
+
+
+@dataclass(slots=True)
+class Loaded:
+    """A checkpoint that is loaded in steps, beside the state that it will replace. `machine` begins blank."""
+
+    meta: SnapshotMeta
+    machine: StateMachine
+    _others: list[tuple[bytes, bytes]] = field(default_factory=list)
+
+    def read(self, rows: Iterable[tuple[bytes, bytes]]) -> Steps[None]:
+        """Malformed rows may raise anything."""
+        self.machine.version = max(self.meta.machine_version, FIRST)
+        machine_rows = _of_machine(rows, self._others)
+        yield from self.machine.restore_in_steps(machine_rows)
+        deque(machine_rows, maxlen=0)
+        _restore_others(self._others, self.meta.index, GroupState(self.machine))
+
+    def replace(self, state: GroupState) -> None:
+        state.machine.adopt(self.machine)
+        _restore_others(self._others, self.meta.index, state)
+
+
 def restore(rows: Iterable[tuple[bytes, bytes]], applied: int, state: GroupState) -> None:
-    """The rows of the machine are not kept here, so each is freed once the machine has decoded it."""
-    cut = len(ORIGIN_ROWS)
+    """Load a checkpoint at once, and in place."""
     others: list[tuple[bytes, bytes]] = []
-
-    def of_machine() -> Iterator[tuple[bytes, bytes]]:
-        for key, value in rows:
-            if key.startswith(MACHINE_ROWS):
-                yield key[cut:], value
-            else:
-                others.append((key, value))
-
-    machine_rows = of_machine()
+    machine_rows = _of_machine(rows, others)
     state.machine.restore(machine_rows)
     deque(machine_rows, maxlen=0)  # a machine need not read all
+    _restore_others(others, applied, state)
+
+
+def _of_machine(
+    rows: Iterable[tuple[bytes, bytes]], others: list[tuple[bytes, bytes]]
+) -> Iterator[tuple[bytes, bytes]]:
+    """The rows of the machine are not kept here, so each is freed once the machine has decoded it."""
+    cut = len(MACHINE_ROWS)
+    for key, value in rows:
+        if key.startswith(MACHINE_ROWS):
+            yield key[cut:], value
+        else:
+            others.append((key, value))
+
+
+def _restore_others(others: list[tuple[bytes, bytes]], applied: int, state: GroupState) -> None:
+    cut = len(ORIGIN_ROWS)
     state.origins.restore([(k[cut:], v) for k, v in others if k.startswith(ORIGIN_ROWS)])
     state.register.restore([v for k, v in others if k == ROSTER_ROW])
     state.rolling_hash.restore([v for k, v in others if k == ROLLING_HASH_ROW], applied)
     state.incarnations.restore([v for k, v in others if k == INCARNATIONS_ROW])
-
-
-def is_state(rows: list[tuple[bytes, bytes]], meta: SnapshotMeta, machine: StateMachine) -> bool:
-    """Whether another member's rows can be restored as the state at `meta`. `machine` itself does not change."""
-    blank = machine.blank()
-    blank.version = meta.machine_version
-    try:
-        restore(rows, meta.index, GroupState(blank))
-    except Exception:  # noqa: BLE001 - malformed rows may raise anything
-        return False
-    return True

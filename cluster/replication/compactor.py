@@ -14,9 +14,10 @@ from cluster.cluster_time import TICK_MS
 from cluster.interfaces import GroupWrite, LogStore
 from cluster.raft.core import Raft
 from cluster.replication import checkpoint
-from cluster.replication.checkpoint import GroupState
+from cluster.replication.checkpoint import GroupState, Loaded
 from cluster.replication.marks import Marks
 from cluster.replication.state_machine import Row
+from cluster.replication.steps import Steps, TurnBudget
 from cluster.replication.turn import GroupOutput
 from cluster.types import METADATA_GROUP, SnapshotMeta
 
@@ -48,6 +49,7 @@ class Compactor:
         checkpoint: the position of the newest checkpoint.
         applied_bytes: the group adds the size of each entry that it applies.
         checkpoint_pins: the snapshot transfers and backups that read its rows, or wait to. Nothing changes under them.
+        is_saving: a checkpoint takes several turns. The group applies nothing meanwhile, or it might never end.
         is_writing: a checkpoint is on its way to the disk.
         marks: they get every row that changes, and every entry that a checkpoint finds dead.
     """
@@ -59,6 +61,7 @@ class Compactor:
         store: LogStore,
         *,
         touch: Callable[[], None],
+        budget: TurnBudget,
     ) -> None:
         """Args: touch: has `step` called in the next turn."""
         self._group = raft.options.group
@@ -69,7 +72,8 @@ class Compactor:
         self._touch = touch
         self.checkpoint = self._compactable = SnapshotMeta(0, 0, 0, raft.configuration, machine.version)
         self.applied_bytes = self._checkpoint_at_bytes = self._compacted_at_bytes = 0
-        self.is_writing = False
+        self._budget = budget
+        self.is_gathering = self.is_saving = self.is_writing = False
         self.checkpoint_pins: set[object] = set()
         self.marks = Marks()
         self._is_requested = self._is_checkpoint_requested = self._is_idle = False
@@ -84,9 +88,12 @@ class Compactor:
         self._pinned_indexes: dict[object, int] = {}
         self._pinned_trims = array("Q")
 
-    def restore(self, meta: SnapshotMeta) -> None:
-        """Load the state from the checkpoint in the store, and begin a sweep."""
-        checkpoint.restore(self._store.rows(self._group), meta.index, self._state)
+    def restore(self, meta: SnapshotMeta, loaded: Loaded | None) -> None:
+        """Load the state from the checkpoint in the store, unless that is `loaded`, and begin a sweep."""
+        if loaded is not None and loaded.meta == meta:
+            loaded.replace(self._state)
+        else:
+            checkpoint.restore(self._store.rows(self._group), meta.index, self._state)
         self.checkpoint = self._compactable = meta
         self._trims, self._swept, self._unswept, self._is_sweeping = [], [], None, True
         if self._machine.is_counting:
@@ -130,6 +137,26 @@ class Compactor:
         self._gathered.update(self._take_changed_rows())
         self._is_checkpoint_requested |= is_due or len(self._gathered) >= GATHERED_ROWS_MAX
         self._touch()
+
+    def gather_ahead(self, *, is_amid_entry: bool) -> None:
+        """Make the next `gather` short. It `is_gathering` while that takes further turns."""
+        if is_amid_entry or not self._take_early_rows():
+            self.is_gathering = True
+            self._touch()
+
+    def _take_early_rows(self) -> bool:
+        """Returns whether the rest is short. If not, the next turn must go on."""
+        if not self._budget.may_save(self._group):
+            return False
+        self.is_saving = not self._budget.save(self._group, self._early_steps())
+        return not self.is_saving
+
+    def _early_steps(self) -> Steps[None]:
+        while rows := checkpoint.early_rows(self._state):
+            if self.marks:
+                self.marks.note_rows(rows)
+            self._gathered.update(rows)
+            yield
 
     def _take_changed_rows(self) -> list[Row]:
         rows = checkpoint.changed_rows(self._state)
@@ -175,7 +202,13 @@ class Compactor:
         """Add what is due to the write of this turn. Args: applied, term, ts: of the last applied entry."""
         if self._machine.is_counting:
             self._count_more()
+        if self.is_gathering:
+            if not self._take_early_rows():
+                output.goes_on = True
+                return
+            self.is_gathering = False
         if self.checkpoint_pins or self.is_writing:
+            self.is_saving = False
             return
         if self._is_sweeping and not self._trims:
             self._sweep(applied)
@@ -184,14 +217,23 @@ class Compactor:
             or self.applied_bytes - self._compacted_at_bytes >= CHECKPOINT_BYTES
             or applied - self._compactable.index >= CHECKPOINT_ENTRIES
         ):
-            self._compact(self._write_checkpoint(applied, term, ts, output))
+            if self._prepare(output):
+                self._compact(self._write_checkpoint(applied, term, ts, output))
         elif (
             self._is_idle or self._is_checkpoint_requested or (self._machine.is_save_due and not self._trims)
         ):
-            self._write_checkpoint(applied, term, ts, output)
-            self._find_trims(self._first_index() - 1)
+            if self._prepare(output):
+                self._write_checkpoint(applied, term, ts, output)
+                self._find_trims(self._first_index() - 1)
         elif self._trims or (self._pinned_trims and not self._pinned_indexes):
             self._trim(output)
+
+    def _prepare(self, output: GroupOutput) -> bool:
+        """Whether the rest of a checkpoint fits into this turn. If not, the next turn goes on."""
+        if self._take_early_rows():
+            return True
+        self._is_checkpoint_requested = output.goes_on = True
+        return False
 
     def on_persisted(self) -> None:
         self.is_writing = False

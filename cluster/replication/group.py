@@ -21,9 +21,9 @@ from cluster.raft import membership, quiescence, recovering
 from cluster.raft.catch_up_throttle import CatchUpThrottle
 from cluster.raft.core import Raft
 from cluster.raft.ready import Ready, Role
-from cluster.raft.rpc import HeartbeatReply, RaftMessage
+from cluster.raft.rpc import HeartbeatReply, InstallSnapshot, RaftMessage
 from cluster.replication import rollback, roster_register, version
-from cluster.replication.checkpoint import GroupState
+from cluster.replication.checkpoint import GroupState, Loaded
 from cluster.replication.checksums import compute_report
 from cluster.replication.compactor import Compactor
 from cluster.replication.envelope import Batch, Expect
@@ -64,6 +64,7 @@ class Group:
         newest: int,
         outbox_ticks: int,
         budget: TurnBudget,
+        loaded: Loaded | None = None,
     ) -> None:
         """Restore the machine from the checkpoint in the store. Raises UnsupportedVersion (version.py).
 
@@ -82,11 +83,12 @@ class Group:
         self.throttle = CatchUpThrottle(raft)
         self.applied = self.begun = self.applied_term = self.last_ts = 0
         self._touched = touched
-        self.compactor = Compactor(raft, state, store, touch=self.touch)
+        self.compactor = Compactor(raft, state, store, touch=self.touch, budget=budget)
         self._barriers = ReadBarriers(raft, pipeline)
         self._store = store
         self._newest = newest
         self.staged: list[tuple[bytes, bytes]] = []  # rows of a snapshot that has arrived completely
+        self.loaded = loaded  # the state that they describe
         self.installing = False  # the rows in `staged` are on their way to the disk
         self.installs = 0  # how often this replica has installed a snapshot
         self.latencies = Latencies(raft, pipeline)
@@ -99,7 +101,7 @@ class Group:
         self._first_batch = (pipeline.epoch, pipeline.next_seq)
         self._proposed_roster = (0, 0)  # term and index of the last ROSTER entry that this node has proposed
         self._unapplied: deque[Entry] = deque()  # committed entries that a later turn applies
-        self._budget = budget
+        self.budget = budget
         self._paused: Steps[None] | None = None  # the rest of the entry `begun`
         self._relayed: list[tuple[int, Outbox, list[Any]]] = []  # its effects for other nodes
         self.served_turn = 0  # the last one in which it had a share of the budget
@@ -152,7 +154,8 @@ class Group:
     def _load(self) -> None:
         meta = self._store.view(self.id).snapshot_meta()
         self.machine.version = version.to_follow(self.id, meta.machine_version, self._newest)
-        self.compactor.restore(meta)
+        self.compactor.restore(meta, self.loaded)
+        self.loaded = None
         self.applied, self.applied_term, self.last_ts = meta.index, meta.term, meta.ts
         self.begun = meta.index
         self.outboxes.clear()
@@ -474,14 +477,14 @@ class Group:
 
     def _apply(self, output: GroupOutput) -> None:
         """Apply as much as the group's share of the budget allows."""
-        budget, paused = self._budget, self._paused
+        budget, paused = self.budget, self._paused
         self._output = output  # steps outlast a turn, so they must not keep it
         if self.raft.log.pending_snapshot:  # it replaces these entries, and its configuration is in force
             self._unapplied.clear()
             if paused:
                 finish(paused)
             self._paused = None
-        elif budget.left_ns > 0 and self.id not in budget.waiting:
+        elif budget.left_ns > 0 and self.id not in budget.waiting and not self.compactor.is_saving:
             self.served_turn, steps = self._turn, paused or self._apply_entries()
             budget.run(self.id, steps, budget.share_ns)
             self._paused = steps if self.begun > self.applied else None
@@ -556,9 +559,10 @@ class Group:
                 yield from self._end_sessions(meta)
             if self._relays_to(node):
                 self.outboxes[node] = Outbox(floor=0)
+            self.origins.advance(node, epoch, 0)
         effects = yield from self.machine.apply_in_steps(meta, entry.data, HEADER.size)
-        if len(effects) > STEP_EFFECTS_MAX and current_epoch == epoch:  # see `publish_effects`
-            effects = yield from self._budget.hand_out(effects, self.publish_effects)
+        if len(effects) > STEP_EFFECTS_MAX:
+            effects = yield from self.budget.hand_out(effects, self.publish_effects)
         self.origins.advance(node, epoch, seq)
         if node in self.outboxes:
             self.outboxes.fresh[node] = None
@@ -576,7 +580,7 @@ class Group:
 
     def _end_sessions(self, meta: Meta) -> Steps[None]:
         effects = yield from self.machine.origin_gone_in_steps(meta)
-        self.publish_effects((yield from self._budget.hand_out(effects, self.publish_effects)))
+        self.publish_effects((yield from self.budget.hand_out(effects, self.publish_effects)))
 
     def _apply_membership(self, entry: Entry, output: GroupOutput) -> None:
         before = membership.members(self.raft.configuration)
@@ -646,6 +650,13 @@ class Group:
         """Take one of the two steps towards a log without applied entries, because a disk is nearly full."""
         if self.applied >= self.raft.log.first_index:
             self.compactor.request()
+
+    def stage(self, message: InstallSnapshot, rows: list[tuple[bytes, bytes]], loaded: Loaded) -> None:
+        """If Raft takes the position of a snapshot, its next Ready has the snapshot, and the group writes the rows."""
+        self.raft.step(message)
+        if self.raft.log.pending_snapshot is message.meta:
+            self.staged, self.loaded = rows, loaded
+        self.touch()
 
     def installed(self, output: GroupOutput) -> None:
         """A snapshot is durably installed in the store: load it."""

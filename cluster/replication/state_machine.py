@@ -124,6 +124,19 @@ class StateMachine(Protocol):
     def restore(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
         """Replace the whole state by the one that the rows describe."""
 
+    def take_early_rows(self) -> list[Row]:
+        """Take a step's worth of the changed rows ahead of `checkpoint`. Empty: that is only one step now."""
+        return []
+
+    def restore_in_steps(self, rows: Iterable[tuple[bytes, bytes]]) -> Steps[None]:
+        """Only for a machine that nobody reads meanwhile."""
+        yield from ()
+        self.restore(rows)
+
+    def adopt(self, loaded: Any) -> None:
+        """Replace the whole state, in one step, by that of a restored `blank()`. That is of no use afterwards."""
+        self.restore(loaded.checkpoint(full=True))
+
     def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:
         """Compute checksums of a part of the state. All replicas that have applied the same entries get the same ones.
 

@@ -18,6 +18,8 @@ SHARES_MAX = 8
 EFFECT_NS = 20_000
 """Charged for each effect, because the sessions carry it out in the same turn."""
 STEP_EFFECTS_MAX = 64
+SAVE_NS = TURN_NS // 2
+"""The budget of a turn for checkpoints. It comes on top, so that no backlog of entries can starve them."""
 
 
 def finish(steps: Steps[T]) -> T:
@@ -37,14 +39,15 @@ class TurnBudget:
         left_ns: of this turn.
         is_behind: the last turn has left work for this one.
         waiting: the groups that leave work for the next turn.
-        pauses: how often work has paused since the process began.
     """
 
     def __init__(self, clock_ns: Callable[[], int] = int) -> None:
         self.left_ns = self.share_ns = TURN_NS
         self.is_behind = False
         self.waiting: set[int] = set()
-        self.pauses = 0
+        self._save_left_ns = SAVE_NS
+        self._saver: int | None = None  # the group whose checkpoint has paused in the last turn
+        self._next_saver: int | None = None
         self._clock_ns = clock_ns
         self._until_ns = 0
 
@@ -55,10 +58,21 @@ class TurnBudget:
         for _ in steps:
             if clock_ns() >= self._until_ns:
                 self.waiting.add(group)
-                self.pauses += 1
                 has_ended = False
                 break
         self.left_ns -= allowed_ns + clock_ns() - self._until_ns
+        return has_ended
+
+    def may_save(self, group: int) -> bool:
+        """A group applies nothing while its checkpoint pauses. So only one group at a time makes a long one."""
+        return self._save_left_ns > 0 and self._saver in (None, group)
+
+    def save(self, group: int, steps: Steps[None]) -> bool:
+        """Like `run`, for a checkpoint."""
+        left_ns = self.left_ns
+        has_ended = self.run(group, steps, self._save_left_ns)
+        self._save_left_ns -= left_ns - self.left_ns
+        self.left_ns, self._next_saver = left_ns, None if has_ended else group
         return has_ended
 
     def hand_out(self, effects: list[T], publish: Callable[[list[T]], None]) -> Steps[list[T]]:
@@ -74,6 +88,7 @@ class TurnBudget:
     def renew(self) -> None:
         """The next turn begins."""
         self.left_ns = self.share_ns = TURN_NS
+        self._save_left_ns, self._saver, self._next_saver = SAVE_NS, self._next_saver, None
         self.is_behind = bool(self.waiting)
         if self.waiting:
             self.share_ns //= min(len(self.waiting), SHARES_MAX)

@@ -49,9 +49,9 @@ class HeldAnswers:
 
         That waits until this node has `applied` all of their entry.
         """
-        settled = self._invalidations.settled
-        if (index := min(self._wanted, applied)) > settled:
+        if not self._invalidations.is_settled(index := min(self._wanted, applied)):
             self._invalidations.request(index)
+        settled = self._invalidations.settled
         replies = self._passed + [reply for index, reply in self._held if index <= settled]
         self._held = [each for each in self._held if each[0] > settled]
         self._passed, self.is_due = [], self._wanted > applied

@@ -12,6 +12,7 @@ from cluster.membership.bootstrap import NO_STORE, DiscoveryReply, offered_store
 from cluster.membership.peer import Peer
 from cluster.membership.placement import first_configurations
 from cluster.multiraft.host import Host
+from cluster.replication.checkpoint import Loaded
 from cluster.roster import Formation, Profile, State
 from cluster.transport.discovery import Discovery
 from cluster.transport.hello import PeerIdentity
@@ -25,6 +26,7 @@ from node.management.http.server import AdminServer, build
 from node.net.tls.contexts import TlsContexts
 from node.runtime.address_book import advertised_address
 from node.runtime.bootstrap_status import BootstrapStatus
+from node.runtime.core_factory import load_checkpoints
 from node.runtime.discovery import (
     Discoverer,
     DiscoveryResult,
@@ -94,6 +96,7 @@ class Bootstrap:
         self._standby: Standby | None = None
         self.peer_states: Mapping[int, Peer] = {}
         self.is_new = False
+        self.loaded: dict[int, Loaded] = {}
         self._address: Address | None = None
         self._reached: Callable[[], int] = lambda: 0  # highest version that a group has reached
         self._newest_boot: Callable[[int], int] = lambda _: 0
@@ -117,7 +120,7 @@ class Bootstrap:
         stop: asyncio.Event,
         standby: Standby | None = None,
     ) -> bool:
-        """Open the store and find the cluster, while health checks are served. False: the node was stopped.
+        """Open the store, find the cluster and load the groups, while health checks are served. False: it was stopped.
 
         With `standby`, the node is one until it is promoted, or finds a living cluster.
 
@@ -136,6 +139,9 @@ class Bootstrap:
                 ):
                     return False
                 self._leave()
+            if result is not None:
+                status.set_loading()
+                self.loaded = await load_checkpoints(self.local.node, self.store)
         finally:
             await admin.close()
         if result is not None:

@@ -30,6 +30,9 @@ class BootstrapStatus:
             logger.warning("node %s %s", self._config.name, text)
             self._siblings.report(Report(text))
 
+    def set_loading(self) -> None:
+        self._text = "is loading its data"
+
     def status(self) -> NodeStatus:
         members = [
             MemberStatus(index, member.name, str(member.address), member.name == self._config.name)

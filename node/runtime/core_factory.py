@@ -10,6 +10,12 @@ from functools import partial
 
 from cluster.cluster_time import TICK_MS
 from cluster.multiraft.host import HostOptions
+from cluster.replication.checkpoint import Loaded
+from cluster.replication.steps import TURN_NS, TurnBudget
+from cluster.replication.version import is_dropped
+from cluster.types import METADATA_GROUP
+from node.broker.metadata.machine import MetadataMachine
+from node.broker.queues.machine import QueueMachine
 from node.broker.version import NEWEST
 from node.config.auth_backends import REMOTE_BACKENDS
 from node.config.settings import Config
@@ -20,12 +26,34 @@ from node.runtime.local_roster import LocalRoster
 from node.runtime.protocols import services_of
 from node.session.context import SessionOptions
 from node.storage.log_store import LmdbStore
+from node.system.cooperative import yield_to_loop
 from node.system.memory import usable_bytes
 from node.system.processor import processor_ms
 
 
+async def load_checkpoints(node: int, store: LmdbStore) -> dict[int, Loaded]:
+    """Do the slow part of `make_core` in time slices. That refuses the versions which are left out here."""
+    by_group = {}
+    for group in store.groups():
+        meta = store.view(group).snapshot_meta()
+        if meta.index and meta.machine_version <= NEWEST and not is_dropped(meta.machine_version, NEWEST):
+            machine = MetadataMachine(node) if group == METADATA_GROUP else QueueMachine(node)
+            loaded = by_group[group] = Loaded(meta, machine)
+            steps, budget = loaded.read(store.rows(group)), TurnBudget(time.perf_counter_ns)
+            while not budget.run(group, steps, TURN_NS):
+                await yield_to_loop()
+    return by_group
+
+
 def make_core(
-    config: Config, local: LocalRoster, store: LmdbStore, *, boot: int, marks: Mapping[int, int], now_ms: int
+    config: Config,
+    local: LocalRoster,
+    store: LmdbStore,
+    *,
+    boot: int,
+    marks: Mapping[int, int],
+    now_ms: int,
+    loaded: dict[int, Loaded],
 ) -> NodeCore:
     """`boot` is the epoch of this process, `marks` the last known high-water marks of the peers' stores."""
     host = HostOptions(
@@ -41,6 +69,7 @@ def make_core(
         copy_bytes_per_s_max=config.copy_bytes_per_s_max,
         processor_ms=processor_ms,
         work_ns=time.perf_counter_ns,
+        loaded=loaded,
     )
     rng = random.SystemRandom()
     return NodeCore(

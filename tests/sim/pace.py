@@ -3,7 +3,11 @@
 import random
 from collections.abc import Sequence
 
-from cluster.replication import group, steps, transient_group
+from cluster.repair import snapshot
+from cluster.replication import group, origin, steps, transient_group
+from node.broker.queues.checkpoint import machine_rows
+from node.broker.queues.commands import costs
+from node.broker.queues.mqtt import rows
 from tests.sim.limits import Limits
 
 
@@ -12,6 +16,14 @@ def draw(limits: Limits, rng: random.Random) -> None:
     limits.pause_chances = (0.02, 0.1, 0.3, 1)
     effects_max = rng.choice((1, 2, 64))
     limits.constants += [(each, "STEP_EFFECTS_MAX", effects_max) for each in (steps, group, transient_group)]
+    limits.constants += [
+        (machine_rows, "STEP_QUEUES_MAX", rng.choice((1, 2))),
+        (costs, "WIDE_TARGETS_MIN", rng.choice((2, 2, 32))),
+        (origin, "COST_IN_FLIGHT_MAX", rng.choice((1, 6))),
+        (origin, "COSTLY_IN_FLIGHT_MIN", 1),
+        (rows, "STEP_ROWS_MAX", 1),
+        (snapshot, "READ_ROWS_MAX", rng.choice((5, 2_048))),
+    ]
 
 
 class Pace:

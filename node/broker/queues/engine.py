@@ -112,6 +112,19 @@ class Engine:
         self.enqueued = 0
         self.published, self.effects.delivered = new_counts(), new_counts()
 
+    def succeed(self, old: "Engine") -> None:
+        """Take the place of another engine, towards all who get its effects or observe it."""
+        effects = old.effects
+        effects.unreported_overflows, effects.delivered = (
+            self.effects.unreported_overflows,
+            self.effects.delivered,
+        )
+        self.effects, self.witness, self.observers = effects, old.witness, old.observers
+        self.queue_changes += old.queue_changes
+        self.witness.clear()
+        for queue in self.stored.values():
+            queue.witness = self.witness
+
     @property
     def stored(self) -> Mapping[int, Queue]:
         """All that has rows, and may refer to entries."""

@@ -230,7 +230,16 @@ class QueueMachine:
         self.is_save_due = engine.dirty.is_save_due
         return rows
 
+    def take_early_rows(self) -> list[Row]:
+        for part in self._parts:
+            if rows := part.take_early_rows(self.version):
+                return rows
+        return []
+
     def restore(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
+        finish(self.restore_in_steps(rows))
+
+    def restore_in_steps(self, rows: Iterable[tuple[bytes, bytes]]) -> Steps[None]:
         """Replace the state by that of `rows`, which may come in any order. The store must have exactly these rows.
 
         Raises:
@@ -242,9 +251,15 @@ class QueueMachine:
             if not row[0] or row[0][0] not in by_prefix:
                 raise ValueError(f"row {row[0]!r} is not of a queue machine")
             by_prefix[row[0][0]].append(row)
+            yield
         for part, own in zip(self._parts, stored, strict=True):
-            part.restore(self.version, own)
+            yield from part.restore(self.version, own) or ()
             own.clear()
+        self._on_loaded()
+
+    def adopt(self, loaded: "QueueMachine") -> None:
+        loaded._engine.succeed(self._engine)
+        self._engine, self._parts, self._handlers = loaded._engine, loaded._parts, loaded._handlers
         self._on_loaded()
 
     def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:

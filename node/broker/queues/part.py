@@ -53,7 +53,11 @@ class ShardPart(Counted):
         """Return the rows that changed since the last call, or all rows if `full`."""
         raise NotImplementedError
 
-    def restore(self, version: int, rows: StoredRows) -> None:
+    def take_early_rows(self, _version: int) -> list[Row]:
+        """See `StateMachine.take_early_rows`."""
+        return []
+
+    def restore(self, version: int, rows: StoredRows) -> Steps[None] | None:
         """Replace the state by that of `rows`, which are in no order. It may empty the list. Raises ValueError."""
         raise NotImplementedError
 

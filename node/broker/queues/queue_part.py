@@ -110,13 +110,18 @@ class QueuePart(ShardPart):
             self._saved_overflows = set(origins)
         return rows
 
-    def restore(self, version: int, rows: StoredRows) -> None:
+    def take_early_rows(self, version: int) -> list[Row]:
+        return self._engine.dirty.early_rows(self._engine.stored, version)
+
+    def restore(self, version: int, rows: StoredRows) -> Steps[None]:
         engine = self._engine
         origins = {key for key, _ in rows if key[:1] == _OVERFLOW and len(key) == OVERFLOW_KEY.size}
         rows[:] = [row for row in rows if row[0] not in origins]
         dirty = machine_rows.DirtyQueues(is_started=bool(rows))
         dirty.take_orphans(rows)
-        engine.load(*machine_rows.restore(rows, kind_for, in_blocks=version >= Behaviour.RELEASE_0_4))
+        yield
+        stored = yield from machine_rows.restore(rows, kind_for, in_blocks=version >= Behaviour.RELEASE_0_4)
+        engine.load(*stored)
         engine.dirty = dirty
         self._saved_overflows = {OVERFLOW_KEY.unpack(key)[1] for key in origins}
         engine.effects.unreported_overflows = set(self._saved_overflows)

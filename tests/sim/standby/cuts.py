@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Any, NamedTuple
 from unittest import mock
 
@@ -39,14 +40,14 @@ class Cuts:
     @contextmanager
     def noting(self) -> Iterator[None]:
         """It must begin before the cluster does."""
-        restore, changed_rows, pin = Compactor.restore, checkpoint.changed_rows, RoundExport.__init__
+        restore, pin = Compactor.restore, RoundExport.__init__
 
         def restored(compactor: Any, *arguments: Any) -> None:
             self._rows[id(compactor._state)] = compactor._state, dict(compactor._store.rows(compactor._group))
             restore(compactor, *arguments)
 
-        def changed(state: GroupState) -> list[Row]:
-            rows, known = changed_rows(state), self._rows_of(state)
+        def changed(take: Any, state: GroupState) -> list[Row]:
+            rows, known = take(state), self._rows_of(state)
             for key, value in rows:
                 if value is None:
                     known.pop(key, None)
@@ -63,7 +64,8 @@ class Cuts:
 
         with (
             mock.patch.object(Compactor, "restore", restored),
-            mock.patch.object(checkpoint, "changed_rows", changed),
+            mock.patch.object(checkpoint, "changed_rows", partial(changed, checkpoint.changed_rows)),
+            mock.patch.object(checkpoint, "early_rows", partial(changed, checkpoint.early_rows)),
             mock.patch.object(RoundExport, "__init__", pinned),
         ):
             yield

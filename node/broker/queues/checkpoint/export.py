@@ -2,6 +2,7 @@
 
 import zlib
 
+from cluster.replication.steps import finish
 from node.broker.queues.checkpoint import machine_rows
 from node.broker.queues.commands import MalformedCommand
 from node.broker.queues.commands.fields import U32, FieldReader
@@ -21,7 +22,7 @@ def import_queue(uid: int, exported: bytes) -> Queue:
         raise MalformedCommand
     while reader.has_more:
         rows.append((reader.blob(), reader.blob()))
-    queue = machine_rows.restore(rows, kind_for, in_blocks=True)[0].get(uid)
+    queue = finish(machine_rows.restore(rows, kind_for, in_blocks=True))[0].get(uid)
     if queue is None:
         raise MalformedCommand
     queue.saved_pause = None

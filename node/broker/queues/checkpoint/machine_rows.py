@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
 
 from cluster.replication.state_machine import Row
+from cluster.replication.steps import Steps
 from node.broker.queues.checkpoint import header, layout, queue_rows
 from node.broker.queues.checkpoint.layout import (
     EXPIRED_KEY,
@@ -19,6 +20,8 @@ from node.broker.queues.state.queue import Queue
 from node.broker.version import Behaviour
 
 GONE_ROWS_MAX = 4096
+STEP_QUEUES_MAX = 16
+"""The changed queues whose rows are one step of a checkpoint."""
 
 
 class DirtyQueues:
@@ -71,6 +74,17 @@ class DirtyQueues:
             rows[:] = [row for row in rows if row[0][: QUEUE_KEY.size] not in keys]
             self.is_save_due = True
 
+    def early_rows(self, queues: Mapping[int, Queue], version: int) -> list[Row]:
+        """Return a part of `changed_rows`, while many queues have changed. Deletions go first, as there."""
+        if len(self.touched) <= STEP_QUEUES_MAX:
+            return []
+        rows: Rows = dict.fromkeys(self._gone)
+        rows.update({key: None for uid, rest in self.orphans if uid in queues for key in rest})
+        self._gone = {}
+        for _ in range(STEP_QUEUES_MAX):
+            queue_rows.add_changes(queues[self.touched.popitem()[0]], rows, version)
+        return list(rows.items())
+
     def changed_rows(
         self, queues: Mapping[int, Queue], expired: Mapping[int, object], version: int
     ) -> list[Row]:
@@ -121,7 +135,7 @@ def state_bytes(queues: Mapping[int, Queue], expired: Mapping[int, object]) -> b
 
 def restore(
     rows: Iterable[tuple[bytes, bytes]], kind_for: header.KindFor, *, in_blocks: bool
-) -> tuple[dict[int, Queue], list[int]]:
+) -> Steps[tuple[dict[int, Queue], list[int]]]:
     """Return the queues by uid, and the uids of expired queues.
 
     Args:
@@ -143,6 +157,7 @@ def restore(
             expired.append(EXPIRED_KEY.unpack(key)[1])
         elif key[:1] == b"Q":
             _, uid, section = QUEUE_KEY.unpack_from(key)
+            yield
             if section == HEADER:
                 queues[uid], orders[uid] = header.decode(uid, value, kind_for, in_blocks=in_blocks)
             else:
@@ -151,6 +166,7 @@ def restore(
             raise queue_rows.foreign_row(key)
     for uid, queue in queues.items():
         queue_rows.finish(queue, orders[uid])
+        yield
     return queues, expired
 
 

@@ -39,9 +39,12 @@ class MqttPart(ShardPart):
     def take_rows(self, _version: int, *, full: bool) -> list[Row]:
         return rows.take_rows(self.state, full=full)
 
-    def restore(self, _version: int, stored: StoredRows) -> None:
+    def take_early_rows(self, _version: int) -> list[Row]:
+        return rows.take_early_rows(self.state)
+
+    def restore(self, _version: int, stored: StoredRows) -> Steps[None]:
         self.state = MqttState(self._engine)
-        rows.restore(self.state, stored)
+        yield from rows.restore(self.state, stored)
         self._refresh(0)
 
     def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:

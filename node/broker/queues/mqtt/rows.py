@@ -17,6 +17,7 @@ from hashlib import sha256
 from itertools import chain
 
 from cluster.replication.state_machine import Row
+from cluster.replication.steps import Steps
 from node.broker.effects import StaleIds
 from node.broker.queues.commands.fields import FieldReader, pack_blob, pack_numbers, pack_text
 from node.broker.queues.commands.framing import U64, U64_PAIR
@@ -27,6 +28,7 @@ from node.broker.queues.mqtt.wills import Client, DueWill, Request
 
 PREFIX = b"T"
 _COUNTERS, _SESSION, _WILL, _WAITERS, _RETAINED = (PREFIX + bytes((section,)) for section in range(5))
+STEP_ROWS_MAX = 128
 _SORTED_BYTES_MAX = 256
 _SESSION_VALUE = struct.Struct(">QHQIQIQQQQQb")
 _STALE_IDS = struct.Struct(">QQQ")
@@ -52,6 +54,19 @@ def take_rows(state: MqttState, *, full: bool) -> list[Row]:
     return rows
 
 
+def take_early_rows(state: MqttState) -> list[Row]:
+    """Return some of the changed rows, while they are many."""
+    sessions, retained = state.sessions, state.retained
+    if len(sessions.dirty) > STEP_ROWS_MAX:
+        sessions.saved_uid = sessions.last_uid
+        uids = [sessions.dirty.popitem()[0] for _ in range(STEP_ROWS_MAX)]
+        return [_session_row(uid, sessions.by_uid.get(uid)) for uid in uids]
+    if len(retained.dirty) > STEP_ROWS_MAX:
+        keys = [retained.dirty.popitem()[0] for _ in range(STEP_ROWS_MAX)]
+        return [_retained_row(key, retained.get(*key)) for key in keys]
+    return []
+
+
 def _changed_rows(state: MqttState) -> Iterator[Row]:
     sessions, wills, retained = state.sessions, state.wills, state.retained
     if (counters := _counters(state)) != state.saved_counters:
@@ -71,7 +86,7 @@ def _mark_saved(state: MqttState) -> None:
     state.sessions.dirty, state.wills.dirty, state.wills.dirty_waiters, state.retained.dirty = {}, {}, {}, {}
 
 
-def restore(state: MqttState, rows: list[tuple[bytes, bytes]]) -> None:
+def restore(state: MqttState, rows: list[tuple[bytes, bytes]]) -> Steps[None]:
     """Fill a new state. Each row is freed as it is decoded. Raises ValueError for a malformed row."""
     rows.sort(key=_restore_order, reverse=True)
     while rows:
@@ -81,6 +96,7 @@ def restore(state: MqttState, rows: list[tuple[bytes, bytes]]) -> None:
         reader = FieldReader(value)
         _READERS[key[:2]](state, FieldReader(key, 2), reader)
         reader.finish()
+        yield
     _mark_saved(state)
 
 
