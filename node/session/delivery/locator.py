@@ -4,7 +4,8 @@ A run is delivered in slices, and mostly in order. So the locator remembers wher
 next slice of the run usually begins there.
 """
 
-from collections.abc import Container, Iterator
+from collections.abc import Callable, Container, Iterator
+from typing import Any, TypeVar
 
 from cluster.interfaces import LostEntry, RepairPending
 from cluster.replication.hollow import MARK
@@ -17,6 +18,9 @@ from node.message import codec
 from node.session.interfaces import NodeInterface
 
 _NO_ENTRY = (0, 0, 0, b"")
+_NOT_DECODED = (b"", (), None)
+
+T = TypeVar("T")
 
 RUNS_MAX = 1024
 """The locator caches the positions in so many runs. It evicts the oldest first."""
@@ -31,7 +35,7 @@ class Locator:
         due_ms: when the slice that was located last began to wait in its queue. 0: an older release has relayed it.
     """
 
-    __slots__ = ("_entry", "_lease", "_node", "_runs", "due_ms", "lapsed")
+    __slots__ = ("_decoded", "_entry", "_lease", "_node", "_runs", "due_ms", "lapsed")
 
     def __init__(self, node: NodeInterface) -> None:
         self._node = node
@@ -40,11 +44,12 @@ class Locator:
         # By run: the offset of record 0, and the number and offset of the record after the last slice.
         self._runs: dict[tuple[int, int, int], tuple[int, int, int]] = {}
         self._entry = _NO_ENTRY  # group, index, time and data of the entry that was read last
+        self._decoded: tuple[bytes, object, Any] = _NOT_DECODED
         self.due_ms = 0
 
     def tick(self) -> None:
         """Release the entry that was read last, which may be large."""
-        self._entry = _NO_ENTRY
+        self._entry, self._decoded = _NO_ENTRY, _NOT_DECODED
 
     def is_leased(self, group: int) -> bool:
         return self._lease.is_valid and group not in self.lapsed
@@ -93,6 +98,14 @@ class Locator:
             offset = codec.skip(data, offset, record - at)
         self._runs[key] = (start, record + count, codec.skip(data, offset, count))
         return _with_attempts(data, offset, count, attempts) if attempts else (data, offset)
+
+    def decoded(self, decode: Callable[[bytes, int, int], T], data: bytes, offset: int, count: int) -> T:
+        """What a function makes of located records. The next consumer of the same ones gets the same object."""
+        known, key, _ = self._decoded
+        if known is not data or key != (decode, offset, count):
+            self._decoded = (data, (decode, offset, count), decode(data, offset, count))
+        result: T = self._decoded[2]
+        return result
 
     def sizes(self, group: int, piece: Slice) -> Iterator[int]:
         """The bytes of each message of a slice. Raises what `locate` raises."""

@@ -93,6 +93,18 @@ class Connection(ProtocolConnection[Event]):
         self._heartbeats.received_ms = now_ms
         return packets.PINGRESP
 
+    def read_puback(self, data: bytes, now_ms: int) -> int:
+        """The packet id, if these four bytes are just a PUBACK. With 0, `receive_data` must get them."""
+        if (
+            data[:2] != b"\x40\x02"
+            or self.state is not OPEN
+            or self._buffer.size_bytes
+            or self._discards_input
+        ):
+            return 0
+        self.now_ms = self._heartbeats.received_ms = now_ms
+        return data[2] << 8 | data[3]
+
     # For the session
 
     def accept(

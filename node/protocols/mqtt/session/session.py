@@ -171,6 +171,12 @@ class MqttSession(MqttClient):
         self.received_bytes += len(data)
         self.read_count += 1
         mqtt = self.mqtt
+        if (
+            len(data) == 4 and self._outbound is not None and not self.ended
+        ):  # what a fleet answers to a message
+            packet_id = mqtt.read_puback(data, self.node.clock.now_ms)
+            if packet_id and self._outbound.complete_at_once(packet_id):
+                return
         if mqtt.version == 5:  # only its messages can expire
             mqtt.wall_ms = self.node.cluster_ms()
         events = mqtt.receive_data(data, self.node.clock.now_ms)

@@ -1,6 +1,9 @@
 """One message for many sessions."""
 
+import gc
 import random
+import sys
+from collections import deque
 
 import pytest
 
@@ -10,7 +13,8 @@ from node.protocols.mqtt.session.delivery import fan_out
 from node.protocols.mqtt.session.delivery.options import identifiers
 from node.protocols.mqtt.session.delivery.session_consumer import SessionConsumer
 from node.protocols.mqtt.session.delivery.session_filters import SessionFilters
-from node.session.delivery import fanouts
+from node.session.delivery import fanouts, read_ahead
+from tests.counting import counted
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet
 
@@ -74,3 +78,18 @@ def test_few_and_many_filters_match_alike() -> None:
                 model[each].identifier for each in model if matches(each, topic)
             }
             assert [filters.get(each) for each in known] == [model.get(each) for each in known]
+
+
+def test_a_device_that_has_answered_costs_little_work_and_memory() -> None:
+    fleet = Fleet(1)
+    device = fleet.kept("d")
+    device.subscribe(("all", 1), ("d/#", 1))
+    fleet.connect().publish("all", qos=1, packet_id=1)
+    frontend = fleet.cores[1].frontend
+    (consumer,) = frontend.context.consumers.by_id.values()
+    with counted() as work:
+        frontend.receive(consumer.session.conn, b"\x40\x02" + device.take()[0].packet_id.to_bytes(2))
+    owners = [consumer, consumer.read_ahead, consumer.progress, consumer.filters, consumer.session.outbound]
+    parts = [each for each in gc.get_referents(*owners) if type(each) in (dict, list, tuple, deque)]
+    size_bytes = sum([sys.getsizeof(each) for each in owners + parts if each is not read_ahead._NO_SLICES])
+    assert (consumer.unacked, work.lines < 110, size_bytes < 1_400) == (0, True, True)

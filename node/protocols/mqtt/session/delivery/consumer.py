@@ -144,7 +144,7 @@ class QueueConsumer(ClientConsumer, ABC):
         except InternalError as error:
             session.leave(session.refusal_for(error))
             raise RepairPending from error
-        return unpack_records(data, offset, piece.count)
+        return session.context.locator.decoded(unpack_records, data, offset, piece.count)
 
     def _write_with_ids(
         self,

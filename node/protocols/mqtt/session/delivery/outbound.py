@@ -59,11 +59,21 @@ class Outbound:
     """Writes messages to one client, and takes its acknowledgements.
 
     Attributes:
+        has_shares: it has joined a shared subscription, whose consumer may have less credit than the client.
         stages: by packet id.
         held: the consumer and the delivery id of each packet id that stands for a message in a queue.
     """
 
-    __slots__ = ("_last_id", "held", "on_unknown_pubcomp", "readable", "session", "stages", "window")
+    __slots__ = (
+        "_last_id",
+        "has_shares",
+        "held",
+        "on_unknown_pubcomp",
+        "readable",
+        "session",
+        "stages",
+        "window",
+    )
 
     def __init__(self, session: MqttClient) -> None:
         self.session = session
@@ -75,6 +85,7 @@ class Outbound:
         self.stages: dict[int, int] = {}
         self.held: dict[int, tuple[ClientConsumer, int]] = {}
         self.on_unknown_pubcomp: Callable[[list[int]], None] | None = None
+        self.has_shares = False
         self._last_id = PACKET_ID_MAX
 
     @property
@@ -166,6 +177,24 @@ class Outbound:
             self._complete(due)
         else:
             self._on_pubrec(due)
+
+    def complete_at_once(self, packet_id: int) -> bool:
+        """Take a PUBACK for which no message can be waiting. False: nothing has happened; call `acknowledged`."""
+        stages, held = self.stages, self.held
+        if stages.get(packet_id) != 1 or len(stages) >= self.window or self.has_shares:
+            return False
+        if packet_id in held:
+            consumer, delivery_id = held[packet_id]
+            if consumer.read_ahead.count and consumer.read_ahead.shared is None:  # it may need this packet id
+                return False
+            del held[packet_id]
+            consumer.ack(delivery_id, delivery_id)
+        del stages[packet_id]
+        if not stages:  # an emptied dict keeps its table
+            stages.clear()
+            held.clear()
+        self.session.traffic.ack += 1
+        return True
 
     def _check_unexpected(self, kind: PacketType, packet_ids: Iterable[int], expected: Stage) -> None:
         mqtt = self.session.mqtt

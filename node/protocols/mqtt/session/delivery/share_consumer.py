@@ -55,6 +55,7 @@ class ShareConsumer(QueueConsumer):
     ) -> None:
         """Args: groups: gets the shards in which the consumer is, or was."""
         super().__init__(outbound, queue, min(outbound.window, SHARE_WINDOW_MAX), on_cancel)
+        outbound.has_shares = True
         self.subscription = subscription
         self._groups = groups
         self._settling = 0  # messages on their way to the backlog
