@@ -261,6 +261,7 @@ class Frontend:
         context.windows.tick()
         if context.consumers.is_busy:
             context.consumers.tick()
+        self._fanouts.tick()
         context.locator.tick()
         if context.requests.readable.waits:
             context.requests.readable.fire()

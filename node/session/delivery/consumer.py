@@ -186,6 +186,7 @@ class Consumers:
         stalled: gets the connections whose deliveries continue in the next turn.
         awaiting: consumers, or requests, whose next message must come from another node.
         due: consumers whose messages wait only for their turn; see `fanouts.py`.
+        resting: those that become due with a tick.
         fed: consumers that were assigned messages since the last tick.
         getters: getters that have read ahead, by their ids.
         waiting: consumers that may have read ahead.
@@ -193,7 +194,7 @@ class Consumers:
 
     __slots__ = (
         "ack_batcher", "awaiting", "by_id", "due", "faults", "fed", "getters", "locator", "node", "notes",
-        "output_budget", "stalled", "stopwatch", "waiting",
+        "output_budget", "resting", "stalled", "stopwatch", "waiting",
     )  # fmt: skip
 
     def __init__(
@@ -218,6 +219,7 @@ class Consumers:
         self.ack_batcher = AckBatcher(node, notes)
         self.awaiting: dict[int, Flushable] = {}
         self.due: dict[ClientConsumer, None] = {}
+        self.resting: dict[ClientConsumer, None] = {}
         self.fed: dict[ClientConsumer, None] = {}
         self.getters: dict[int, ReadingAhead] = {}
         self.waiting: dict[ClientConsumer, None] = {}
@@ -225,7 +227,9 @@ class Consumers:
     @property
     def is_busy(self) -> bool:
         """Whether `tick` has anything to do."""
-        return bool(self.waiting or self.getters or self.awaiting or self.ack_batcher.by_group)
+        return bool(
+            self.waiting or self.getters or self.awaiting or self.resting or self.ack_batcher.by_group
+        )
 
     def tick(self) -> None:
         """Return the read-ahead of slow clients, submit batched acks, and retry entries that could not be read."""
@@ -428,7 +432,8 @@ class ClientConsumer:
         session = writer.session
         buffer, limit, portion = self.read_ahead, writer.limit, UNLIMITED
         if buffer.shared is not None:
-            self._consumers.due[self] = None
+            if self not in self._consumers.resting:
+                self._consumers.due[self] = None
             return False
         if not self._consumers.output_budget.may_send(session) and not (portion := self._portion(session)):
             session.stalled[self.id] = self

@@ -2,6 +2,9 @@
 
 A consumer that waits for its turn holds only a reference to `SharedSlices`. Later messages join those, and all leave in
 one write. So the further the deliveries fall behind, the less each message costs.
+
+Each write also brings an ack, which all replicas apply. So after many writes, those consumers **rest** for a moment,
+about as long as all this work takes, and their next messages gather. A message that comes alone never waits for that.
 """
 
 from itertools import islice
@@ -11,11 +14,16 @@ from node.broker.effects import DeliverMany
 from node.session.delivery.consumer import ClientConsumer, Consumers
 from node.session.delivery.shared_slices import SharedRecords, SharedSlices
 
-TURN_WRITES_MAX = 256
-"""Consumers that are served in one turn, if each gets a small message."""
+TURN_WRITES_MAX = 64
+"""Consumers that are served in one turn, if each gets a small message. A confirm takes several turns."""
 WRITE_MESSAGES: Final = 16
 WRITE_BYTES: Final = 16 << 10
 """So many messages or bytes count as a further write."""
+RESTING_MIN = 256
+"""Consumers rest when so many have been served within a tick."""
+WRITES_PER_MS: Final = 10
+REST_MS_MAX: Final = 250
+"""The rest counts from the first of these writes, and ends with a tick."""
 SLICES_MAX = 256
 """A consumer for which so many wait is served at once. So deliveries cannot fall behind without bound."""
 
@@ -23,12 +31,14 @@ SLICES_MAX = 256
 class Fanouts:
     """One for each node. It serves `Consumers.due` in order."""
 
-    __slots__ = ("_consumers", "_extended", "_latest")
+    __slots__ = ("_consumers", "_extended", "_latest", "_served", "_since_ms")
 
     def __init__(self, consumers: Consumers) -> None:
         self._consumers = consumers
         self._latest: SharedSlices | None = None  # the next effect may have the same slices
         self._extended: dict[SharedSlices, SharedSlices] = {}  # earlier ones, with the latest behind them
+        self._served: set[int] = set()  # the ids of consumers
+        self._since_ms = 0  # when the first of them was served
 
     def assign(self, group: int, effect: DeliverMany) -> None:
         """Put the messages into the buffers of their consumers."""
@@ -37,6 +47,7 @@ class Fanouts:
             new = self._latest = SharedSlices(group, effect.slices)
             self._extended = {}
         by_id, fed, due, extended = consumers.by_id, consumers.fed, consumers.due, self._extended
+        resting = self._served if self._is_rest() else ()
         overdue = []
         for number, first_id in zip(effect.consumers, effect.first_ids, strict=True):
             consumer = by_id.get(number)
@@ -53,7 +64,7 @@ class Fanouts:
                     overdue.append(consumer)
             elif not buffer.count and consumer.takes_shared():
                 buffer.share(new, first_id, new)
-                due[consumer] = None
+                (consumers.resting if number in resting else due)[consumer] = None
             else:
                 try:
                     consumer.deliver(new.numbered(first_id), is_late=False)
@@ -61,6 +72,18 @@ class Fanouts:
                     self._contain(consumer, error)
         if overdue:
             self._serve(overdue, writes_max=None)
+
+    def tick(self) -> None:
+        """End a rest that is over."""
+        if self._served and not self._is_rest():
+            consumers = self._consumers
+            consumers.due.update(consumers.resting)
+            consumers.resting.clear()
+            self._served.clear()
+
+    def _is_rest(self) -> bool:
+        count, passed_ms = len(self._served), self._consumers.node.clock.now_ms - self._since_ms
+        return count >= RESTING_MIN and passed_ms < min(count // WRITES_PER_MS, REST_MS_MAX)
 
     def step(self) -> None:
         """Serve those that have waited longest."""
@@ -70,6 +93,8 @@ class Fanouts:
         consumers, writes = self._consumers, 0
         locator, due, now_ms = consumers.locator, consumers.due, consumers.stopwatch.now_ms()
         read: dict[SharedSlices, SharedRecords | None] = {}
+        if not self._served:
+            self._since_ms = consumers.node.clock.now_ms
         for consumer in served:
             due.pop(consumer, None)
             if consumer.writer is None:
@@ -84,6 +109,7 @@ class Fanouts:
                     writes += len(shared.slices) // WRITE_MESSAGES
                 records = shared and read[shared]
                 if records is not None and consumer.send_shared(records, now_ms):
+                    self._served.add(consumer.id)
                     writes += 1 + records.count // WRITE_MESSAGES + len(records.data) // WRITE_BYTES
                 else:
                     writes += consumer.read_ahead.slice_count

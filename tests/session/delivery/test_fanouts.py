@@ -77,6 +77,20 @@ def test_a_turn_serves_so_many_consumers(monkeypatch: pytest.MonkeyPatch) -> Non
     assert writes == [16, 16, 8]
 
 
+def test_messages_gather_until_the_tick_only_right_after_many_writes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(fanouts, "RESTING_MIN", COUNT)
+    scene = Scene()
+    for _ in range(2):
+        scene.assign(BODIES[:1])
+        assert scene.bodies() == [BODIES[:1]] * COUNT
+        scene.assign(BODIES)
+        scene.clients[0].send(1, m.BasicAck(delivery_tag=0, multiple=True))
+        assert not any(scene.bodies())
+        scene.broker.tick(50)
+        assert scene.bodies() == [BODIES] * COUNT
+        scene.broker.tick(50)
+
+
 def test_further_messages_cost_a_waiting_consumer_nothing() -> None:
     lines = []
     for bodies in (BODIES[:1], BODIES):
