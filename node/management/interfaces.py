@@ -4,7 +4,7 @@ The dataclasses are the JSON of `/status`, field by field: adding a field is fre
 All calls come from the event loop and must not block.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Literal, NamedTuple, Protocol
 
@@ -238,8 +238,10 @@ class StatusSource(Protocol):
     async def full_status(self) -> NodeStatus:
         """With what only others know: the logs of this node's other processes, and how much all have copied."""
 
-    async def queues(self, start: int, count: int) -> list[QueueStatus]:
-        """At most `count` queues from the `start`-th in the order of vhost and name."""
+    async def queues(
+        self, start: int, count: int, vhosts: Collection[str] | None
+    ) -> tuple[list[QueueStatus], int]:
+        """At most `count` queues of `vhosts` (None: all) from the `start`-th by vhost and name, and their total."""
 
     def unready_reason(self) -> str | None:
         """None if the node is ready: its listeners are open, and it reaches a quorum and the groups' leaders.

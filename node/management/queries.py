@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 from cluster.roster import node_name_of
 from cluster.transport.legacy.queries import from_released, to_released
 from cluster.types import Query
-from node.system.cooperative import is_yield_due, yield_if_due, yield_to_loop
+from node.system.cooperative import is_yield_due, map_cooperatively, yield_if_due, yield_to_loop
 
 TIMEOUT_S: Final = 2.0
 """For a sign of life from a peer. Only this detects a peer that is frozen rather than dead."""
@@ -32,6 +32,8 @@ Q = TypeVar("Q", bound=Query)
 N = TypeVar("N", bound=NamedTuple)
 Rows = Iterable[Any] | AsyncIterator[list[Any]]
 """What a handler returns: its rows, with None wherever it has worked without a result; or batches of its own size."""
+Keep = Callable[[Any], Any] | None
+"""Turns each row into something smaller as it comes, or into None to drop it."""
 Parts = list[bytes] | None
 """A peer's response; see `cluster.transport.network.Network.query`."""
 
@@ -66,10 +68,10 @@ class Queries:
         parts = await self._ask_peer(node, _encode(query))
         return None if parts is None else await _decode(parts)
 
-    async def ask_all(self, query: Query) -> Reported:
+    async def ask_all(self, query: Query, keep: Keep = None) -> Reported:
         """Ask all nodes at once. The rows of this one come first."""
-        responses = asyncio.create_task(self._ask_peers(self._names, query))
-        reported = Reported(await self._ask_self(query), [])
+        responses = asyncio.create_task(self._ask_peers(self._names, query, keep))
+        reported = Reported(await self._ask_self(query, keep), [])
         for name, rows in (await responses).items():
             if rows is None:
                 reported.unreachable.append(name)
@@ -92,8 +94,8 @@ class Queries:
             async for batch in self._answer(query):
                 yield json.dumps(batch).encode()
 
-    async def _ask_self(self, query: Query) -> list[Any]:
-        return [row async for batch in self._answer(query) for row in batch]
+    async def _ask_self(self, query: Query, keep: Keep = None) -> list[Any]:
+        return [row async for batch in self._answer(query) for row in await _kept(batch, keep)]
 
     async def _answer(self, query: Query) -> AsyncIterator[list[Any]]:
         rows = self._handlers[query.about][1](query)
@@ -114,12 +116,14 @@ class Queries:
                 batch, sent_s = [], now_s()
         yield batch
 
-    async def _ask_peers(self, names: Mapping[int, str], query: Query) -> dict[str, list[Any] | None]:
+    async def _ask_peers(
+        self, names: Mapping[int, str], query: Query, keep: Keep = None
+    ) -> dict[str, list[Any] | None]:
         """The responses are decoded one after the other, so that together they take one time slice."""
         request, peers = _encode(query), {node: name for node, name in names.items() if node != self._node}
         responses = await asyncio.gather(*[self._ask_peer(node, request) for node in peers])
         return {
-            name: None if parts is None else await _decode(parts)
+            name: None if parts is None else await _decode(parts, keep)
             for name, parts in zip(peers.values(), responses, strict=True)
         }
 
@@ -160,9 +164,17 @@ def _encode(query: Query) -> bytes:
     return json.dumps(to_released({"about": query.about, **fields})).encode()
 
 
-async def _decode(parts: list[bytes]) -> list[Any]:
+async def _decode(parts: list[bytes], keep: Keep = None) -> list[Any]:
     rows: list[Any] = []
     for encoded in parts:
-        rows += json.loads(encoded)
+        rows += await _kept(json.loads(encoded), keep)
         await yield_if_due()
     return rows
+
+
+async def _kept(rows: list[Any], keep: Keep) -> list[Any]:
+    return (
+        rows
+        if keep is None
+        else [each for each in await map_cooperatively(keep, rows, at_once=5) if each is not None]
+    )

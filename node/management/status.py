@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import asdict, replace
 from itertools import chain
 from typing import Any, Protocol
@@ -20,7 +20,6 @@ from node.broker.version import Behaviour
 from node.config.settings import Config
 from node.core import NodeCore
 from node.management.alarms import Alarms, LocalAlarm
-from node.management.api.responses.sorting import sorted_cooperatively
 from node.management.health import ClusterHealth
 from node.management.interfaces import (
     AlarmStatus,
@@ -37,6 +36,7 @@ from node.management.membership_alarms import MembershipAlarms
 from node.management.memory_holders import MemoryHolders, MemoryUse
 from node.management.metrics.core import CoreMetrics
 from node.management.processes import fold_replicas
+from node.management.queue_order import first_queues
 from node.management.standbys import StandbyStatus, share_instants
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.queue_reader import read_queues
@@ -227,14 +227,19 @@ class CoreStatus:
         member = self._core.host.membership.member
         return member.state if member is not None else State.LEAVING
 
-    async def queues(self, start: int, count: int) -> list[QueueStatus]:
-        all_queues = list(self._core.metadata.topology.queues())
-        window = slice(start, start + count)
-        records = await sorted_cooperatively(all_queues, lambda record: (record.vhost, record.name), window)
+    async def queues(
+        self, start: int, count: int, vhosts: Collection[str] | None
+    ) -> tuple[list[QueueStatus], int]:
+        metadata = self._core.metadata
+        first, others = await first_queues(
+            metadata.topology, metadata.vhosts.names() if vhosts is None else vhosts, start + count
+        )
+        records = first[start:]
         reader = await read_queues(self._stats, records)
-        return await map_cooperatively(
+        rows = await map_cooperatively(
             lambda record: self._queue(record, reader.queue_stats(record)), records
         )
+        return rows, len(first) + others
 
     def _queue(self, record: QueueRecord, queue_stats: QueueStats | None) -> QueueStatus:
         owner = node_name_of(self._names[owner_of(record.group)]) if owner_of(record.group) else None

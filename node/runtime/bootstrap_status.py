@@ -2,6 +2,7 @@
 
 import logging
 import time
+from collections.abc import Collection
 
 import node
 from node.config.settings import Config
@@ -60,8 +61,10 @@ class BootstrapStatus:
     async def full_status(self) -> NodeStatus:
         return self.status()
 
-    async def queues(self, _start: int, _count: int) -> list[QueueStatus]:
-        return []
+    async def queues(
+        self, _start: int, _count: int, _vhosts: Collection[str] | None
+    ) -> tuple[list[QueueStatus], int]:
+        return [], 0
 
     def unready_reason(self) -> str:
         return self._text

@@ -12,9 +12,10 @@ from typing import Any, Final, TypeVar
 from weakref import WeakKeyDictionary
 
 TIME_SLICE_S: Final = 0.001
+BUSY_S: Final = 0.005
 BUSY_SHARE: Final = 0.25
 STRETCH_MAX: Final = 10.0
-"""After a long iteration of the event loop, a slice takes a share of that time. Else a busy node would never answer."""
+"""A slice takes a share of the time beyond `BUSY_S` that it has waited. Else a busy node would never answer."""
 BATCH_SIZE: Final = 10
 """Items between two readings of the clock."""
 CHEAP_BATCH_SIZE: Final = 200
@@ -103,5 +104,5 @@ async def yield_to_loop() -> None:
         paused_s = perf_counter()
         await asyncio.sleep(0)
     _slice.since_s = perf_counter()
-    share_s = (_slice.since_s - paused_s) * BUSY_SHARE
+    share_s = (_slice.since_s - paused_s - BUSY_S) * BUSY_SHARE
     _slice.stretch = min(share_s / TIME_SLICE_S, STRETCH_MAX) if share_s > TIME_SLICE_S > 0 else 1.0

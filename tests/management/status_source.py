@@ -1,5 +1,6 @@
 """A fake `StatusSource`."""
 
+from collections.abc import Collection
 from dataclasses import dataclass, field
 
 from node.management.interfaces import (
@@ -56,8 +57,11 @@ class FakeStatusSource:
     async def full_status(self) -> NodeStatus:
         return self.status()
 
-    async def queues(self, start: int, count: int) -> list[QueueStatus]:
-        return QUEUES[start : start + count]
+    async def queues(
+        self, start: int, count: int, vhosts: Collection[str] | None
+    ) -> tuple[list[QueueStatus], int]:
+        visible = [each for each in QUEUES if vhosts is None or each.vhost in vhosts]
+        return visible[start : start + count], len(visible)
 
     def unready_reason(self) -> str | None:
         return self.reason

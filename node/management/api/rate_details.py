@@ -65,6 +65,10 @@ class SampleRange:
             raise errors.bad_request(f"Invalid range parameters: age {age_s}, incr {step_s}")
         self._age_s, self._step_s = age_s, step_s
 
+    @property
+    def is_wanted(self) -> bool:
+        return self._age_s > 0
+
     async def load(self, keys: Iterable[Key], *, rows: int = 1) -> None:
         """Fetch these series from the nodes, for a response of `rows` rows."""
         if not self._age_s:

@@ -1,7 +1,7 @@
 """Dispatches HTTP requests to resources: authentication, authorization by tag, and response encoding."""
 
 import asyncio
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import replace
 from functools import partial
@@ -42,9 +42,9 @@ from node.management.api.resource import (
     find,
 )
 from node.management.api.responses.byte_stream import ByteStream, write_stream
-from node.management.api.responses.csv_export import make_csv
-from node.management.api.responses.json_writer import encode_json, stream_json
-from node.management.api.responses.pagination import Listing, columns_of
+from node.management.api.responses.csv_export import stream_csv
+from node.management.api.responses.json_writer import encode_json, gather, stream_batches, stream_json
+from node.management.api.responses.pagination import Listing, columns_of, is_whole
 from node.management.api.responses.server_sent_events import stream_events
 from node.management.definitions.section import InvalidDefinitions
 from node.management.interfaces import RetiredError, UnansweredError
@@ -88,14 +88,11 @@ class Api:
         try:
             return _finalize(await self._authorize(http))
         except _CAUGHT as error:
-            return _finalize(_error_response(error))
+            return _refuse(http, error)
         except _OF_THE_CONNECTION:
             raise
         except Exception as error:  # noqa: BLE001 - the root of a request
-            fault = self._node.core.frontend.context.faults.report(REQUEST, error)
-            if http.writer.output_size:  # the client must see that the answer is cut off
-                raise ConnectionAbortedError from None
-            return _finalize(_error_response(fault))
+            return _refuse(http, self._node.core.frontend.context.faults.report(REQUEST, error))
         finally:
             self._bodies.remove(http.content)
 
@@ -151,10 +148,16 @@ class Api:
             if isinstance(result, ByteStream):
                 http.app.get(UNTIMED, lambda _request: None)(http)
                 return await write_stream(http, result)
-            response = await _to_response(result, http.query)
+            if isinstance(result, Listing) and is_whole(http.query):
+                response = await _list_response(result, http.query)
+                if http.method == "HEAD" and not isinstance(response.body, bytes):
+                    response.body = None  # aiohttp would send the end of a compressed stream
+            else:
+                response = await _to_response(result, http.query)
             response.headers.extend(request.response_headers)
-            if resource.is_long:
+            if resource.is_long or not isinstance(response.body, bytes | None):
                 # Write under the lock, so that a slow reader pins one such response, not one per request.
+                # And `answer` must see a failure in a body that is made as it is sent.
                 with suppress(ConnectionError):
                     await _finalize(response).prepare(http)
                     await response.write_eof()
@@ -176,6 +179,12 @@ class Api:
             return None
         request = replace(request, caller=self._node.changes.caller(identity))
         return [await _get_watched(request, target) for target in paths]
+
+
+def _refuse(http: web.Request, error: Exception) -> web.StreamResponse:
+    if http.writer.output_size:  # the client must see that the answer is cut off
+        raise ConnectionAbortedError from None
+    return _finalize(_error_response(error))
 
 
 def _require_tags(http: web.Request, request: ApiRequest, tag: Tag) -> None:
@@ -243,6 +252,15 @@ async def _call_handler(resource: Resource, request: ApiRequest) -> Result:
     return result
 
 
+async def _list_response(listing: Listing[Any], query: Mapping[str, str]) -> web.Response:
+    if query.get("format") == "csv":
+        body = await gather(stream_csv(listing.batches(query), query.get("columns", "")))
+        return web.Response(body=body, content_type="text/csv", charset="utf-8")
+    return web.Response(
+        body=await gather(stream_batches(listing.batches(query))), content_type="application/json"
+    )
+
+
 async def _to_response(result: Result, query: Mapping[str, str]) -> web.Response:
     if result is None:
         return web.Response(status=204)
@@ -258,9 +276,6 @@ async def _to_response(result: Result, query: Mapping[str, str]) -> web.Response
     value: object = result
     if isinstance(result, Listing):
         value = await result.answer(query)
-        if query.get("format") == "csv" and isinstance(value, Iterator):
-            body = await make_csv(value, query.get("columns", ""))
-            return web.Response(body=body, content_type="text/csv", charset="utf-8")
     elif isinstance(result, dict):
         value = columns_of(result, query.get("columns", ""))
     return web.Response(body=await encode_json(value), content_type="application/json")

@@ -27,7 +27,7 @@ from node.management.metrics.endpoints import VISIBLE_VHOSTS, Scrapes
 from node.management.partial_results import check_shards_reachable
 from node.net.layer import ProtocolFactory
 from node.net.tls.transport import TlsWrapper
-from node.system.cooperative import filter_cooperatively, map_cooperatively, yield_to_loop
+from node.system.cooperative import map_cooperatively, yield_to_loop
 from node.system.file_descriptors import Budget, budget
 
 PROBED: Final = frozenset({"/health/live", "/health/ready", "/health/stoppable"})
@@ -328,14 +328,11 @@ class _Resources:
         if start < 0 or not 0 <= count <= QUEUES_MAX:
             return web.Response(status=400, text=f"start is not negative, queues is at most {QUEUES_MAX}\n")
         status, vhosts = await self._source.full_status(), VISIBLE_VHOSTS.get()
-        if vhosts is None:
-            queues = await self._source.queues(start, count)
-        else:
-            all_queues = await self._source.queues(0, status.queue_count)
-            visible = await filter_cooperatively(lambda queue: queue.vhost in vhosts, all_queues)
-            memory = without_other_vhosts(status.memory, vhosts)
-            status = replace(status, queue_count=len(visible), memory=memory)
-            queues = visible[start : start + count]
+        queues, visible_count = await self._source.queues(start, count, vhosts)
+        if vhosts is not None:
+            status = replace(
+                status, queue_count=visible_count, memory=without_other_vhosts(status.memory, vhosts)
+            )
         try:
             check_shards_reachable({queue.shard for queue in queues if queue.ready is None}, request.headers)
         except UnansweredError as error:

@@ -81,7 +81,8 @@ class ClusterTraffic:
 
     def latencies(self, uid: int) -> Sequence[int] | None:
         """The recent ones of a queue, if it has any."""
-        return add_latencies(self._latencies[uid]) if uid in self._latencies else None
+        parts = self._latencies.get(uid)
+        return None if parts is None else parts[0] if len(parts) == 1 else add_latencies(parts)
 
     def growth(self, key: Key) -> dict[str, float]:
         """How fast the numbers of messages change in an exclusive queue, or in those of a vhost."""
@@ -131,16 +132,19 @@ class ClusterStats:
         """The counters of the cluster, at most `TRAFFIC_S` old.
 
         Args:
-            queues: the uids of those whose counters are needed; None: all. Each takes some time of each node.
+            queues: the uids of those whose counters are needed; None: all. With any, the result may lack all else.
         """
         if queues:
-            return await self._query_traffic(Traffic(list(queues)))
+            return await self._query_traffic(Traffic(list(queues), is_only_queues=True))
         has_queues = queues is None
         now_s = asyncio.get_running_loop().time()
         cached = self._traffic.get(has_queues)
         if cached is None or now_s >= cached[0]:
             task = asyncio.create_task(self._query_traffic(Traffic(None if has_queues else [])))
             cached = self._traffic[has_queues] = (now_s + TRAFFIC_S, task)
+            asyncio.get_running_loop().call_later(
+                TRAFFIC_S, self._traffic.pop, has_queues, None
+            )  # it can be large
         # One waiter's cancellation must not cancel the shared task.
         return await asyncio.shield(cached[1])
 

@@ -1,7 +1,7 @@
 """The queries about a node's own clients, counters and log, and their answers."""
 
 from bisect import insort
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Generator, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final
@@ -25,6 +25,8 @@ from node.system.log_buffer import LogBuffer, LogQuery
 
 CLOSED: Final = "Closed via management plugin"
 """RabbitMQ's text for a connection closed without a reason."""
+SCANNED_SESSIONS: Final = 100
+"""Between two checks of the time slice."""
 CONNECTION_NAMES: Final = ("user_provided_name", "client_id", "protocol", "user", "node")
 """The columns in which a search for connections looks, beside the vhost and the name."""
 
@@ -33,12 +35,18 @@ class Clients(Query, about="clients"):
     """Optionally only those of one `connection`, or the consumers of one `queue`: a vhost and a name.
 
     With a `choice` of consumers, the first row has two counts; see `deliveries.choose`. Older releases ignore it.
+    They also ignore `vhost`, `user`, the `fields` that suffice, and `head`: only so many rows by vhost and name, after
+    the number of the others.
     """
 
     kind: Kind
     connection: str | None = None
     queue: Sequence[str] | None = None
     choice: Sequence[Any] | None = None
+    vhost: str | None = None
+    user: str | None = None
+    fields: Sequence[str] | None = None
+    head: int | None = None
 
 
 class DeliverySummary(Query, about="deliveries"):
@@ -86,6 +94,7 @@ class Traffic(Query, about="traffic"):
     """All counters that have counted something, each with what it belongs to. `queues`: only of these uids."""
 
     queues: list[int] | None = None
+    is_only_queues: bool = False
 
 
 class OwnSamples(Query, about="samples"):
@@ -200,26 +209,63 @@ class LocalStats:
         socket = self.socket_of(session.conn) if consumer.writer is not None else None
         return socket and self._complete("consumers", session.consumer_row(consumer), socket)
 
-    def _clients(self, query: Clients) -> Iterator[Row | None]:
+    def _clients(self, query: Clients) -> Iterator[Any]:
         if query.choice is not None:
             yield from self._of_choice(deliveries.choose, query)
             return
-        kind, connection = query.kind, query.connection
+        kind, fields = query.kind, query.fields
         queue = None if query.queue is None else {"vhost": query.queue[0], "name": query.queue[1]}
-        for session in self.core.frontend.sessions():
+        sessions = yield from self._sessions_for(query)
+        if query.head is not None:
+            sessions = yield from self._first_sessions(sessions, kind, query.head)
+        for session in sessions:
             yield None  # thousands of sessions may have no row
-            if connection is not None and self.name_of(session.conn) != connection:
-                continue
-            # As in RabbitMQ, a connection is listed only once it has opened a vhost.
-            if session.ended or not session.vhost:
-                continue
             socket = None
-            for row in session.rows(kind):
+            for row in () if session.ended else session.rows(kind):
                 is_wanted = queue in (None, row.get("queue"))
                 if is_wanted and (socket := socket or self.socket_of(session.conn)):
-                    yield self._complete(kind, row, socket)
+                    whole = self._complete(kind, row, socket)
+                    yield whole if fields is None else {name: whole[name] for name in fields if name in whole}
                 else:
                     yield None
+
+    def _sessions_for(self, query: Clients) -> Generator[None, None, list[ClientSession]]:
+        """As in RabbitMQ, a connection is listed only once it has opened a vhost."""
+        sessions, found = self.core.frontend.sessions(), []
+        if query.queue is not None and (record := self.core.metadata.topology.queue(*query.queue)):
+            consumers = self.core.frontend.context.consumers.by_id.values()
+            conns = {
+                each.writer.session.conn
+                for each in consumers
+                if each.uid == record.uid and each.writer is not None
+            }
+            sessions = [each for each in sessions if each.conn in conns]
+        for start in range(0, len(sessions), SCANNED_SESSIONS):
+            found += [
+                each
+                for each in sessions[start : start + SCANNED_SESSIONS]
+                if each.vhost
+                and query.vhost in (None, each.vhost)
+                and query.user in (None, each.user)
+                and (query.connection is None or self.name_of(each.conn) == query.connection)
+            ]
+            yield None
+        return found
+
+    def _first_sessions(
+        self, sessions: list[ClientSession], kind: Kind, count: int
+    ) -> Generator[Any, None, list[ClientSession]]:
+        """Enough of them for the first `count` rows. It yields the number of the others' rows."""
+        first: list[tuple[str, str, int, int, ClientSession]] = []
+        others = 0
+        for session in sessions:
+            yield None
+            if not session.ended and (name := self.name_of(session.conn)):
+                if rows := 1 if kind == "connections" else sum(1 for _ in session.rows(kind)):
+                    insort(first, (session.vhost, name, session.conn, rows, session))
+                others += first.pop()[3] if len(first) > count else 0
+        yield others
+        return [each[-1] for each in first]
 
     def _sessions_of(self, query: SessionsOf) -> Iterator[Row | None]:
         for session in self.core.frontend.sessions():
@@ -307,8 +353,11 @@ class LocalStats:
         queues = counters.queues
         if query.queues is not None:
             queues = {uid: queues[uid] for uid in query.queues if uid in queues}
-        for kind, by_key in (("vhost", counters.vhosts), ("exchange", counters.exchanges), ("queue", queues)):
-            for key, traffic in list(by_key.items()):
+        others = (
+            () if query.is_only_queues else (("vhost", counters.vhosts), ("exchange", counters.exchanges))
+        )
+        for kind, by_key in (*others, ("queue", queues)):
+            for key, traffic in by_key.copy().items():
                 counted = traffic.counted(now_ms)
                 yield [kind, key, counted] if counted else None
         timed = counters.queue_latencies
@@ -318,7 +367,7 @@ class LocalStats:
         # The other nodes know of the exclusive queues of this one, but not what is in them.
         group, wanted = transient_group_of(self.core.node_id), set(query.queues or ())
         machine, cluster_ms = self.core.queues[group], self.core.cluster_ms()
-        for uid in list(machine.queue_uids()):
+        for uid in list(machine.queue_uids() & wanted if query.is_only_queues else machine.queue_uids()):
             yield ["held", uid, machine.counts(uid)]
             if losses := machine.losses(uid, cluster_ms):
                 yield ["losses", uid, losses]
@@ -332,7 +381,7 @@ class LocalStats:
             if growth := replicas.read_growth(self.samples, machine, uid, "exclusive queue"):
                 yield ["grown", uid, growth]
             yield from self._growth(("exclusive queue", uid))
-        for vhost in list(self.core.metadata.vhosts.names()):
+        for vhost in () if query.is_only_queues else list(self.samples.names("exclusive vhost")):
             yield from self._growth(("exclusive vhost", vhost))
 
     def _growth(self, key: Key) -> Iterator[Any]:

@@ -1,8 +1,10 @@
 """`/api/connections`, `/api/channels` and `/api/consumers`: the clients of all nodes, from any node."""
 
+import json
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any
+from operator import attrgetter
+from typing import Any, NamedTuple
 
 from pydantic import Field
 
@@ -12,7 +14,16 @@ from node.management.api import errors
 from node.management.api.parsing.models import Model, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
-from node.management.api.responses.pagination import Listing, columns_as_names, rows_needed, search_text
+from node.management.api.responses.json_writer import Encoded, dump
+from node.management.api.responses.pagination import (
+    Listing,
+    column_value,
+    columns_as_names,
+    columns_of,
+    fields_needed,
+    rows_needed,
+    search_text,
+)
 from node.management.queries import read_row
 from node.management.stats.deliveries import Choice, names_of
 from node.management.stats.local import CLOSED, CONNECTION_NAMES, Clients, SessionsOf
@@ -44,7 +55,7 @@ class AllConnections(Resource, path="connections"):
         """List the caller's own; with the `monitoring` tag, all of them."""
         count, names = rows_needed(request.query), columns_as_names(*CONNECTION_NAMES)
         if count is None:
-            return Listing(await client_rows(request, "connections"), names=names)
+            return await _list_clients(request, "connections", searched=CONNECTION_NAMES)
         user = None if request.has_tag(Tag.MONITORING) else request.caller.name
         search = search_text(request.query)
         text = search or request.query.get("name", "")
@@ -58,7 +69,7 @@ class ConnectionsOfUser(Resource, path="connections/username/{user}"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them; empty for an unknown user."""
-        return Listing(await client_rows(request, "connections", lambda row: row["user"] == request["user"]))
+        return await _list_clients(request, "connections", user=request["user"])
 
     async def delete(self, request: ApiRequest) -> None:
         """Close them all."""
@@ -68,7 +79,7 @@ class ConnectionsOfUser(Resource, path="connections/username/{user}"):
         closed = set(await request.node.stats.close_all(user, request.headers.get("X-Reason", "")))
         if closed:
             await _record(request, user, f"closes the connections of {user!r}")
-        for row in await client_rows(request, "connections"):  # those of older releases remain
+        for row in await client_rows(request, "connections", user=user):  # those of older releases remain
             if row["user"] == user and row["name"] not in closed:
                 await close_connection(request, row["name"])
 
@@ -126,7 +137,7 @@ class ConnectionsOfVhost(Resource, path="vhosts/{vhost}/connections"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those that the caller may see."""
-        return Listing(await _rows_in_vhost(request, "connections"))
+        return await _list_clients(request, "connections", vhost=request.vhost)
 
 
 class AllChannels(Resource, path="channels"):
@@ -134,7 +145,7 @@ class AllChannels(Resource, path="channels"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List the caller's own; with the `monitoring` tag, all of them."""
-        return Listing(await client_rows(request, "channels"), _shown)
+        return await _list_clients(request, "channels")
 
 
 class OneChannel(Resource, path="channels/{channel}"):
@@ -143,7 +154,7 @@ class OneChannel(Resource, path="channels/{channel}"):
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get its counters and consumers."""
         name = request["channel"]
-        channel = await _find(request, "channels", name)
+        channel = await _find(request, "channels", name, connection=name.rpartition(" (")[0])
         connection = channel["connection_details"]["name"]
         consumers = await _consumers(
             request, lambda row: row["channel_details"]["name"] == name, connection=connection
@@ -156,7 +167,7 @@ class ChannelsOfVhost(Resource, path="vhosts/{vhost}/channels"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those that the caller may see."""
-        return Listing(await _rows_in_vhost(request, "channels"), _shown)
+        return await _list_clients(request, "channels", vhost=request.vhost)
 
 
 class AllConsumers(Resource, path="consumers"):
@@ -215,14 +226,14 @@ async def consumers_of(request: ApiRequest, queue: QueueRecord) -> Listing[Row]:
 
 
 async def visible_consumers(request: ApiRequest) -> dict[tuple[str, int], Row]:
-    """Tag, channel and connection of the consumers that the caller may see, by (member name, consumer id)."""
+    """Tag, channel and connection of the visible consumers of the path's queue, by (member name, consumer id)."""
     return {
         _key_of(row): {
             "consumer_tag": row["consumer_tag"],
             "channel": row["channel_details"]["name"],
             "connection": row["channel_details"]["connection_name"],
         }
-        for row in await client_rows(request, "consumers")
+        for row in await client_rows(request, "consumers", queue=(request.vhost, request["queue"]))
         if "consumer_id" in row  # older releases do not report it
     }
 
@@ -324,9 +335,69 @@ def _vhost_of(consumer: Row) -> str:
     return vhost
 
 
-async def _rows_in_vhost(request: ApiRequest, kind: Kind) -> list[Row]:
-    vhost = request.vhost
-    return await client_rows(request, kind, lambda row: row["vhost"] == vhost)
+class _Packed(NamedTuple):
+    """A row as it is sent, and what sorts and finds it. It takes a quarter of the memory of a dict."""
+
+    vhost: str
+    name: str
+    value: Any
+    names: Sequence[str | None]
+    encoded: Encoded
+
+
+async def _list_clients(
+    request: ApiRequest,
+    kind: Kind,
+    *,
+    vhost: str | None = None,
+    user: str | None = None,
+    searched: Sequence[str] = (),
+) -> Listing[_Packed]:
+    """Connections or channels. The nodes send only what the answer needs, unless they run an older release."""
+    query, omitted = request.query, 0
+    if not request.has_tag(Tag.MONITORING):
+        if user is not None and not request.may_act_for(user, Tag.MONITORING):
+            return Listing([])
+        user = request.caller.name
+    searched = searched if search_text(query) else ()
+    sort, columns, fields = query.get("sort", ""), query.get("columns", ""), fields_needed(query)
+
+    def pack(row: Row | int) -> _Packed | None:
+        nonlocal omitted
+        if isinstance(row, int):
+            omitted += row
+        elif vhost in (None, row["vhost"]) and user in (None, row["user"]) and _may_access(request, row):
+            shown = _shown(row)
+            encoded = Encoded(dump(columns_of(shown, columns)))
+            return _Packed(
+                row["vhost"], row["name"], column_value(shown, sort), tuple(map(row.get, searched)), encoded
+            )
+        return None
+
+    sent = (
+        None
+        if fields is None
+        else [
+            "vhost",
+            "name",
+            "user",
+            *searched,
+            *["traffic" if each == "message_stats" else each for each in fields],
+        ]
+    )
+    head = None if query.get("name") or search_text(query) else rows_needed(query)
+    reported = await request.node.queries.ask_all(
+        Clients(kind, vhost=vhost, user=user, fields=sent, head=head), pack
+    )
+    return Listing(
+        reported.rows,
+        lambda row: json.loads(row.encoded),
+        attrgetter("vhost", "name"),
+        lambda _column: attrgetter("value"),
+        encode=attrgetter("encoded"),
+        names=attrgetter("names"),
+        omitted=(omitted, 0),
+    )
 
 
 async def client_rows(
@@ -336,8 +407,10 @@ async def client_rows(
 
     `narrowing`: fields of `Clients`, which spare the nodes work.
     """
-    reported = await request.node.queries.ask_all(Clients(kind, **narrowing))
-    return await filter_cooperatively(lambda row: _may_access(request, row) and matches(row), reported.rows)
+    reported = await request.node.queries.ask_all(
+        Clients(kind, **narrowing), lambda row: row if _may_access(request, row) and matches(row) else None
+    )
+    return reported.rows
 
 
 async def find_connection(request: ApiRequest, tag: Tag = Tag.MONITORING) -> Row:

@@ -6,35 +6,58 @@ formula sign at the start of a value, and after any character that some spreadsh
 
 import csv
 import io
+import json
 import re
-from collections.abc import Iterable, Mapping
+import zlib
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
+from itertools import chain, islice
 from typing import Any, Final
 
-from node.management.api.responses.json_writer import dump, join
+from node.management.api.responses.json_writer import dump
 from node.management.api.responses.pagination import column_value
-from node.system.cooperative import drain, map_cooperatively
+from node.system.cooperative import drain, map_cooperatively, yield_if_due
 
+PACKED_ROWS: Final = 20
+_SIGN: Final = re.compile("[=+@\uff1d\uff0b\uff20\uff0d-]")
 _FORMULA: Final = re.compile('(^|[,;|\t\r\n])([ "]*)(?=[=+@\uff1d\uff0b\uff20\uff0d-])')
 """The start of a formula, including the full-width signs."""
 
 
-async def make_csv(items: Iterable[Mapping[str, Any]], columns: str) -> bytes:
+async def stream_csv(batches: AsyncIterator[Iterator[Any]], columns: str) -> AsyncIterator[bytes]:
     """A header line and one line per row. `columns` is comma-separated; empty: all keys of all rows."""
-    names = columns.split(",")
-    if not columns:
-        rows = await map_cooperatively(lambda row: row, items, at_once=1)  # taking one renders it
-        keys: dict[str, None] = {}
-        await map_cooperatively(lambda row: keys.update(dict.fromkeys(row)), rows)
-        names, items = list(keys), drain(rows)
-    lines = await map_cooperatively(
-        lambda row: _line([column_value(row, name) for name in names]), items, at_once=1
-    )
-    return await join([_line(names), *lines])
+    if columns:
+        names = columns.split(",")
+        yield _line(names)
+        async for rows in batches:
+            for row in rows:
+                yield _line([column_value(row, name) for name in names])
+                await yield_if_due()
+        return
+    # The header needs all rows. They wait compressed, because they are much alike.
+    keys: dict[str, None] = {}
+    waiting = []
+    async for rows in batches:
+        while batch := await map_cooperatively(_cells, islice(rows, PACKED_ROWS), at_once=1):
+            keys |= dict.fromkeys(chain.from_iterable(batch))
+            waiting.append(zlib.compress(json.dumps(batch).encode(), 1))
+    yield _line(keys)
+    for packed in drain(waiting):
+        for row in json.loads(zlib.decompress(packed)):
+            yield _join([row.get(name, "") for name in keys])
+            await yield_if_due()
+
+
+def _cells(row: Mapping[str, Any]) -> dict[str, Any]:
+    return dict(zip(row, map(_cell, row.values()), strict=True))
 
 
 def _line(values: Iterable[Any]) -> bytes:
+    return _join(map(_cell, values))
+
+
+def _join(cells: Iterable[Any]) -> bytes:
     text = io.StringIO()
-    csv.writer(text, quoting=csv.QUOTE_NONNUMERIC).writerow(map(_cell, values))
+    csv.writer(text, quoting=csv.QUOTE_NONNUMERIC).writerow(cells)
     return text.getvalue().encode(errors="replace")
 
 
@@ -46,4 +69,4 @@ def _cell(value: Any) -> str | int | float:
     if isinstance(value, list | tuple) and all(isinstance(each, str) for each in value):
         value = ", ".join(value)
     text = value if isinstance(value, str) else dump(value).decode()
-    return _FORMULA.sub(r"\1\2'", text)
+    return _FORMULA.sub(r"\1\2'", text) if _SIGN.search(text) else text

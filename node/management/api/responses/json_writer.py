@@ -19,12 +19,48 @@ BATCH_ROWS: Final = 5
 SHORT_MEMBERS_MAX: Final = 10
 """A list or an object with no more members is encoded in one step."""
 LONG_BYTES: Final = 1 << 20
-"""From this size on, parts are joined in a thread."""
+"""From this size on, parts are joined in a thread, and a list is sent in chunks."""
+CHUNK_BYTES: Final = 256 << 10
+
+
+class Encoded(bytes):
+    """A row that is JSON already. Either all rows of a list are, or none."""
+
+    __slots__ = ()
 
 
 async def encode_json(value: Any) -> bytes:
     """An iterator is encoded as a list; None in it stands for a filtered-out row."""
     return await join(await _parts(value))
+
+
+async def stream_batches(batches: AsyncIterator[Iterator[Any]]) -> AsyncIterator[bytes]:
+    """One JSON list of all their rows, in small pieces."""
+    sign = b"["
+    async for rows in batches:
+        while batch := list(islice(rows, BATCH_ROWS)):
+            yield sign + _dump_rows(batch)
+            sign = b","
+            await yield_if_due()
+    yield b"]" if sign == b"," else b"[]"
+
+
+async def gather(pieces: AsyncIterator[bytes]) -> bytes | AsyncIterator[bytes]:
+    """A short body as a whole, so that it has a length. A long one in chunks, which are made as they are sent."""
+
+    async def take(size_bytes: int) -> bytes:
+        taken = bytearray()
+        while len(taken) < size_bytes and (piece := await anext(pieces, None)) is not None:
+            taken += piece
+        return bytes(taken)
+
+    async def chunks(chunk: bytes) -> AsyncIterator[bytes]:
+        while chunk:
+            yield chunk
+            chunk = await take(CHUNK_BYTES)
+
+    first = await take(LONG_BYTES)
+    return first if len(first) < LONG_BYTES else chunks(first)
 
 
 async def stream_json(rows: Iterator[Any]) -> AsyncIterator[bytes]:
@@ -65,15 +101,19 @@ async def _list(rows: Iterator[Any], *, has_gaps: bool) -> list[bytes | memoryvi
     parts: list[bytes | memoryview] = [b"["]
     while batch := list(islice(rows, BATCH_ROWS)):
         if present := [row for row in batch if row is not None] if has_gaps else batch:
-            parts += [b"," if len(parts) > 1 else b"", memoryview(dump(present))[1:-1]]
+            parts += [b"," if len(parts) > 1 else b"", _dump_rows(present)]
         await yield_if_due()
     return [*parts, b"]"]
+
+
+def _dump_rows(rows: list[Any]) -> bytes:
+    return b",".join(rows) if isinstance(rows[0], Encoded) else dump(rows)[1:-1]
 
 
 def dump(value: Any) -> bytes:
     """Encode in one step. Bytes and non-finite numbers, which JSON lacks, become strings."""
     try:
-        return json.dumps(value, separators=(",", ":"), default=_plain, allow_nan=False).encode()
+        return _encode(value).encode()
     except ValueError:
         return json.dumps(_finite(value), separators=(",", ":"), default=_plain).encode()
 
@@ -92,3 +132,8 @@ def _plain(value: object) -> object:
     if isinstance(value, bytes):
         return shown_bytes(value)
     raise TypeError(f"{type(value).__name__} has no JSON")
+
+
+_encode: Final = json.JSONEncoder(
+    separators=(",", ":"), default=_plain, allow_nan=False, check_circular=False
+).encode

@@ -7,18 +7,26 @@ all per-row work is cooperative (`node/system/cooperative.py`).
 import asyncio
 import re
 import sys
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Generic, TypeVar
 
 from node.broker.metadata.accounts.permissions import read_pattern
 from node.errors import PreconditionFailed
 from node.management.api import errors
+from node.management.api.responses.json_writer import Encoded
 from node.management.api.responses.sorting import sorted_cooperatively
 from node.management.name_search import is_found
-from node.system.cooperative import clear_cooperatively, drain, filter_cooperatively, map_cooperatively
+from node.system.cooperative import (
+    clear_cooperatively,
+    drain,
+    filter_cooperatively,
+    list_cooperatively,
+)
 
 PAGE_SIZE_DEFAULT = 100
 PAGE_SIZE_MAX = 500
+LOADED_ROWS_MAX = 2000
+"""Rows of a whole list whose details are in memory at once."""
 FORMATS = ("csv", "json")
 
 _NUMBER = re.compile("[1-9][0-9]{0,8}")
@@ -39,6 +47,8 @@ class Listing(Generic[Row]):
         identify: the vhost and name of a row, which are the default order.
         value_in: returns a getter for a column, if it can be read without rendering the row.
         prepare: fetches what `show` needs for the selected rows.
+        load: the same for one batch of them, in place of the batch before.
+        encode: a quicker way to the JSON of a row, with the requested columns.
         prepare_sort: fetches what sorting these rows by a column needs.
         names: the texts of a row in which `search` looks, beside its vhost and name.
         select: a filter of the resource's own. Unlike that by name, it also applies without a page.
@@ -53,12 +63,16 @@ class Listing(Generic[Row]):
         value_in: Callable[[str], Callable[[Row], Any] | None] = lambda _column: None,
         prepare: Callable[[Sequence[Row]], Awaitable[None]] | None = None,
         *,
+        load: Callable[[Sequence[Row]], Awaitable[None]] | None = None,
+        encode: Callable[[Row], Encoded] | None = None,
         prepare_sort: Callable[[Sequence[Row], str], Awaitable[None]] | None = None,
         names: Callable[[Row], Iterable[str | None]] = lambda _row: (),
         select: Callable[[list[Row]], Awaitable[list[Row]]] | None = None,
         omitted: tuple[int, int] = (0, 0),
     ) -> None:
         self._rows = rows
+        self._load = load
+        self._encode = encode
         self._names = names
         self._select = select
         self._omitted = omitted
@@ -68,17 +82,32 @@ class Listing(Generic[Row]):
         self._prepare = prepare
         self._prepare_sort = prepare_sort
 
-    async def answer(self, query: Mapping[str, str]) -> Iterator[Shown] | dict[str, Any]:
+    async def answer(self, query: Mapping[str, str]) -> Iterator[Shown | Encoded] | dict[str, Any]:
         """All rows, one page with its counts, or for an export all rows that match the filter."""
-        is_export = _is_export(query)
-        page = None if is_export else _read_page(query)
-        rows = await map_cooperatively(lambda row: row, self._rows)
-        self._rows = ()
+        page = None if _is_export(query) else _read_page(query)
         if page is None:
-            rows = await self._filter(rows, query if is_export else {})
-        answer = await (self._shown(rows, query) if page is None else self._page(rows, query, *page))
+            return await self._shown(await self._whole(query), query)
+        rows = await self._take_rows()
+        answer = await self._page(rows, query, *page)
         await clear_cooperatively(rows)
         return answer
+
+    async def batches(self, query: Mapping[str, str]) -> AsyncIterator[Iterator[Shown | Encoded]]:
+        """Like `answer` if the query `is_whole`. Each batch must be consumed before the next is taken."""
+        rows = await self._whole(query)
+        while batch := rows[:LOADED_ROWS_MAX]:
+            del rows[:LOADED_ROWS_MAX]
+            yield await self._shown(batch, query)
+
+    async def _take_rows(self) -> list[Row]:
+        rows, self._rows = self._rows, ()
+        return await list_cooperatively(rows)
+
+    async def _whole(self, query: Mapping[str, str]) -> list[Row]:
+        rows = await self._take_rows()
+        ordered = await self._ordered(await self._filter(rows, query if _is_export(query) else {}), query)
+        await clear_cooperatively(rows)
+        return ordered
 
     async def _page(
         self, rows: list[Row], query: Mapping[str, str], number: int, size: int
@@ -92,7 +121,9 @@ class Listing(Generic[Row]):
         return {
             "filtered_count": count,
             "item_count": min(size, count - start),
-            "items": await self._shown(matching, query, slice(start, start + size)),
+            "items": await self._shown(
+                await self._ordered(matching, query, slice(start, start + size)), query
+            ),
             "page": number,
             "page_count": -(-count // size),
             "page_size": size,
@@ -122,10 +153,10 @@ class Listing(Generic[Row]):
         text = name.lower()
         return await filter_cooperatively(lambda row: text in identify(row)[1].lower(), rows)
 
-    async def _shown(
+    async def _ordered(
         self, rows: list[Row], query: Mapping[str, str], window: slice = slice(None)
-    ) -> Iterator[Shown]:
-        """Sort by the column `sort`, and render the rows in `window`."""
+    ) -> list[Row]:
+        """Sort by the column `sort`, and prepare the rows in `window`."""
         is_reverse = query.get("sort_reverse") == "true"
         if self._prepare_sort is not None:
             await self._prepare_sort(rows, query.get("sort", ""))
@@ -133,6 +164,13 @@ class Listing(Generic[Row]):
         rows = await sorted_cooperatively(rows, key, window)
         if self._prepare is not None:
             await self._prepare(rows)
+        return rows
+
+    async def _shown(self, rows: list[Row], query: Mapping[str, str]) -> Iterator[Shown | Encoded]:
+        if self._load is not None:
+            await self._load(rows)
+        if self._encode is not None and query.get("format") != "csv":
+            return map(self._encode, drain(rows))
         show, columns = self._show, query.get("columns", "")
         return (columns_of(show(row), columns) for row in drain(rows))
 
@@ -141,6 +179,8 @@ class Listing(Generic[Row]):
         identify, rank = self._identify, _descending if is_reverse else _ascending
         if column in ("", "vhost"):
             return (lambda row: tuple(map(rank, identify(row)))) if is_reverse else identify
+        if column == "name" and not is_reverse:
+            return lambda row: identify(row)[::-1]
         if column == "name":
             return lambda row: tuple(map(rank, identify(row)[::-1]))
         value = self._value_in(column) or (lambda row: column_value(self._show(row), column))
@@ -183,7 +223,7 @@ def _ascending(value: Any) -> tuple[int, Any]:
     """A total order over JSON values: missing ones first, then numbers, then strings."""
     if value is None:
         return 0, 0
-    return (1, value) if isinstance(value, int | float) else (2, str(value))
+    return (1, value) if isinstance(value, (int, float)) else (2, str(value))
 
 
 def _descending(value: Any) -> tuple[int, Any]:
@@ -199,6 +239,10 @@ def columns_of(item: Shown, columns: str) -> Shown:
         return item
     selected: Shown = {}
     for column in columns.split(","):
+        if "." not in column:
+            if (value := item.get(column)) is not None:
+                selected[column] = value
+            continue
         value = column_value(item, column)
         if value is None:
             continue
@@ -217,6 +261,20 @@ def rows_needed(query: Mapping[str, str]) -> int | None:
     is_plain = not query.get("sort") and "true" not in (query.get("sort_reverse"), query.get("use_regex"))
     page = _read_page(query) if is_plain and not _is_export(query) else None
     return None if page is None else page[0] * page[1]
+
+
+def fields_needed(query: Mapping[str, str]) -> frozenset[str] | None:
+    """The fields of a row that `columns` and `sort` name. None: all."""
+    if not query.get("columns"):
+        return None
+    return frozenset(
+        [each.partition(".")[0] for each in (*query["columns"].split(","), query.get("sort", "")) if each]
+    )
+
+
+def is_whole(query: Mapping[str, str]) -> bool:
+    """Whether it asks for no page. Raises 400."""
+    return _is_export(query) or _read_page(query) is None
 
 
 def _is_export(query: Mapping[str, str]) -> bool:

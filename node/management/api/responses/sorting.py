@@ -2,10 +2,17 @@
 
 from bisect import bisect_left
 from collections.abc import Callable
-from itertools import chain
+from itertools import chain, compress, repeat
+from operator import attrgetter, itemgetter, lt
 from typing import Any, Final, TypeVar
 
-from node.system.cooperative import clear_cooperatively, map_cooperatively, yield_if_due
+from node.system.cooperative import (
+    BATCH_SIZE,
+    CHEAP_BATCH_SIZE,
+    clear_cooperatively,
+    map_cooperatively,
+    yield_if_due,
+)
 
 RUN: Final = 1000
 """Rows sorted in one step, which takes less than a millisecond."""
@@ -21,7 +28,10 @@ async def sorted_cooperatively(
 ) -> list[Row]:
     """Equals `sorted(rows, key=key)[window]`, for a window without a step. Rows outside it cost little."""
     first, last, _ = window.indices(len(rows))
-    keys = await map_cooperatively(key, rows)
+    at_once = CHEAP_BATCH_SIZE if isinstance(key, attrgetter | itemgetter) or key is str else BATCH_SIZE
+    if 0 < last <= RUN < len(rows):
+        return (await _smallest(rows, key, last, at_once))[first:]
+    keys = await map_cooperatively(key, rows, at_once=at_once)
     runs = []
     for start in range(0, len(rows), RUN):
         # The index breaks ties, which makes the sort stable.
@@ -47,3 +57,15 @@ async def sorted_cooperatively(
     await clear_cooperatively(runs, at_once=1)
     await clear_cooperatively(keys)
     return result
+
+
+async def _smallest(rows: list[Row], key: Callable[[Row], Any], count: int, at_once: int) -> list[Row]:
+    """A row that is behind the best so far costs one comparison, and no memory."""
+    best: list[tuple[Any, int]] = []
+    for start in range(0, len(rows), RUN):
+        keys = await map_cooperatively(key, rows[start : start + RUN], at_once=at_once)
+        pairs = zip(keys, range(start, len(rows)), strict=False)
+        best += compress(pairs, map(lt, keys, repeat(best[-1][0]))) if best else pairs
+        best.sort()
+        del best[count:]
+    return [rows[at] for _, at in best]

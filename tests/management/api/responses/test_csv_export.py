@@ -2,13 +2,21 @@
 
 import asyncio
 import csv
+from collections.abc import AsyncIterator
 from typing import Any
 
 import pytest
 
 from node.broker.metadata import changes
-from node.management.api.responses.csv_export import make_csv
+from node.management.api.responses.csv_export import stream_csv
 from tests.management.api.client import ApiDriver
+
+
+async def make_csv(rows: Any, columns: str) -> bytes:
+    async def batches() -> AsyncIterator[Any]:
+        yield iter(rows)
+
+    return b"".join([line async for line in stream_csv(batches(), columns)])
 
 
 def cells(rows: list[dict[str, Any]], columns: str = "") -> list[list[str]]:

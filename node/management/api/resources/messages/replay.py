@@ -16,7 +16,8 @@ from node.management.api.parsing.models import Flag, LongCount, Model, check_uni
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.browse import change_messages, open_queue
-from node.management.api.resources.topology.queues import refuse_stream, show_retained
+from node.management.api.resources.topology.queue_rows import show_retained
+from node.management.api.resources.topology.queues import refuse_stream
 from node.management.interfaces import UnansweredError
 from node.management.stats.queue_reader import read_queues
 from node.session.publishing.directives import DELIVER_AT_MS_MAX

@@ -2,7 +2,8 @@
 
 from collections.abc import Iterable
 from functools import partial
-from itertools import chain
+from itertools import chain, islice
+from operator import attrgetter
 from typing import Any
 from urllib.parse import quote, quote_plus
 
@@ -18,7 +19,7 @@ from node.management.api.request import ApiRequest
 from node.management.api.resource import Created, Resource
 from node.management.api.resources.topology.exchanges import exchange_name, find_exchange
 from node.management.api.resources.topology.queues import find_queue
-from node.management.api.responses.pagination import Listing
+from node.management.api.responses.pagination import Listing, rows_needed, search_text
 from node.session.topology import declare
 from node.system.cooperative import filter_cooperatively
 
@@ -33,9 +34,7 @@ class AllBindings(Resource, path="bindings"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those of all virtual hosts that the caller can access."""
-        return list_bindings(
-            request, chain.from_iterable(map(request.metadata.topology.bindings, request.open_vhosts()))
-        )
+        return _list_vhosts(request, request.open_vhosts())
 
 
 class BindingsOfVhost(Resource, path="bindings/{vhost}"):
@@ -43,7 +42,7 @@ class BindingsOfVhost(Resource, path="bindings/{vhost}"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them."""
-        return list_bindings(request, request.metadata.topology.bindings(request.vhost))
+        return _list_vhosts(request, [request.vhost])
 
 
 class BindingsOfQueue(Resource, path="queues/{vhost}/{queue}/bindings"):
@@ -154,8 +153,30 @@ def _implicit(vhost: str, queue: str) -> BindingRecord:
     return BindingRecord(vhost, "", queue, False, queue, {})
 
 
-def list_bindings(request: ApiRequest, bindings: Iterable[BindingRecord]) -> Listing[BindingRecord]:
-    return Listing(bindings, partial(show_binding, request), lambda each: (each.vhost, each.source))
+def _list_vhosts(request: ApiRequest, vhosts: Iterable[str]) -> Listing[BindingRecord]:
+    """In the default order, a page needs only the first vhosts, and in each the implicit bindings come first."""
+    topology, query = request.metadata.topology, request.query
+    needed = None if query.get("name") or search_text(query) else rows_needed(query)
+    if needed is None:
+        return list_bindings(request, chain.from_iterable(map(topology.bindings, vhosts)))
+    parts, omitted = [], 0
+    for vhost in sorted(vhosts):
+        implicit = len(topology.queue_names(vhost))
+        count = implicit + sum(
+            [len(topology.bindings_from(vhost, each.name)) for each in topology.exchanges(vhost)]
+        )
+        if taken := max(needed, 0) if needed <= implicit else count:
+            parts.append(islice(topology.bindings(vhost), taken))
+        needed, omitted = needed - taken, omitted + count - taken
+    return list_bindings(request, chain.from_iterable(parts), omitted)
+
+
+def list_bindings(
+    request: ApiRequest, bindings: Iterable[BindingRecord], omitted: int = 0
+) -> Listing[BindingRecord]:
+    return Listing(
+        bindings, partial(show_binding, request), attrgetter("vhost", "source"), omitted=(omitted, 0)
+    )
 
 
 def show_binding(request: ApiRequest, binding: BindingRecord) -> dict[str, Any]:

@@ -37,7 +37,7 @@ class QueueFilterParams(Model):
 def show_marks(request: ApiRequest, record: QueueRecord, reader: QueueReader) -> dict[str, Any]:
     features = [name for name, has in FEATURES.items() if has(record.settings)]
     return {
-        "features": ["mqtt", *features] if _is_mqtt(request, record) else features,
+        "features": ["mqtt", *features] if is_mqtt(request, record) else features,
         "messages_growth": reader.growth(record),
     }
 
@@ -49,9 +49,9 @@ async def filter_queues(request: ApiRequest, records: list[QueueRecord]) -> list
     """
     wanted = _wanted(request)
     if "mqtt" in wanted:
-        records = await filter_cooperatively(lambda record: _is_mqtt(request, record), records)
+        records = await filter_cooperatively(lambda record: is_mqtt(request, record), records)
     if "not_mqtt" in wanted:
-        records = await filter_cooperatively(lambda record: not _is_mqtt(request, record), records)
+        records = await filter_cooperatively(lambda record: not is_mqtt(request, record), records)
     if "stream" in wanted:
         records = await filter_cooperatively(lambda record: record.settings.is_stream, records)
     if {"no_consumer", "growing", "losing"}.isdisjoint(wanted):
@@ -77,7 +77,7 @@ def _wanted(request: ApiRequest) -> Sequence[str]:
     return wanted
 
 
-def _is_mqtt(request: ApiRequest, record: QueueRecord) -> bool:
+def is_mqtt(request: ApiRequest, record: QueueRecord) -> bool:
     """Not by its name: an import brings the queues of RabbitMQ's sessions, which no session here uses."""
     return request.metadata.subscribers.queue(record.uid) is not None
 

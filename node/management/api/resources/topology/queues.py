@@ -3,39 +3,44 @@
 import math
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
-from functools import cache, partial
+from functools import partial
 from itertools import chain
-from operator import itemgetter
+from operator import attrgetter, itemgetter
 from typing import Any, NamedTuple
 
 from pydantic import Field
 
-from cluster.roster import node_name_of
 from cluster.types import owner_of, transient_group_of
 from node.broker.argument_tables import check_unframed
 from node.broker.metadata.declare_checks import changed_online, describe_queue, locked_error
 from node.broker.metadata.records import QueueRecord
-from node.broker.queues.ordering.summary import OrderSummary
-from node.broker.queues.replay.summary import HistorySummary, ReplayProgress
 from node.broker.version import NEWEST
 from node.errors import AmqpError, NotFound
 from node.management.api import errors
 from node.management.api.parsing.models import Arguments, Flag, Model, Object, takes
-from node.management.api.rate_details import SampleRange, show_lengths
+from node.management.api.rate_details import SampleRange
 from node.management.api.request import ApiRequest, ManagedNode, Tag
 from node.management.api.resource import Created, Resource
-from node.management.api.resources.config.policies import effective_settings, queue_policy_fields
+from node.management.api.resources.config.policies import effective_settings
 from node.management.api.resources.connections import consumers_of
-from node.management.api.resources.topology.queue_books import LOST, show_books
-from node.management.api.resources.topology.queue_filters import QueueFilterParams, filter_queues, show_marks
-from node.management.api.responses.pagination import PAGE_SIZE_MAX, Listing, column_value
+from node.management.api.resources.topology.queue_books import LOST
+from node.management.api.resources.topology.queue_filters import QueueFilterParams, filter_queues
+from node.management.api.resources.topology.queue_rows import OLDEST, QueueRows, show_order, show_stats
+from node.management.api.responses.pagination import (
+    PAGE_SIZE_MAX,
+    Listing,
+    column_value,
+    fields_needed,
+    rows_needed,
+    search_text,
+)
 from node.management.api.warnings import preview, warning_of
 from node.management.consequences import Proposal
 from node.management.partial_results import check_shards_reachable
-from node.management.queries import read_row
+from node.management.queue_order import first_queues
 from node.management.stats.cluster import ClusterTraffic
-from node.management.stats.deliveries import HALVES, show_latencies
-from node.management.stats.message_stats import counter, message_stats
+from node.management.stats.deliveries import HALVES
+from node.management.stats.message_stats import counter
 from node.management.stats.queue_reader import (
     Lengths,
     QueueReader,
@@ -44,15 +49,13 @@ from node.management.stats.queue_reader import (
     lengths_key,
     read_queues,
 )
-from node.management.stats.replicas import QueueStats, length_rates
-from node.management.stats.sole_clients import SoleClients, find_sole_clients
-from node.management.stats.streams import StreamStats
+from node.management.stats.replicas import length_rates
+from node.management.stats.sole_clients import find_sole_clients
 from node.management.stats.time_series import Key
 from node.session.topology import declare
 from node.system.cooperative import map_cooperatively
 
 STATS = "message_stats."
-OLDEST = "head_message_timestamp"
 COUNTS: dict[str, Callable[[tuple[int, int, int]], int]] = {
     "messages": lambda counts: counts[0] + counts[1],
     "messages_ready": itemgetter(0),
@@ -63,10 +66,9 @@ COUNTS: dict[str, Callable[[tuple[int, int, int]], int]] = {
 RATES = [f"{name}_details.rate" for name in COUNTS if name != "consumers"]
 RANGES = ("lengths", "msg_rates")
 PLACEMENT_COLUMNS = ("node", "leader", "shard")
-"""The sortable columns of `_placement`."""
+"""The sortable columns of a queue's placement."""
 METADATA_COLUMNS = ("", "name", "vhost", "type", "durable", "policy", *PLACEMENT_COLUMNS)
 """Common columns to sort by that need no replica."""
-NO_CLIENTS = SoleClients()
 
 
 class QueueBody(Model):
@@ -96,8 +98,7 @@ class AllQueues(Resource, path="queues"):
     @takes(query=ListParams, ranges=RANGES)
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those of all virtual hosts that the caller can access."""
-        by_vhost = [request.metadata.topology.queues(vhost) for vhost in request.open_vhosts()]
-        return await _list(request, chain.from_iterable(by_vhost))
+        return await _list(request, request.open_vhosts())
 
 
 class DetailedQueues(AllQueues, path="queues/detailed"):
@@ -110,7 +111,7 @@ class QueuesOfVhost(Resource, path="queues/{vhost}"):
     @takes(query=ListParams, ranges=RANGES)
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them."""
-        return await _list(request, request.metadata.topology.queues(request.vhost))
+        return await _list(request, [request.vhost])
 
 
 class OneQueue(Resource, path="queues/{vhost}/{queue}"):
@@ -125,9 +126,9 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
             request.node.stats, [record], await request.node.stats.traffic([record.uid]), has_books=True
         )
         check_shards_reachable(reader.unreachable, request.headers)
-        clients = await find_sole_clients(request.node.queries, reader, [record])
-        shown = _show(request, record, reader, _placement(request.node, record.group), clients)
-        shown |= _show_order(record, reader.queue_stats(record))
+        rows = QueueRows(request, reader)
+        rows.clients = await find_sole_clients(request.node.queries, reader, [record])
+        shown = rows.show(record) | show_order(record, reader.queue_stats(record))
         await SampleRange(request, "lengths", ends_ahead=True).fill(shown, [lengths_key(record)])
         await SampleRange(request, "msg_rates").fill(shown["message_stats"], [("queue", record.uid)])
         consumers = await (await consumers_of(request, record)).answer({})
@@ -215,179 +216,95 @@ def refuse_stream(record: QueueRecord, reason: str) -> None:
         raise errors.bad_request(f"queue '{record.name}' is a stream: {reason}")
 
 
-async def _list(request: ApiRequest, records: Iterable[QueueRecord]) -> Listing[QueueRecord]:
-    stats = request.node.stats
-    lengths, counters = SampleRange(request, "lengths", ends_ahead=True), SampleRange(request, "msg_rates")
-    # All queues of a group share their placement.
-    placement = cache(partial(_placement, request.node))
-    # The counters of 10,000 queues are expensive: fetch all of them only to show all, or to sort by them.
-    traffic = await stats.traffic(None if request.query.get("sort", "").startswith((STATS, *HALVES)) else [])
-    reader = QueueReader(stats, traffic)
-    clients: dict[int, SoleClients] = {}
-    has_settings = request.params(ListParams).settings
-
-    async def prepare_sort(rows: Sequence[QueueRecord], column: str) -> None:
-        if column not in METADATA_COLUMNS and not column.startswith(STATS):
-            await reader.load(rows, has_books=column.startswith("books"))
-
-    async def prepare(rows: Sequence[QueueRecord]) -> None:
-        await reader.load(rows, has_books=True)
-        check_shards_reachable(reader.unreachable, request.headers)
-        clients.update(await find_sole_clients(request.node.queries, reader, rows))
-        reader.traffic = await stats.traffic(
-            [row.uid for row in rows] if len(rows) <= PAGE_SIZE_MAX else None
-        )
-        await lengths.load(map(lengths_key, rows), rows=len(rows))
-        await counters.load((("queue", row.uid) for row in rows), rows=len(rows))
-
-    def show(record: QueueRecord) -> dict[str, Any]:
-        shown = _show(request, record, reader, placement(record.group), clients)
-        if has_settings:
-            shown["settings"] = effective_settings(record)
-        counters.add_to(shown["message_stats"], [("queue", record.uid)])
-        return lengths.add_to(shown, [lengths_key(record)])
-
-    # Sorted by the age of their head message, empty queues come last in both directions.
-    never_s = -math.inf if request.query.get("sort_reverse") == "true" else math.inf
-
-    def value_in(column: str) -> Callable[[QueueRecord], Any] | None:
-        if column == OLDEST:
-            return lambda record: reader.oldest_s(record) or never_s
-        if column in COUNTS:
-            return lambda record: (counts := reader.counts(record)) and COUNTS[column](counts)
-        if column in LOST:
-            return lambda record: reader.losses(record)[LOST.index(column)]
-        if column in RATES:
-            return lambda record: column_value(_show_stats(reader.queue_stats(record)), column)
-        if column in PLACEMENT_COLUMNS:
-            return lambda record: placement(record.group)[column]
-        count = counter(column.removeprefix(STATS)) if column.startswith(STATS) else None
-        return count and (lambda record: count(traffic.queue(record.uid)))
-
+async def _list(request: ApiRequest, vhosts: Sequence[str]) -> Listing[QueueRecord]:
+    topology, query = request.metadata.topology, request.query
+    records: Iterable[QueueRecord] = chain.from_iterable(map(topology.queues, vhosts))
+    omitted, details = 0, _ListDetails(request)
+    if (count := rows_needed(query)) and not (query.get("name") or query.get("only") or search_text(query)):
+        records, omitted = await first_queues(topology, vhosts, count)
     return Listing(
         records,
-        show,
-        lambda record: (record.vhost, record.name),
-        value_in,
-        prepare,
-        prepare_sort=prepare_sort,
+        details.show,
+        attrgetter("vhost", "name"),
+        details.value_in,
+        details.prepare,
+        load=details.load,
+        encode=details.rows.encode if details.is_plain else None,
+        prepare_sort=details.prepare_sort,
         select=partial(filter_queues, request),
+        omitted=(omitted, 0),
     )
 
 
-def _show(
-    request: ApiRequest,
-    record: QueueRecord,
-    reader: QueueReader,
-    placement: dict[str, Any],
-    clients: dict[int, SoleClients],
-) -> dict[str, Any]:
-    """New fields go to the end: scripts count the columns of CSV."""
-    queue_stats = reader.queue_stats(record)
-    return {
-        "name": record.name,
-        "vhost": record.vhost,
-        "type": record.settings.type,
-        "durable": record.durable,
-        "auto_delete": record.auto_delete,
-        "exclusive": record.exclusive,
-        "internal": False,
-        "arguments": dict(record.arguments),
-        **_show_stats(queue_stats),
-        "message_stats": message_stats(reader.traffic.queue(record.uid)),
-        **queue_policy_fields(record),
-        **placement,
-        **({} if queue_stats is None else _show_derived(record, queue_stats)),
-        **_show_clients(record, clients.get(record.uid, NO_CLIENTS)),
-        **({} if queue_stats is None else _show_waiting(queue_stats)),
-        **show_marks(request, record, reader),
-        **_show_stream(record, queue_stats),
-        **_show_retention(record, queue_stats),
-        **show_books(record, queue_stats),
-        **show_latencies(reader.traffic.latencies(record.uid)),
-    }
+class _ListDetails:
+    """Fetches what the rows of one list need, and no more than its columns. The methods are those of `Listing`."""
 
+    def __init__(self, request: ApiRequest) -> None:
+        self._request, self._stats = request, request.node.stats
+        self._lengths = SampleRange(request, "lengths", ends_ahead=True)
+        self._counters = SampleRange(request, "msg_rates")
+        self._has_settings = request.params(ListParams).settings
+        self._is_notable: Callable[[QueueRecord], bool] = bool
+        self._count = 0
+        fields = fields_needed(request.query)
+        self.rows = QueueRows(request, QueueReader(self._stats), fields)
+        self.is_plain = fields is None and not (
+            self._has_settings or self._lengths.is_wanted or self._counters.is_wanted
+        )
 
-def _show_waiting(queue_stats: QueueStats) -> dict[str, int]:
-    """Those that `messages` leaves out."""
-    return {"messages_delayed": queue_stats.delayed, "messages_dlx": queue_stats.dead_letters}
+    async def prepare_sort(self, records: Sequence[QueueRecord], column: str) -> None:
+        reader = self.rows.reader
+        if column in METADATA_COLUMNS:
+            return
+        reader.traffic = await self._stats.traffic(None if column.startswith((STATS, *HALVES)) else [])
+        if not column.startswith(STATS):
+            await reader.load(records, has_books=column.startswith("books"))
+        if column in (OLDEST, *LOST, *COUNTS) and column != "consumers" and len(records) > PAGE_SIZE_MAX:
+            self._is_notable = await reader.find_notable()
 
+    def value_in(self, column: str) -> Callable[[QueueRecord], Any] | None:
+        reader, is_notable = self.rows.reader, self._is_notable
+        if column == OLDEST:  # empty queues come last in both directions
+            never_s = -math.inf if self._request.query.get("sort_reverse") == "true" else math.inf
+            return lambda record: (is_notable(record) and reader.oldest_s(record)) or never_s
+        if column in COUNTS:
+            return lambda record: (
+                ((counts := reader.counts(record)) and COUNTS[column](counts)) if is_notable(record) else 0
+            )
+        if column in LOST:
+            return lambda record: reader.losses(record)[LOST.index(column)] if is_notable(record) else 0
+        if column in RATES:
+            return lambda record: column_value(show_stats(reader.queue_stats(record)), column)
+        if column in PLACEMENT_COLUMNS:
+            return lambda record: self.rows.placement(record.group).get(column)
+        count = counter(column.removeprefix(STATS)) if column.startswith(STATS) else None
+        return count and (lambda record: count(reader.traffic.queue(record.uid)))
 
-def _show_stream(record: QueueRecord, queue_stats: QueueStats | None) -> dict[str, Any]:
-    if queue_stats is None or not record.settings.is_stream:
-        return {}
-    stream = read_row(StreamStats, queue_stats.stream)
-    is_empty = stream.start == stream.end
-    shown = {
-        "first_offset": None if is_empty else stream.start,
-        "last_offset": None if is_empty else stream.end - 1,
-        "next_offset": stream.end,
-        "first_at_ms": None if is_empty else stream.first_ms,
-        "last_at_ms": None if is_empty else stream.last_ms,
-        "named_readers": stream.names,
-        "max_lag": stream.lag_max,
-        "max_consumer_lag": stream.consumer_lag_max,
-    }
-    return {"stream": shown}
+    async def prepare(self, records: Sequence[QueueRecord]) -> None:
+        """A long list tries each shard first, while it can still answer with 503."""
+        self._count = len(records)
+        if len(records) > PAGE_SIZE_MAX:
+            await self.rows.reader.load({record.group: record for record in records}.values())
 
+    async def load(self, records: Sequence[QueueRecord]) -> None:
+        rows, reader = self.rows, QueueReader(self._stats)
+        reader.unreachable, rows.reader = rows.reader.unreachable, reader
+        await reader.load(records, has_books=rows.has_books)
+        check_shards_reachable(reader.unreachable, self._request.headers)
+        if rows.has_clients:
+            rows.clients = await find_sole_clients(self._request.node.queries, reader, records)
+        if uids := [record.uid for record in records if rows.has_traffic or record.owner is not None]:
+            reader.traffic = await self._stats.traffic(uids)
+        await self._lengths.load(map(lengths_key, records), rows=self._count)
+        await self._counters.load((("queue", record.uid) for record in records), rows=self._count)
 
-def _show_retention(record: QueueRecord, queue_stats: QueueStats | None) -> dict[str, Any]:
-    if queue_stats is None or record.exclusive or not (record.settings.retain_acked or queue_stats.retained):
-        return {}
-    return {"retained": show_retained(queue_stats)}
-
-
-def show_retained(queue_stats: QueueStats) -> dict[str, Any]:
-    retained = read_row(HistorySummary, queue_stats.retained)
-    return retained._asdict() | {
-        "replay": retained.replay and read_row(ReplayProgress, retained.replay)._asdict()
-    }
-
-
-def _show_order(record: QueueRecord, queue_stats: QueueStats | None) -> dict[str, Any]:
-    if queue_stats is None or not record.settings.order_by:
-        return {}
-    summary = read_row(OrderSummary, queue_stats.order)._asdict()
-    return {"order": {"by": record.settings.order_by, **summary}}
-
-
-def _show_derived(record: QueueRecord, queue_stats: QueueStats) -> dict[str, Any]:
-    """Only an exclusive queue keeps its messages in memory. A replica of an older release measures no capacity."""
-    ready, unacked = queue_stats[:2]
-    has_backlog = ready and not record.settings.is_stream
-    capacity = float(queue_stats.consumers > 0 and not has_backlog and queue_stats.pause is None)
-    capacity = capacity if queue_stats.capacity is None else queue_stats.capacity
-    ready_in_ram, unacked_in_ram = (ready, unacked) if record.exclusive else (0, 0)
-    return {
-        "consumer_capacity": capacity,
-        "consumer_utilisation": capacity,
-        "messages_persistent": 0 if record.exclusive else ready + unacked,
-        "messages_ram": ready_in_ram + unacked_in_ram,
-        "messages_ready_ram": ready_in_ram,
-        "messages_unacknowledged_ram": unacked_in_ram,
-    }
-
-
-def _show_clients(record: QueueRecord, clients: SoleClients) -> dict[str, Any]:
-    is_single_active = record.settings.single_active
-    return {
-        "exclusive_consumer_tag": None if is_single_active else clients.consumer_tag,
-        "single_active_consumer_tag": clients.consumer_tag if is_single_active else None,
-        **({} if clients.owner is None else {"owner_pid_details": clients.owner}),
-    }
-
-
-def _show_stats(queue_stats: QueueStats | None) -> dict[str, Any]:
-    """As in RabbitMQ, a queue that is out of reach is `down`, and has no numbers."""
-    if queue_stats is None:
-        return {"state": "down"}
-    shown: dict[str, Any] = {"state": "running"}
-    if queue_stats.pause is not None:
-        shown = {"state": "paused", "pause": {"by": queue_stats.pause[0], "since_ms": queue_stats.pause[1]}}
-    shown |= show_lengths(Lengths(*queue_stats[:3], queue_stats.ready_rate, queue_stats.unacked_rate))
-    if queue_stats.size_bytes is not None:
-        shown["message_bytes"] = queue_stats.size_bytes
-    return shown | {OLDEST: queue_stats.oldest_s, "consumers": queue_stats.consumers}
+    def show(self, record: QueueRecord) -> dict[str, Any]:
+        shown = self.rows.show(record)
+        if self._has_settings:
+            shown["settings"] = effective_settings(record)
+        if self._counters.is_wanted:
+            self._counters.add_to(shown["message_stats"], [("queue", record.uid)])
+        return self._lengths.add_to(shown, [lengths_key(record)]) if self._lengths.is_wanted else shown
 
 
 def lengths_keys(vhosts: Iterable[str]) -> list[Key]:
@@ -433,24 +350,3 @@ def show_unreachable(request: ApiRequest, gids: Collection[int]) -> dict[str, li
     """Raises UnansweredError if the caller needs whole totals."""
     check_shards_reachable(gids, request.headers)
     return {"unreachable_shards": sorted(gids)} if gids else {}
-
-
-def _placement(node: ManagedNode, group: int) -> dict[str, Any]:
-    """The shard, the leader and the replicas of a group."""
-    leader, names = node.core.placement_of(group)
-    if owner_of(group):
-        return {"node": leader, "leader": leader, "shard": None, "members": names, "online": names}
-    handle = node.core.host.handles[group]
-    peers = node.core.host.peers
-    members = sorted(handle.configuration.voters)
-    online = [
-        member for member in members if member == node.core.node_id or (member in peers and peers[member].up)
-    ]
-    # While there is no leader, `node` is missing. If it were null, some tools could not read the whole list.
-    return {
-        **({"node": leader} if leader is not None else {}),
-        "leader": leader,
-        "shard": group,
-        "members": names,
-        "online": [node_name_of(node.names[member]) for member in online],
-    }

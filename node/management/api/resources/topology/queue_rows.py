@@ -1,0 +1,294 @@
+"""A queue in JSON. Its row has some sixty fields, and the queues of a long list differ in few of them.
+
+So a row is joined from parts, and each part is rendered and encoded once for all queues that have the same.
+"""
+
+from collections.abc import Callable, Hashable
+from functools import cache, partial
+from json.encoder import encode_basestring_ascii as quoted
+from operator import itemgetter
+from typing import Any
+
+from cluster.roster import node_name_of
+from cluster.types import owner_of
+from node.broker.metadata.records import QueueRecord
+from node.broker.queues.books_summary import BooksSummary
+from node.broker.queues.ordering.summary import OrderSummary
+from node.broker.queues.replay.summary import HistorySummary, ReplayProgress
+from node.management.api.rate_details import show_lengths
+from node.management.api.request import ApiRequest, ManagedNode
+from node.management.api.resources.config.policies import queue_policy_fields
+from node.management.api.resources.topology.queue_books import LOST, show_books
+from node.management.api.resources.topology.queue_filters import (
+    is_mqtt,
+    show_marks,
+)
+from node.management.api.responses.json_writer import Encoded, dump
+from node.management.queries import read_row
+from node.management.stats.deliveries import HALVES, show_latencies
+from node.management.stats.message_stats import message_stats
+from node.management.stats.queue_reader import (
+    Lengths,
+    QueueReader,
+)
+from node.management.stats.replicas import QueueStats
+from node.management.stats.sole_clients import SoleClients
+from node.management.stats.streams import StreamStats
+from node.session.monitoring.counters import Counted
+
+OLDEST = "head_message_timestamp"
+NO_CLIENTS = SoleClients()
+PARTS_MAX = 1000
+"""So many parts are remembered."""
+DECLARED = frozenset(
+    {"name", "vhost", "type", "durable", "auto_delete", "exclusive", "internal", "arguments"}
+)
+OF_TRAFFIC = frozenset({"message_stats", *HALVES})
+OF_BOOKS = frozenset({"books", *LOST})
+OF_CLIENTS = frozenset({"exclusive_consumer_tag", "single_active_consumer_tag", "owner_pid_details"})
+_LEFT = BooksSummary._fields.index("left")
+
+
+class _Part:
+    """Some fields of a row. Nobody may change them."""
+
+    __slots__ = ("encoded", "fields")
+
+    def __init__(self, fields: dict[str, Any]) -> None:
+        self.fields = fields
+        self.encoded = b""
+
+    def encode(self) -> bytes:
+        """With a comma before it."""
+        self.encoded = b"," + dump(self.fields)[1:-1] if self.fields else b""
+        return self.encoded
+
+
+class QueueRows:
+    """Renders the queues that `reader` and `clients` have. With `fields`, it may leave out all others."""
+
+    def __init__(
+        self, request: ApiRequest, reader: QueueReader, fields: frozenset[str] | None = None
+    ) -> None:
+        self.reader = reader
+        self.clients: dict[int, SoleClients] = {}
+        self.placement = cache(partial(_placement, request.node))
+        self.has_traffic, self.has_books, self.has_clients = [
+            fields is None or not fields.isdisjoint(each) for each in (OF_TRAFFIC, OF_BOOKS, OF_CLIENTS)
+        ]
+        self._has_stats = fields is None or not fields <= DECLARED
+        self._fields = fields and fields - {"name", "vhost"}
+        self._request = request
+        self._parts: dict[Hashable, _Part] = {}
+
+    def show(self, record: QueueRecord) -> dict[str, Any]:
+        shown: dict[str, Any] = {"name": record.name, "vhost": record.vhost}
+        for part in self._parts_of(record):
+            shown |= part.fields
+        shown["message_stats"] = dict(shown.get("message_stats", ()))  # it may get samples
+        return shown
+
+    def encode(self, record: QueueRecord) -> Encoded:
+        parts = b"".join([part.encoded or part.encode() for part in self._parts_of(record)])
+        return Encoded(
+            f'{{"name":{quoted(record.name)},"vhost":{quoted(record.vhost)}'.encode() + parts + b"}"
+        )
+
+    def _parts_of(self, record: QueueRecord) -> list[_Part]:
+        """New fields go to the end: scripts count the columns of CSV.
+
+        The key of a part has all that the part depends on. Without one, the part is not shared.
+        """
+        reader, uid, share = self.reader, record.uid, self._share
+        stats = reader.queue_stats(record) if self._has_stats else None
+        counted = reader.traffic.queue(uid) if self.has_traffic else {}
+        latencies = reader.traffic.latencies(uid) if self.has_traffic else None
+        clients = self.clients.get(uid, NO_CLIENTS)
+        numbers = _key_of(stats) if record.owner is None else None
+        policy, operator = record.policy, record.operator_policy
+        policies = (policy and (policy.name, policy.table), operator and (operator.name, operator.table))
+        state = numbers and (
+            numbers,
+            record.table,
+            record.online,
+            record.durable,
+            record.auto_delete,
+            policies,
+        )
+        first = share(state, _show_state, record, stats)
+        if self._fields is not None and first.fields.keys() >= self._fields:
+            return [first]
+        place = state and (first, record.group, clients.consumer_tag, is_mqtt(self._request, record))
+        books = stats and stats.books
+        return [
+            first,
+            share((*counted, *map(tuple, counted.values())), _show_traffic, counted),
+            share(place, QueueRows._show_details, self, record, stats, clients),
+            share(
+                state and (first, books and (*books[:_LEFT], *map(tuple, books[_LEFT]))),
+                show_books,
+                record,
+                stats,
+            ),
+            share(tuple(latencies or ()), show_latencies, latencies),
+        ]
+
+    def _share(self, key: Hashable, show: Callable[..., dict[str, Any]], *arguments: object) -> _Part:
+        if key is None:
+            return _Part(show(*arguments))
+        if (part := self._parts.get((show, key))) is None:
+            if len(self._parts) >= PARTS_MAX:
+                self._parts.clear()
+            part = self._parts[show, key] = _Part(show(*arguments))
+        return part
+
+    def _show_details(
+        self, record: QueueRecord, queue_stats: QueueStats | None, clients: SoleClients
+    ) -> dict[str, Any]:
+        return {
+            **queue_policy_fields(record),
+            **self.placement(record.group),
+            **({} if queue_stats is None else _show_derived(record, queue_stats)),
+            **_show_clients(record, clients),
+            **({} if queue_stats is None else _show_waiting(queue_stats)),
+            **show_marks(self._request, record, self.reader),
+            **_show_stream(record, queue_stats),
+            **_show_retention(record, queue_stats),
+        }
+
+
+_numbers = itemgetter(
+    *[
+        at
+        for at, name in enumerate(QueueStats._fields)
+        if name not in ("sole_consumer", "order", "books", "losses")
+    ]
+)
+
+
+def _key_of(stats: QueueStats | None) -> tuple[object, ...] | None:
+    """None: few queues are like it."""
+    if stats is None:
+        return ("down",)
+    return (
+        None if stats.pause or stats.stream or stats.retained else (*_numbers(stats), *(stats.losses or ()))
+    )
+
+
+def _show_state(record: QueueRecord, queue_stats: QueueStats | None) -> dict[str, Any]:
+    return {
+        "type": record.settings.type,
+        "durable": record.durable,
+        "auto_delete": record.auto_delete,
+        "exclusive": record.exclusive,
+        "internal": False,
+        "arguments": dict(record.arguments),
+        **show_stats(queue_stats),
+    }
+
+
+def _show_traffic(counted: Counted) -> dict[str, Any]:
+    return {"message_stats": message_stats(counted)}
+
+
+def _show_waiting(queue_stats: QueueStats) -> dict[str, int]:
+    """Those that `messages` leaves out."""
+    return {"messages_delayed": queue_stats.delayed, "messages_dlx": queue_stats.dead_letters}
+
+
+def _show_stream(record: QueueRecord, queue_stats: QueueStats | None) -> dict[str, Any]:
+    if queue_stats is None or not record.settings.is_stream:
+        return {}
+    stream = read_row(StreamStats, queue_stats.stream)
+    is_empty = stream.start == stream.end
+    shown = {
+        "first_offset": None if is_empty else stream.start,
+        "last_offset": None if is_empty else stream.end - 1,
+        "next_offset": stream.end,
+        "first_at_ms": None if is_empty else stream.first_ms,
+        "last_at_ms": None if is_empty else stream.last_ms,
+        "named_readers": stream.names,
+        "max_lag": stream.lag_max,
+        "max_consumer_lag": stream.consumer_lag_max,
+    }
+    return {"stream": shown}
+
+
+def _show_retention(record: QueueRecord, queue_stats: QueueStats | None) -> dict[str, Any]:
+    if queue_stats is None or record.exclusive or not (record.settings.retain_acked or queue_stats.retained):
+        return {}
+    return {"retained": show_retained(queue_stats)}
+
+
+def show_retained(queue_stats: QueueStats) -> dict[str, Any]:
+    retained = read_row(HistorySummary, queue_stats.retained)
+    return retained._asdict() | {
+        "replay": retained.replay and read_row(ReplayProgress, retained.replay)._asdict()
+    }
+
+
+def show_order(record: QueueRecord, queue_stats: QueueStats | None) -> dict[str, Any]:
+    if queue_stats is None or not record.settings.order_by:
+        return {}
+    summary = read_row(OrderSummary, queue_stats.order)._asdict()
+    return {"order": {"by": record.settings.order_by, **summary}}
+
+
+def _show_derived(record: QueueRecord, queue_stats: QueueStats) -> dict[str, Any]:
+    """Only an exclusive queue keeps its messages in memory. A replica of an older release measures no capacity."""
+    ready, unacked = queue_stats[:2]
+    has_backlog = ready and not record.settings.is_stream
+    capacity = float(queue_stats.consumers > 0 and not has_backlog and queue_stats.pause is None)
+    capacity = capacity if queue_stats.capacity is None else queue_stats.capacity
+    ready_in_ram, unacked_in_ram = (ready, unacked) if record.exclusive else (0, 0)
+    return {
+        "consumer_capacity": capacity,
+        "consumer_utilisation": capacity,
+        "messages_persistent": 0 if record.exclusive else ready + unacked,
+        "messages_ram": ready_in_ram + unacked_in_ram,
+        "messages_ready_ram": ready_in_ram,
+        "messages_unacknowledged_ram": unacked_in_ram,
+    }
+
+
+def _show_clients(record: QueueRecord, clients: SoleClients) -> dict[str, Any]:
+    is_single_active = record.settings.single_active
+    return {
+        "exclusive_consumer_tag": None if is_single_active else clients.consumer_tag,
+        "single_active_consumer_tag": clients.consumer_tag if is_single_active else None,
+        **({} if clients.owner is None else {"owner_pid_details": clients.owner}),
+    }
+
+
+def show_stats(queue_stats: QueueStats | None) -> dict[str, Any]:
+    """As in RabbitMQ, a queue that is out of reach is `down`, and has no numbers."""
+    if queue_stats is None:
+        return {"state": "down"}
+    shown: dict[str, Any] = {"state": "running"}
+    if queue_stats.pause is not None:
+        shown = {"state": "paused", "pause": {"by": queue_stats.pause[0], "since_ms": queue_stats.pause[1]}}
+    shown |= show_lengths(Lengths(*queue_stats[:3], queue_stats.ready_rate, queue_stats.unacked_rate))
+    if queue_stats.size_bytes is not None:
+        shown["message_bytes"] = queue_stats.size_bytes
+    return shown | {OLDEST: queue_stats.oldest_s, "consumers": queue_stats.consumers}
+
+
+def _placement(node: ManagedNode, group: int) -> dict[str, Any]:
+    """The shard, the leader and the replicas of a group."""
+    leader, names = node.core.placement_of(group)
+    if owner_of(group):
+        return {"node": leader, "leader": leader, "shard": None, "members": names, "online": names}
+    handle = node.core.host.handles[group]
+    peers = node.core.host.peers
+    members = sorted(handle.configuration.voters)
+    online = [
+        member for member in members if member == node.core.node_id or (member in peers and peers[member].up)
+    ]
+    # While there is no leader, `node` is missing. If it were null, some tools could not read the whole list.
+    return {
+        **({"node": leader} if leader is not None else {}),
+        "leader": leader,
+        "shard": group,
+        "members": names,
+        "online": [node_name_of(node.names[member]) for member in online],
+    }

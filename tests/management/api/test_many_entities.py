@@ -1,0 +1,131 @@
+"""Long lists are right across their batches, and work grows only with what is asked for. Nothing here is timed."""
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from node.management.api.resources.topology import queue_rows
+from node.management.api.responses import json_writer, pagination, sorting
+from node.management.stats.recorder import sample
+from node.protocols.amqp091.wire import methods as m
+from tests.counting import counted
+from tests.management.api.client import ApiDriver
+
+COUNT = 1200
+ARGUMENTS: list[dict[str, Any]] = [
+    {},
+    {"x-max-length": 1},
+    {"x-queue-type": "stream"},
+    {"x-single-active-consumer": True},
+]
+
+
+def definitions(count: int, vhost: str, arguments: list[dict[str, Any]]) -> dict[str, Any]:
+    names = [f"q{number}" for number in range(count)]
+    return {
+        "vhosts": [{"name": vhost}],
+        "queues": [
+            {"vhost": vhost, "name": name, "arguments": arguments[at % len(arguments)]}
+            for at, name in enumerate(names)
+        ],
+        "bindings": [{"vhost": vhost, "source": "amq.fanout", "destination": name} for name in names],
+    }
+
+
+def varied_node() -> ApiDriver:
+    api = ApiDriver()
+    for vhost, count in (("z", 3), ("/", 24), ("a", 2)):
+        assert api("POST", "definitions", definitions(count, vhost, ARGUMENTS)).status == 204
+    api("PUT", "policies/%2F/p", {"pattern": "q1", "definition": {"max-length-bytes": 9999}})
+    api("PUT", "queues/%2F/q20/pause")
+    api.alone.wait(3000)
+    for number in range(9):
+        client = api.connect()
+        client.publish(f"q{number}", *[b"m"] * (number % 3 + 1))
+        if number % 4 != 2 and number > 2:
+            client.send(1, m.BasicConsume(queue=f"q{number}", consumer_tag=f"c{number}"))
+        client.send(1, m.QueueDeclare(queue=f"own{number}", exclusive=True))
+        client.send(2, m.ChannelOpen())
+    api.alone.wait(3000)
+    return api
+
+
+@pytest.fixture(scope="module")
+def varied() -> ApiDriver:
+    return varied_node()
+
+
+@pytest.fixture(scope="module")
+def large() -> ApiDriver:
+    api = ApiDriver()
+    api("POST", "definitions", definitions(COUNT, "/", [{}]))
+    api.alone.wait(5000)
+    api.use_real_status()
+    return api
+
+
+@pytest.mark.parametrize("path", ["queues", "queues?format=csv", "queues?sort=messages"])
+def test_shared_parts_batches_and_chunks_change_no_byte(
+    varied: ApiDriver, path: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    whole = varied("GET", path)
+    monkeypatch.setattr(queue_rows, "PARTS_MAX", 0)
+    monkeypatch.setattr(pagination, "LOADED_ROWS_MAX", 4)
+    monkeypatch.setattr(json_writer, "LONG_BYTES", 100)
+    chunked = varied("GET", path)
+    assert (chunked.body, chunked.headers["Transfer-Encoding"]) == (whole.body, "chunked")
+    assert "Content-Length" in whole.headers
+    assert varied("HEAD", path).status == 200
+
+
+@pytest.mark.parametrize("path", ["queues", "channels", "connections"])
+def test_each_column_is_that_of_the_whole_row(varied: ApiDriver, path: str) -> None:
+    rows = varied("GET", path).json
+    for name in {name for row in rows for name in row}:
+        assert varied("GET", f"{path}?columns={name}").json == [
+            pagination.columns_of(row, name) for row in rows
+        ]
+
+
+@pytest.mark.parametrize(
+    "path", ["queues?", "queues?sort=messages", "bindings?", "channels?", "vhosts/%2F/connections?"]
+)
+def test_pages_add_up_to_the_list(varied: ApiDriver, path: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    rows = varied("GET", path).json
+    monkeypatch.setattr(sorting, "RUN", 12)
+    for number, start in enumerate(range(0, len(rows), 5), 1):
+        page = varied("GET", f"{path}&page={number}&page_size=5").json
+        assert (page["items"], page["total_count"]) == (rows[start : start + 5], len(rows))
+
+
+@pytest.mark.parametrize(
+    ("path", "lines_max"),
+    [
+        ("queues", 230),
+        ("queues?columns=name", 110),
+        ("queues?page=1&page_size=5", 15),
+        ("bindings?page=1&page_size=5", 12),
+        ("overview", 18),
+        ("vhosts", 12),
+    ],
+)
+def test_lines_for_each_queue(large: ApiDriver, path: str, lines_max: int) -> None:
+    """Some 8 of them are those of the request itself."""
+    large("GET", path)
+    with counted() as work:
+        assert large("GET", path).status == 200
+    assert work.lines / COUNT < lines_max
+
+
+def test_small_import_does_not_look_at_other_queues(large: ApiDriver) -> None:
+    with counted() as work:
+        assert large("POST", "definitions", definitions(1, "/", [{}])).status == 204
+    assert work.lines < 15 * COUNT
+
+
+def test_recorder_does_not_look_at_queues_that_have_not_changed(large: ApiDriver) -> None:
+    asyncio.run(sample(large.core, large.here, 5))
+    with counted() as work:
+        asyncio.run(sample(large.core, large.here, 10))
+    assert work.lines < 2 * COUNT
