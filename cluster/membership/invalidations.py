@@ -3,12 +3,16 @@
 It sends each peer an `Invalidate` with the index of the change, once for all changes of a turn. A peer replies when it
 has applied that entry. One that lags replies from memory, and is without its lease until it has (metadata_lease.py).
 
+A node that has asked is likely to make more changes. So for a while, its peers reply unasked whenever they have applied
+a batch of it. That saves a hop, and the leader's reply mostly shares the envelope of the commit.
+
 A peer that this node does not reach is named to the others. Each of them asks it in turn, and clears it when it has
 replied, or when their last promise to it has run out. The change is settled once the voters that have not cleared
 that peer are too few for a lease. So a broken link costs a detour, and a dead node delays changes once.
 """
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from cluster.cluster_time import Clock
@@ -22,12 +26,28 @@ from cluster.replication.messenger import Messenger
 PATIENCE_TICKS = 5
 """For so long a peer that has clients lets a change wait. If it lags more, its own clients wait instead."""
 RESEND_TICKS = 2
+UNASKED_TICKS = 10
+"""For so long after a request, its node gets replies unasked."""
 
 
 class _Asked(NamedTuple):
     node: int
     request: Invalidate
     due_at: int
+
+
+@dataclass(slots=True)
+class _Changer:
+    """A peer that has asked recently.
+
+    Args:
+        position: of its pipeline, when this node last looked.
+        told: the index of the last unasked reply, until a request has crossed it.
+    """
+
+    position: tuple[int, int]
+    until: int = 0
+    told: int = 0
 
 
 class Invalidations:
@@ -60,6 +80,7 @@ class Invalidations:
         self._indexes: dict[int, int] = {}  # by peer: its `MetadataLease.index`
         self._replies: dict[int, InvalidateReply] = {}  # by peer: its newest
         self._asked: list[_Asked] = []
+        self._changers: dict[int, _Changer] = {}
         messenger.on(Invalidate, self._receive_request)
         messenger.on(InvalidateReply, self._receive_reply)
 
@@ -126,6 +147,10 @@ class Invalidations:
     # -- its peers -------------------------------------------------------------------------------------
 
     def _receive_request(self, node: int, request: Invalidate) -> None:
+        changer = self._changers.setdefault(node, _Changer(self._group.origins.get(node)))
+        told, changer.told, changer.until = changer.told, 0, self._clock.ticks + UNASKED_TICKS
+        if told and request.index <= told and not request.unreached:
+            return  # if that reply is lost, the request comes again
         for other in self._awaited_for(request):
             self._messenger.send(other, Invalidate(request.index, ()))
         self._asked.append(_Asked(node, request, self._clock.ticks + PATIENCE_TICKS))
@@ -159,6 +184,17 @@ class Invalidations:
                 if self._indexes.get(other, 0) >= index or not self._lease.is_bound_to(other)
             ]
             self._messenger.send(node, InvalidateReply(index, tuple(cleared)))
+            if node in self._changers and index >= group.applied:
+                self._changers[node].position = group.origins.get(node)
+
+    def _reply_unasked(self) -> None:
+        group = self._group
+        for node, changer in list(self._changers.items()):
+            if changer.until <= self._clock.ticks or node not in self._peers or not group.machine.serves():
+                del self._changers[node]
+            elif (position := group.origins.get(node)) != changer.position and self._peers[node].up:
+                changer.position, changer.told = position, group.applied
+                self._messenger.send(node, InvalidateReply(group.applied, ()))
 
     # -- both ------------------------------------------------------------------------------------------
 
@@ -168,7 +204,9 @@ class Invalidations:
             self._raise_settled(self._wanted[0])
         if self._asked:
             self._reply_due()
-        self.is_busy = bool(self._wanted or self._asked)
+        if self._changers:
+            self._reply_unasked()
+        self.is_busy = bool(self._wanted or self._asked or self._changers)
 
     def tick(self) -> None:
         self.advance()

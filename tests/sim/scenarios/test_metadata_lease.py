@@ -8,7 +8,7 @@ import pytest
 from cluster.cluster_time import TICK_MS
 from cluster.membership.invalidations import PATIENCE_TICKS
 from cluster.membership.metadata_lease import binding_ms
-from cluster.replication.envelope import Invalidate
+from cluster.replication.envelope import Invalidate, InvalidateReply
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.version import Behaviour
@@ -278,6 +278,17 @@ def test_changes_of_one_turn_share_an_invalidation_and_publishes_need_none() -> 
     fleet.wait(ROUND_MS)
     assert all(client.events for client in clients)
     assert sent[Invalidate] == 2
+
+
+def test_further_change_needs_no_invalidation_for_the_leader_and_gets_one_reply_of_each_peer() -> None:
+    scene = Scene()
+    fleet, sent = scene.fleet, Counter()
+    fleet.amqp(scene.third)
+    fleet.world.on_send.append(lambda _, envelope: sent.update(map(type, envelope.peer_messages)))
+    for number in range(10):
+        scene.publisher.amqp.bind(1, "new", "amq.direct", str(number))
+        assert answer_ms(fleet, scene.publisher) <= ROUND_MS
+    assert sent[Invalidate] < sent[InvalidateReply] <= 20
 
 
 def test_nodes_of_an_older_release_get_no_invalidation() -> None:
