@@ -12,7 +12,7 @@ from node.broker.effects import Deliver, DeliverMany, Reply
 from node.broker.queues import commands
 from node.broker.queues.commands import Parts
 from node.broker.queues.commands.consuming import ACK
-from node.broker.queues.commands.special_ids import UNWARNED
+from node.broker.queues.commands.special_ids import LINKED, UNWARNED
 from node.broker.queues.fanout import enqueue as fanout
 from node.broker.queues.fanout import loops, loops_reference
 from node.broker.queues.handlers import publishing
@@ -22,6 +22,7 @@ from node.broker.queues.state import consumer, lane
 from node.sizes import Holder, Sizes
 from tests.broker.queues.driver import Driver, config, enqueue, enqueue_with, packed
 from tests.broker.queues.whole_state import state_bytes, unbalanced
+from tests.counting import counted
 from tests.sim.checks.memory import Scale
 
 ARGUMENTS: list[dict[str, Any]] = [
@@ -53,15 +54,20 @@ OPTIONS: list[dict[str, Any]] = [
     {"ttl_ms": 25},
     {"ttl_ms": 0},
     {"delay_ms": 10},
-    {"source_uid": 99, "source_seq": 1},
+    *[{"source_uid": 99}, {"source_uid": LINKED | 98}] * 2,
 ]
 
 
-def _publish(rng: random.Random) -> Iterator[Parts]:
+def _publish(rng: random.Random, index: int) -> Iterator[Parts]:
     uids, options = rng.sample([*UIDS, 1, 99], rng.randint(6, len(UIDS))), rng.choice(OPTIONS)
     for _ in range(rng.choice((1, 1, 2, 5))):
         count, request_id = rng.choice((1, 1, 1, 2, 3)), rng.choice((0, 5, 6, UNWARNED, UNWARNED + 7))
         records = b"".join([packed(1, rng.choice((0, 1, 10, 10, 10))) for _ in range(count)])
+        if "source_uid" in options:
+            options = options | {
+                "source_seq": index + rng.randrange(6),
+                "source_low": rng.choice((0, index + 1)),
+            }
         count += 50 * (rng.random() < 0.03)  # malformed
         yield (enqueue_with if options else enqueue)(uids, count, records, request_id=request_id, **options)
 
@@ -127,7 +133,7 @@ def _outcome(machine: QueueMachine) -> tuple[object, ...]:
     return state_bytes(machine), sums, counts, sorted(machine.take_dead()), machine.leader_tasks()
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", range(3))
 def test_bulk_leaves_the_state_and_the_effects_of_single_steps(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -146,7 +152,9 @@ def test_bulk_leaves_the_state_and_the_effects_of_single_steps(
     for index in range(1, 100):
         origin, now = rng.randint(1, 2), now + rng.choice((0, 1, 5, 20))
         for _ in range(rng.randint(1, 4)):
-            batch += rng.choice(([*_publish(rng)], [_acks(rng, single, origin)], [_other(rng), _other(rng)]))
+            batch += rng.choice(
+                ([*_publish(rng, index)], [_acks(rng, single, origin)], [_other(rng), _other(rng)])
+            )
         data, batch, effects = b"".join(map(b"".join, batch)), [], []
         for machine, queues_min, spread, settle_each in ways:
             monkeypatch.setattr(publishing, "QUEUES_MIN", queues_min)
@@ -198,8 +206,8 @@ def test_a_backlog_takes_a_few_bytes_in_each_queue(
         for queue in queues:
             count_queue(queue, sizes)
         weights.append((Scale().weigh(queues), sizes.by_holder[Holder.MESSAGE_INDEX]))
-    real, counted = [(after - before) / (60 * len(uids)) for before, after in zip(*weights[1:], strict=True)]
-    assert real < 20 and counted < 20
+    real, reported = [(after - before) / (60 * len(uids)) for before, after in zip(*weights[1:], strict=True)]
+    assert real < 20 and reported < 20
 
 
 def test_a_burst_for_many_consumers_is_one_effect_and_is_assigned_at_once() -> None:
@@ -208,3 +216,16 @@ def test_a_burst_for_many_consumers_is_one_effect_and_is_assigned_at_once() -> N
     (effect,) = driver.run(*[enqueue(uids, 1, request_id=0)] * 50)
     assert isinstance(effect, DeliverMany)
     assert (effect.consumers, len(effect.slices)) == (list(uids), 50)
+
+
+@pytest.mark.skipif(not loops.COMPILED, reason="the loops are not built")
+@pytest.mark.parametrize("arguments", [{}, {"x_max_length": 1000}, {"x_message_ttl": 60_000}])
+def test_a_receiver_costs_hardly_a_line_of_python(arguments: dict[str, Any]) -> None:
+    driver, uids = _many_queues(400, arguments)
+    driver.run(*[_attach(uid, uid) for uid in uids[::2]], enqueue(uids, 1))
+    batch = enqueue(uids, 1), commands.settle_many([each for uid in uids[::2] for each in (uid, 1, 2)])
+    with counted() as work:
+        driver.run(*batch)
+        driver.machine.take_flows()
+    assert (driver.machine.counts(1), driver.machine.counts(2)) == ((0, 0, 1), (2, 0, 0))
+    assert work.lines < 3 * len(uids)

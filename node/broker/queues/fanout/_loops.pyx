@@ -1,4 +1,4 @@
-# cython: language_level=3, boundscheck=False, wraparound=False
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """`loops_reference.py`, compiled. It has the contracts.
 
 The state consists of Python objects with slots. These loops read a slot by its offset, which they look up at the import.
@@ -8,6 +8,7 @@ The objects of thousands of queues are in no cache, so each loop first asks for 
 from cpython.dict cimport PyDict_GetItemWithError, PyDict_Next, PyDict_SetItem
 from cpython.object cimport PyObject
 from cpython.ref cimport Py_INCREF, Py_XDECREF
+from cpython.tuple cimport PyTuple_GET_ITEM
 from libc.stdint cimport int64_t, uint64_t
 
 from types import MemberDescriptorType
@@ -27,9 +28,12 @@ cdef extern from *:
     #include <structmember.h>
     #define OFFSET_OF(descriptor) (((PyMemberDescrObject *)(descriptor))->d_member->offset)
     #define KEYS_OF(table) ((void *)((PyDictObject *)(table))->ma_keys)
+    #define ITEMS_OF(items) (((PyListObject *)(items))->ob_item)
     """
     Py_ssize_t OFFSET_OF(object descriptor)
-    void *KEYS_OF(object table)
+    void *KEYS_OF(PyObject *table)
+    PyObject **ITEMS_OF(PyObject *items)
+    Py_ssize_t PyDict_GET_SIZE(object table)
     void prefetch "__builtin_prefetch"(const void *address)
 
 cdef enum:
@@ -70,6 +74,8 @@ cdef Slot CHUNKS = slot(Consumer, "chunks"), DIRTY_CHUNKS = slot(Consumer, "dirt
 
 cdef Py_ssize_t LOG_INDEX = run_fields.LOG_INDEX, COUNT = run_fields.COUNT
 cdef Py_ssize_t TRAITS = run_fields.TRAITS, SIZE = run_fields.SIZE
+cdef Py_ssize_t QUEUE_BYTES = Queue.__basicsize__, SET_BYTES = ConsumerSet.__basicsize__
+cdef Py_ssize_t CONSUMER_BYTES = Consumer.__basicsize__
 cdef object AUTO_ACKED = Exit.AUTO_ACKED
 
 
@@ -109,6 +115,12 @@ cdef inline int count_in(table, key, int64_t more) except -1:
     return PyDict_SetItem(table, key, more if before == NULL else <int64_t><object>before + more)
 
 
+cdef inline bint has_items(owner, Slot field) except -1:
+    """For a slot with a dict."""
+    table = get(owner, field)
+    return PyDict_GET_SIZE(table) > 0 if isinstance(table, dict) else len(table) > 0
+
+
 cdef inline list top_rotation(dict with_credit):
     cdef Py_ssize_t position = 0
     cdef PyObject *rotation = NULL
@@ -121,8 +133,107 @@ cdef inline list top_rotation(dict with_credit):
 cdef inline bint is_plain(queue, consumers) except -1:
     kind = get(queue, KIND)
     return <void *>(<PyObject *>kind).ob_type == REPLAY.owner and not (
-        number(get(kind, REPLAY), REMAINING) or len(get(consumers, READING_AHEAD)) or len(get(consumers, PENDING_GETS))
+        number(get(kind, REPLAY), REMAINING)
+        or has_items(consumers, READING_AHEAD)
+        or has_items(consumers, PENDING_GETS)
     )
+
+
+# --- fetching: each step follows one reference of up to FETCHED_MAX objects, and changes nothing ---
+
+
+cdef inline void fetch(const void *start, Py_ssize_t size_bytes) noexcept:
+    cdef Py_ssize_t at
+    for at in range(size_bytes // LINE_BYTES + 1):
+        prefetch(<const char *>start + at * LINE_BYTES)
+
+
+cdef int fetch_slots(PyObject **owners, int count, Slot field, Py_ssize_t size_bytes, PyObject **found) except -1:
+    cdef int at
+    for at in range(count):
+        found[at] = place(<object>owners[at], field)[0]
+        fetch(found[at], size_bytes)
+    return 0
+
+
+cdef int fetch_tables(PyObject **owners, int count, Slot field, PyObject **found) except -1:
+    """For a slot with a small dict or a list."""
+    cdef int at
+    fetch_slots(owners, count, field, LINE_BYTES, found)
+    for at in range(count):
+        if isinstance(<object>found[at], dict):
+            fetch(KEYS_OF(found[at]), LINE_BYTES)
+        elif isinstance(<object>found[at], list) and len(<list>found[at]):
+            prefetch(ITEMS_OF(found[at]) + len(<list>found[at]))
+    return 0
+
+
+cdef int fetch_firsts(PyObject **tables, int count, Py_ssize_t size_bytes) except -1:
+    """Replace dicts of lists by the first item of the first list. Returns how many have one."""
+    cdef int at, kept = 0
+    cdef Py_ssize_t position
+    for at in range(count):
+        position = 0
+        if PyDict_Next(<object>tables[at], &position, NULL, &tables[kept]):
+            prefetch(tables[kept])
+            kept += 1
+    for at in range(kept):
+        if not <list?>tables[at]:
+            return 0
+        prefetch(ITEMS_OF(tables[at]))
+    for at in range(kept):
+        tables[at] = ITEMS_OF(tables[at])[0]
+        fetch(tables[at], size_bytes)
+    return kept
+
+
+cdef int fetch_queues(PyObject **queues, int count, PyObject **sets) except -1:
+    cdef PyObject *parts[FETCHED_MAX]
+    cdef int at
+    for at in range(count):
+        fetch(queues[at], QUEUE_BYTES)
+    fetch_slots(queues, count, CONSUMERS, SET_BYTES, sets)
+    fetch_slots(queues, count, UID, 0, parts)
+    fetch_slots(queues, count, KIND, LINE_BYTES, parts)
+    fetch_slots(queues, count, BOOKS, 2 * LINE_BYTES, parts)
+    return fetch_tables(sets, count, DIRTY, parts)
+
+
+cdef int fetch_consumers(PyObject **consumers, int count, PyObject **chunks) except -1:
+    fetch_slots(consumers, count, KEY, LINE_BYTES, chunks)
+    fetch_slots(consumers, count, WINDOW, 0, chunks)
+    fetch_tables(consumers, count, DIRTY_CHUNKS, chunks)
+    return fetch_tables(consumers, count, CHUNKS, chunks)
+
+
+cdef int fetch_receivers(list queues) except -1:
+    cdef PyObject *sets[FETCHED_MAX]
+    cdef PyObject *parts[FETCHED_MAX]
+    cdef int count = len(queues)
+    fetch_queues(ITEMS_OF(<PyObject *>queues), count, sets)
+    fetch_slots(ITEMS_OF(<PyObject *>queues), count, BASE, 2 * LINE_BYTES, parts)
+    fetch_tables(sets, count, WITH_CREDIT, sets)
+    cdef int served = fetch_firsts(sets, count, CONSUMER_BYTES)
+    if served < count:
+        fetch_tables(parts, count, TAIL, parts)
+    return fetch_consumers(sets, served, parts)
+
+
+cdef int fetch_holders(list holders) except -1:
+    """For items of the `ConsumerRegistry`, or None."""
+    cdef PyObject *consumers[FETCHED_MAX]
+    cdef PyObject *queues[FETCHED_MAX]
+    cdef PyObject *parts[FETCHED_MAX]
+    cdef int count = 0
+    cdef tuple pair
+    for pair in holders:
+        if pair is not None:
+            consumers[count], queues[count] = PyTuple_GET_ITEM(pair, 0), PyTuple_GET_ITEM(pair, 1)
+            fetch(consumers[count], CONSUMER_BYTES)
+            count += 1
+    fetch_queues(queues, count, parts)
+    fetch_consumers(consumers, count, parts)
+    return fetch_firsts(parts, count, 0)
 
 
 # --- new messages ---
@@ -134,11 +245,11 @@ cdef class _Share:
     cdef list runs, held
     cdef object odd_bytes
     cdef int64_t size_bytes, priority, ready_max, ready_bytes_max, first_id
-    cdef bint is_expiring
+    cdef bint is_expiring, may_overfill
 
     def __init__(self, share):
         self.runs, self.size_bytes, self.odd_bytes = share.runs, share.size_bytes, share.odd_bytes
-        self.priority, self.is_expiring = share.priority, share.is_expiring
+        self.priority, self.is_expiring, self.may_overfill = share.priority, share.is_expiring, share.may_overfill
         self.ready_max, self.ready_bytes_max = share.ready_max, share.ready_bytes_max
 
     cdef list held_from(self, int64_t first_id):
@@ -153,12 +264,15 @@ cdef class _Share:
 def spread(engine, origin, list queues, shares):
     cdef int64_t count = shares.count, odd_bytes = 0, carried
     cdef int shift = consumer_module.HELD_SHIFT
-    cdef dict served = {}
+    cdef dict served = {}, touched
     cdef list left = []
+    cdef Py_ssize_t at
     cdef _Share share = None
     published, delivered, touched = engine.published[origin], engine.effects.delivered, engine.dirty.touched
     settings = None
-    for queue in queues:
+    for at, queue in enumerate(queues):
+        if not at % FETCHED_MAX:
+            fetch_receivers(queues[at : at + FETCHED_MAX])
         uid, books, consumers = get(queue, UID), get(queue, BOOKS), get(queue, CONSUMERS)
         carried = number(books, ODD_BYTES)
         if carried and not (get(queue, READY_COUNT) or get(queue, STORED_BYTES) or get(queue, COUNTS_BYTES)):
@@ -171,17 +285,19 @@ def spread(engine, origin, list queues, shares):
             left.append(queue)
             continue
         lane = queue.lane(share.priority) if share.priority else get(queue, BASE)
-        if len(get(consumers, WITH_CREDIT)):
+        if has_items(consumers, WITH_CREDIT):
             consumer = hand_over(consumers, share, count, shift)
             add(queue, UNACKED_COUNT, count)
             add(lane, HEAD, len(share.runs))
             put(lane, IS_HEAD_TAKEN, True)
             node = get(consumer, KEY)[0]
-            if node not in served:
-                served[node] = []
-            (<list>served[node]).append(consumer)
+            if (of_node := served.get(node)) is None:
+                of_node = served[node] = []
+            (<list>of_node).append(consumer)
             count_in(delivered[node], uid, count)
         else:
+            if not fits(queue, share):
+                shares.overfull.append(queue)
             tail = get(lane, TAIL)
             if share.is_expiring and not len(tail) and lane.is_empty:
                 engine.retimed[uid] = None
@@ -200,16 +316,19 @@ def spread(engine, origin, list queues, shares):
 
 
 cdef inline bint can_take(queue, consumers, _Share share, int64_t count) except -1:
-    cdef int64_t ready = number(queue, READY_COUNT)
-    if not is_plain(queue, consumers) or ready > share.ready_max or number(queue, READY_BYTES) > share.ready_bytes_max:
+    if not is_plain(queue, consumers):
         return False
-    if not len(get(consumers, WITH_CREDIT)):
-        return not len(get(consumers, WITH_READ_AHEAD_CREDIT))
+    if not has_items(consumers, WITH_CREDIT):
+        return not has_items(consumers, WITH_READ_AHEAD_CREDIT) and (share.may_overfill or fits(queue, share))
     rotation = top_rotation(get(consumers, WITH_CREDIT))
     first = rotation[0]
-    if ready or get(first, TIMEOUT_MS) or (count > 1 and len(rotation) > 1):
+    if get(queue, READY_COUNT) or not fits(queue, share) or get(first, TIMEOUT_MS) or (count > 1 and len(rotation) > 1):
         return False
     return <uint64_t>(number(first, UNACKED) + count) <= <uint64_t>get(first, WINDOW)
+
+
+cdef inline bint fits(queue, _Share share) except -1:
+    return number(queue, READY_COUNT) <= share.ready_max and number(queue, READY_BYTES) <= share.ready_bytes_max
 
 
 cdef inline object hand_over(consumers, _Share share, int64_t count, int shift):
@@ -223,12 +342,12 @@ cdef inline object hand_over(consumers, _Share share, int64_t count, int shift):
             (<list?>chunks[chunk]).extend(share.held_from(first_id))
         else:
             chunks[chunk] = share.held_from(first_id)[:]
-        get(consumer, DIRTY_CHUNKS)[chunk] = None
+        (<dict?>get(consumer, DIRTY_CHUNKS))[chunk] = None
         put(consumer, NEXT_ID, first_id + count)
         add(consumer, UNACKED, count)
     else:
         consumer.hold_all(share.runs)
-    get(consumers, DIRTY)[get(consumer, KEY)] = None
+    (<dict?>get(consumers, DIRTY))[get(consumer, KEY)] = None
     if len(rotation) > 1 or <uint64_t>number(consumer, UNACKED) == <uint64_t>get(consumer, WINDOW):
         pass_turn(get(consumers, WITH_CREDIT), consumer)
     return consumer
@@ -276,23 +395,27 @@ def settle_each(engine, origin, bytes acks not None, settle):
     cdef int64_t count, flow_acks_min = FLOW_ACKS_MIN
     cdef int shift = consumer_module.HELD_SHIFT
     cdef Py_ssize_t at
-    cdef dict by_key = engine.consumers.by_key
+    cdef list holders
+    cdef dict touched, by_key = engine.consumers.by_key
     cdef bint is_watched = Exit.ACKED in engine.observers.by_reason or AUTO_ACKED in engine.observers.by_reason
     cdef _Releases releases = _Releases()
     releases.refcounts, touched, settled = engine.refcounts, engine.dirty.touched, engine.settled
-    for at in range(0, len(acks) - ACK_BYTES + 1, ACK_BYTES):
-        found = by_key.get((origin, read_u64(data + at)))
+    holders = [by_key.get((origin, read_u64(data + at * ACK_BYTES))) for at in range(len(acks) // ACK_BYTES)]
+    for at, found in enumerate(holders):
+        if not at % FETCHED_MAX:
+            fetch_holders(holders[at : at + FETCHED_MAX])
         if found is None:
             continue
-        consumer, queue = found
-        consumers, first, last = get(queue, CONSUMERS), read_u64(data + at + 8), read_u64(data + at + 16)
+        consumer, queue = found  # an earlier ack may have removed it, if it is detached: `settle` looks again
+        consumers = get(queue, CONSUMERS)
+        first, last = read_u64(data + at * ACK_BYTES + 8), read_u64(data + at * ACK_BYTES + 16)
         if not is_plain(queue, consumers) or has_work(queue, consumer):
             releases.flush()
             settle(engine, get(consumer, KEY), (first, last))
             continue
         count = 0 if is_watched else release_oldest(consumer, queue, first, last, shift, releases)
         if count:
-            get(consumers, DIRTY)[get(consumer, KEY)] = None
+            (<dict?>get(consumers, DIRTY))[get(consumer, KEY)] = None
             touched[get(queue, UID)] = None
         else:
             releases.flush()
@@ -338,7 +461,7 @@ cdef int64_t release_oldest(consumer, queue, uint64_t first, uint64_t last, int 
         del chunks[chunk]
     else:
         del held[:stop]
-    get(consumer, DIRTY_CHUNKS)[chunk] = None
+    (<dict?>get(consumer, DIRTY_CHUNKS))[chunk] = None
     add(consumer, UNACKED, -count)
     add(queue, UNACKED_COUNT, -count)
     add(queue, STORED_BYTES, -size_bytes)

@@ -5,6 +5,7 @@ here, and the effects are bundled. So which queue takes which way must follow fr
 """
 
 from collections.abc import Iterator
+from itertools import filterfalse
 from typing import Any, Final
 
 from cluster.replication.state_machine import Meta
@@ -20,6 +21,8 @@ from node.broker.queues.engine import Engine
 from node.broker.queues.fanout import loops
 from node.broker.queues.fanout.shares import Command, Shares, are_shareable
 from node.broker.queues.handlers.arrival import answer, offer
+from node.broker.queues.handlers.numbered import are_all_new, note_taken
+from node.broker.queues.state.books import Exit
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import LOG_INDEX, OFFSET
 
@@ -32,6 +35,7 @@ SPREAD_MAX = 256
 OFFERED_MAX: Final = 32
 """Most queues that admit a command themselves in one step."""
 
+_MAXLEN: Final = Exit.MAXLEN  # enum attribute access is slow
 _NO_OPTIONS: Final = MessageOptions()
 _TARGETS_AT: Final = ENQUEUE.size - 2
 """From here to its records, a command has the number of its queues, their uids, and its options."""
@@ -48,7 +52,10 @@ class Fanout:
         self._engine, self._meta, self._data, self._options = engine, meta, data, options
         is_traced = engine.witness.marked is not None and engine.witness.marked[0] == offset
         self._is_shared = not is_traced and (options is None or are_shareable(options))
-        self._commands = list(_read_alike(data, offset, COMMANDS_MAX if self._is_shared else 1))
+        is_numbered = options is not None and (options.source_uid or options.source_seq)
+        self._commands = list(
+            _read_alike(data, offset, COMMANDS_MAX if self._is_shared and not is_numbered else 1)
+        )
         self._shares: dict[tuple[int, int], Shares] = {}
         self._equal: dict[Any, Any] = {}
 
@@ -77,16 +84,25 @@ class Fanout:
             yield
 
     def _spread(self, queues: list[Queue], start: int, stop: int) -> list[Queue]:
-        engine, index = self._engine, self._meta.index
+        """Returns the queues that have not taken the commands."""
+        engine, index, options = self._engine, self._meta.index, self._options or _NO_OPTIONS
         if (shares := self._shares.get((start, stop))) is None:
-            shares = Shares(index, self._commands[start:stop], self._options or _NO_OPTIONS, engine.now)
-            self._shares[start, stop] = shares
-        served, left = loops.spread(engine, self._meta.origin, queues, shares)
-        if count := shares.count * (len(queues) - len(left)):
+            shares = self._shares[start, stop] = Shares(
+                index, self._commands[start:stop], options, engine.now
+            )
+        asked = [queue for queue in queues if are_all_new(queue, options)] if options.source_uid else queues
+        served, left = loops.spread(engine, self._meta.origin, asked, shares)
+        if count := shares.count * (len(asked) - len(left)):
             engine.enqueued += count
             engine.refcounts.recent[index] = engine.refcounts.recent.get(index, 0) + count
+        if options.source_uid:
+            note_taken(engine, taken := _without(asked, left), options, shares.count)
+            left = _without(queues, taken)
         for node, consumers in served.items():
             engine.effects.deliver_many(node, consumers, shares.slices, shares.count)
+        for queue in shares.overfull:
+            _drop_oldest(engine, queue)
+        shares.overfull.clear()
         return left
 
     def _offer(self, queues: list[Queue], command: Command) -> None:
@@ -109,6 +125,22 @@ class Fanout:
             queue.delayed.share_newest(index, offset, self._equal)
         if queue.kind.history is not None:
             queue.kind.history.share_newest(self._equal)
+
+
+def _without(queues: list[Queue], others: list[Queue]) -> list[Queue]:
+    return list(filterfalse(set(others).__contains__, queues))
+
+
+def _drop_oldest(engine: Engine, queue: Queue) -> None:
+    """Follow up on a queue that is over a limit. Mostly it is that of a subscriber who has been away for long."""
+    settings = queue.settings
+    has_more_rules = queue.is_timed or queue.by_priority or queue.counts_bytes or settings.dead_letters
+    if has_more_rules or queue.ready_count != settings.length_max + 1:
+        engine.follow_up(queue)
+    else:
+        runs = [queue.take_from(queue.base, 1)]
+        queue.book(_MAXLEN, 1, runs)
+        engine.refcounts.release(queue, runs)
 
 
 def _read_alike(data: bytes, offset: int, count_max: int) -> Iterator[Command]:

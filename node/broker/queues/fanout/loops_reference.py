@@ -24,9 +24,9 @@ Settle = Callable[[Engine, ConsumerKey, Ranges], None]
 def spread(
     engine: Engine, origin: int, queues: list[Queue], shares: Shares
 ) -> tuple[dict[int, list[Consumer]], list[Queue]]:
-    """Give each queue its share, if that fits, and either waits whole or goes whole to one consumer.
+    """Give each queue its share, if that either waits whole or goes whole to one consumer.
 
-    The caller counts the references, and makes the effects.
+    The caller counts the references, makes the effects, and follows up on `shares.overfull`.
 
     Returns:
         By node the consumers that hold the share now, and the queues that were left unchanged.
@@ -52,6 +52,8 @@ def spread(
             served.setdefault(consumer.key[0], []).append(consumer)
             engine.effects.delivered[consumer.key[0]][queue.uid] += count
         else:
+            if not _fits(queue, share):
+                shares.overfull.append(queue)
             if share.is_expiring and lane.is_empty:  # only the first message of a lane has a timer
                 engine.retimed[queue.uid] = None
             lane.tail.extend(share.runs)
@@ -68,18 +70,18 @@ def spread(
 
 def _can_take(queue: Queue, share: Share, count: int) -> bool:
     consumers = queue.consumers
-    if (
-        not _is_plain(queue)
-        or queue.ready_count > share.ready_max
-        or queue.ready_bytes > share.ready_bytes_max
-    ):
+    if not _is_plain(queue):
         return False
     if not consumers.with_credit:
-        return not consumers.with_read_ahead_credit
+        return not consumers.with_read_ahead_credit and (share.may_overfill or _fits(queue, share))
     rotation = consumers.with_credit[max(consumers.with_credit)]
     first = rotation[0]
     is_whole = count <= first.window - first.unacked and (count == 1 or len(rotation) == 1)
-    return is_whole and not (queue.ready_count or first.timeout_ms)
+    return is_whole and _fits(queue, share) and not (queue.ready_count or first.timeout_ms)
+
+
+def _fits(queue: Queue, share: Share) -> bool:
+    return queue.ready_count <= share.ready_max and queue.ready_bytes <= share.ready_bytes_max
 
 
 def _is_plain(queue: Queue) -> bool:

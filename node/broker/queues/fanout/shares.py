@@ -7,6 +7,7 @@ from typing import NamedTuple
 from node.broker.effects import Slice
 from node.broker.queue_arguments import Settings
 from node.broker.queues.commands import MessageOptions, Range
+from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import PLAIN, Run, size_of
 
 
@@ -26,6 +27,7 @@ class Share(NamedTuple):
     Args:
         odd_bytes: those of the queue's books afterwards.
         ready_max, ready_bytes_max: a queue that has no more is within its limits with these runs too.
+        may_overfill: any other may take them, and then drop its oldest messages.
     """
 
     runs: list[Run]
@@ -35,14 +37,17 @@ class Share(NamedTuple):
     is_expiring: bool
     ready_max: int
     ready_bytes_max: int
+    may_overfill: bool
 
 
 _UNLIMITED = 1 << 62
 
 
 def are_shareable(options: MessageOptions) -> bool:
-    """Whether every queue takes all messages with these options, and has them ready at once."""
-    return options == MessageOptions(options.priority, options.ttl_ms, bcc=options.bcc)
+    """Whether queues need not look at each message with these options, and have all ready at once."""
+    return not (
+        options.delay_ms or options.deliver_at_ms or options.dedup_ids or options.columns or options.named
+    )
 
 
 class Shares:
@@ -51,14 +56,16 @@ class Shares:
     Attributes:
         count: the messages of all commands.
         slices: as in `DeliverMany`.
+        overfull: queues that their share has just brought over a limit.
     """
 
-    __slots__ = ("_by_rules", "_commands", "_index", "_now", "_options", "count", "slices")
+    __slots__ = ("_by_rules", "_commands", "_index", "_now", "_options", "count", "overfull", "slices")
 
     def __init__(self, index: int, commands: Sequence[Command], options: MessageOptions, now: int) -> None:
         self._index, self._commands, self._options, self._now = index, commands, options, now
         self._by_rules: dict[tuple[int, ...], Share | None] = {}
         self.count = 0
+        self.overfull: list[Queue] = []
         self.slices: list[Slice] = []
         for command in commands:
             self.slices.append(Slice(index, command.offset, 0, len(command.sizes), self.count, False))
@@ -66,7 +73,7 @@ class Shares:
 
     def find(self, settings: Settings, odd_bytes: int) -> Share | None:
         """For a queue that carries `odd_bytes` over. None: it must admit the messages itself."""
-        limits = settings.length_max, settings.bytes_max, settings.counts_bytes
+        limits = settings.length_max, settings.bytes_max, settings.counts_bytes, settings.rejects_publish
         rules = (odd_bytes, settings.ttl_ms, settings.priority_max, *limits)
         if rules not in self._by_rules:
             self._by_rules[rules] = self._make(settings, odd_bytes)
@@ -91,7 +98,10 @@ class Shares:
             runs.append((self._index, command.offset, 0, count, 0, 0, traits if any(traits) else PLAIN))
         size_bytes = size_of(runs)
         ready_max, bytes_max = _room(settings.length_max, self.count), _room(settings.bytes_max, size_bytes)
-        return Share(runs, size_bytes, odd_bytes, priority, expires_at > 0, ready_max, bytes_max)
+        may_overfill = len(runs) == 1 and not settings.rejects_publish
+        return Share(
+            runs, size_bytes, odd_bytes, priority, expires_at > 0, ready_max, bytes_max, may_overfill
+        )
 
 
 def _room(limit: int, needed: int) -> int:

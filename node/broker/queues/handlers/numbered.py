@@ -43,6 +43,26 @@ def admit_numbered(  # noqa: PLR0917 - as `admit`
     return rejected
 
 
+def are_all_new(queue: Queue, options: MessageOptions) -> bool:
+    """Whether `admit_numbered` would admit all messages of a command."""
+    window = queue.sources.get(options.source_uid)
+    return options.source_seq >= options.source_low and (
+        window is None or window.are_next(options.source_seq)
+    )
+
+
+def note_taken(engine: Engine, queues: list[Queue], options: MessageOptions, count: int) -> None:
+    """Record the numbers of messages that `are_all_new` to these queues, and that they have taken."""
+    source, is_ordered = options.source_uid, is_linked(options, engine)
+    for queue in queues:
+        if is_ordered and source not in queue.sources:
+            _evict_sequences(engine, queue, engine.now)
+        window = _window(engine, queue, source)
+        window.accept(options.source_low, options.source_seq, count)
+        if is_ordered:
+            window.used_ts = max(engine.now, 1)
+
+
 def _window(engine: Engine, queue: Queue, source: int) -> SequenceWindow:
     window = queue.sources.get(source)
     if window is None:

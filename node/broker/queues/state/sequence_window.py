@@ -35,7 +35,8 @@ class SequenceWindow:
         new: list[Range] = []
         at, last = max(first, self.low), first + count - 1
         if at <= last and (not self.taken or self.taken[-1][1] < at):
-            self.taken[-1:] = merge_ranges([*self.taken[-1:], (at, last)])
+            is_joined = self.taken and self.taken[-1][1] + 1 == at
+            self.taken.append((self.taken.pop()[0] if is_joined else at, last))
             return [(at, last)]
         for start, end in self.taken:
             if end < at:
@@ -50,6 +51,12 @@ class SequenceWindow:
         if new:
             self.taken = merge_ranges([*self.taken, *new])
         return new
+
+    def are_next(self, first: int) -> bool:
+        """Whether the numbers from `first` on are all new, and have their turn."""
+        taken = self.taken
+        is_new = first >= self.low and (not taken or taken[-1][1] < first)
+        return is_new and not self.refused and len(taken) < RANGES_MAX
 
     def take_turn(self, first: int, last: int) -> bool:
         """Whether new messages of a link overtake none that was refused. The one at `low` always has its turn."""
