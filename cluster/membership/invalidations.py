@@ -87,8 +87,10 @@ class Invalidations:
     # -- the node that has made a change ---------------------------------------------------------------
 
     def is_settled(self, index: int) -> bool:
-        """For an entry that is applied here. Until all nodes run a release with leases, nothing can be awaited."""
-        if index > self.settled and (self._group.version < version.RELEASE_1_0 or self._is_known(index)):
+        """Not before all of the entry is applied here. While a node runs a release without leases, that must do."""
+        if self.settled < index <= self._group.applied and (
+            self._group.version < version.RELEASE_1_0 or self._is_known(index)
+        ):
             self._raise_settled(index)
         return index <= self.settled
 

@@ -64,6 +64,8 @@ class LeaderBalancer:
     def _is_settled(self, node: int, now_ms: int) -> bool:
         if node not in self._detector.contacts:
             return False
+        if (report := self._peers[node].report) is not None and Health.LEASED not in report.health:
+            return False  # it may have the whole log, and still be applying it
         return now_ms - max(self._peers[node].since_ms, self._detector.suspected_ms(node)) >= SETTLED_MS
 
     def avoid_broken_links(self, now_ms: int) -> None:

@@ -478,7 +478,7 @@ class Group:
     def _apply(self, output: GroupOutput) -> None:
         """Apply as much as the group's share of the budget allows."""
         budget, paused = self.budget, self._paused
-        self._output = output  # steps outlast a turn, so they must not keep it
+        self.output = output  # steps outlast a turn, so they must not keep it
         if self.raft.log.pending_snapshot:  # it replaces these entries, and its configuration is in force
             self._unapplied.clear()
             if paused:
@@ -488,7 +488,7 @@ class Group:
             self.served_turn, steps = self._turn, paused or self._apply_entries()
             budget.run(self.id, steps, budget.share_ns)
             self._paused = steps if self.begun > self.applied else None
-        del self._output
+        del self.output
         if self._paused or self._unapplied:
             budget.waiting.add(self.id)
             self._apply_at, output.goes_on = 0, True
@@ -504,7 +504,7 @@ class Group:
             entry = self._unapplied.popleft()
             assert entry.index == self.applied + 1
             if self.state is MUTE:
-                self._take_over_if_due(entry, self._output)
+                self._take_over_if_due(entry, self.output)
             if entry.term != self.applied_term:
                 self._begin_incarnation(entry)
             self.begun = entry.index
@@ -517,12 +517,12 @@ class Group:
             elif entry.kind == EntryKind.ORIGIN_GONE:
                 yield from self._apply_gone(entry)
             else:
-                self._apply_short(entry, self._output)
+                self._apply_short(entry, self.output)
             self.applied, self.applied_term = entry.index, entry.term
             if self._relayed:
                 self._fill_outboxes()
             if self.raft.is_leader and self.intake.term != entry.term == self.raft.term:
-                self._begin_leading(self._output)
+                self._begin_leading(self.output)
             if self._paused or not self._unapplied:
                 return
             yield
@@ -572,7 +572,7 @@ class Group:
                 recovering.finish(self.raft)
             has_gathered = self.pipeline.has_gathered
             if has_gathered and self.pipeline.linger(self._turn):
-                self._output.goes_on = True
+                self.output.goes_on = True
             elif (has_gathered and self.pipeline.can_form) or self._barriers.waiting:
                 self.touch()
         if effects:
@@ -605,7 +605,7 @@ class Group:
             yield from self._end_sessions(meta)
             return
         if epoch == self.pipeline.epoch and self.state is SERVING:
-            self._reset(self._output)
+            self._reset(self.output)
         self._keep_relayed((yield from self.machine.origin_gone_in_steps(meta)))
 
     def publish_effects(self, effects: list[Any]) -> None:
@@ -613,7 +613,7 @@ class Group:
         if self.outboxes:
             self._keep_relayed(effects)
         if self.state is SERVING and self.origins.by_node.get(self.node, UNKNOWN)[0] == self.pipeline.epoch:
-            self._output.effects += effects
+            self.output.effects += effects
 
     def _keep_relayed(self, effects: list[Any]) -> None:
         """Take out the effects for other nodes. They go into their outboxes when the entry ends."""

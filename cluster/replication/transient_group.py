@@ -13,7 +13,7 @@ from cluster.cluster_time import LogTime
 from cluster.replication.envelope import Batch, Expect
 from cluster.replication.origin import BATCH_BYTES_MAX, HEADER, CommandPipeline, Origins, PendingBatch
 from cluster.replication.state_machine import Meta, RemoteReply, StateMachine
-from cluster.replication.steps import STEP_EFFECTS_MAX, Steps, TurnBudget
+from cluster.replication.steps import SAVE_NS, STEP_EFFECTS_MAX, Steps, TurnBudget
 from cluster.timeouts import RESEND_MS
 from cluster.types import Entry, EntryKind, owner_of, transient_group_of
 
@@ -69,6 +69,7 @@ class TransientGroup:
         self.received: deque[tuple[int, Batch]] = deque()
         self.is_amid_entry = False
         self._budget = budget
+        self._is_cleaning = False  # nothing is applied meanwhile, as in a checkpoint
         self._paused: Steps[None] | None = None
         self._effects: list[Any] = []  # of this turn
         self._is_own_due = False  # a batch of this node has waited for one of another, and goes next
@@ -119,14 +120,16 @@ class TransientGroup:
         """This turn's effects, and the replies for other nodes."""
         self._close()
         budget = self._budget
-        if (self._batches or self.received) and self.id not in budget.waiting:
+        if self._is_cleaning:
+            self._clean()
+        if (self._batches or self.received) and not self._is_cleaning and self.id not in budget.waiting:
             # It comes last in a turn, so it gets its share even if nothing is left.
             steps = self._paused or self._apply_batches(ts)
             budget.run(self.id, steps, budget.share_ns)
             self._paused = steps if self.is_amid_entry else None
         effects, self._effects = self._effects, []
         # Go on in the next turn with what was too much for this one: nothing from outside would start it.
-        self.dirty = bool(self._batches or self.received)
+        self.dirty = bool(self._batches or self.received) or self._is_cleaning
         if self.dirty:
             budget.waiting.add(self.id)
         if not self._replies_due:
@@ -200,6 +203,14 @@ class TransientGroup:
                 self.entries.pop(index, None)
         self.fresh.clear()
         if self._index - self._cleaned_index >= DIRTY_ENTRIES_MAX or self.machine.is_save_due:
+            self._clean()
+
+    def _clean(self) -> None:
+        steps = (None for _ in iter(self.machine.take_early_rows, []))
+        self._is_cleaning = not self._budget.run(self.id, steps, SAVE_NS)
+        if self._is_cleaning:
+            self.dirty = True
+        else:
             self._cleaned_index = self._index
             self.machine.checkpoint(full=False)
 

@@ -8,6 +8,9 @@ from cluster.membership.invalidations import Invalidations
 from node.broker.effects import Reply
 from node.broker.metadata.machine import MetadataMachine
 
+RELEASED_MAX = 256
+"""Replies that go on at a time. Each resumes a client's script."""
+
 
 class HeldAnswers:
     """Attributes: is_due: `take_settled` has something to do."""
@@ -18,7 +21,7 @@ class HeldAnswers:
         self._held: list[tuple[int, Reply]] = []
         self._passed: list[Reply] = []
         self._wanted = 0  # the highest index of those that are new
-        self.is_due = False
+        self.is_due = self._has_backlog = False
 
     def hold_replies(self, effects: list[object]) -> list[object]:
         """Return the effects of the metadata, without the replies that must wait."""
@@ -38,7 +41,7 @@ class HeldAnswers:
             self.is_due = True
 
     def _hold(self, reply: Reply, index: int) -> bool:
-        if self._invalidations.is_settled(index):
+        if self._invalidations.is_settled(index) and not (index and self._has_backlog):
             return False
         self._held.append((index, reply))
         self._wanted, self.is_due = max(self._wanted, index), True
@@ -54,7 +57,9 @@ class HeldAnswers:
         settled = self._invalidations.settled
         replies = self._passed + [reply for index, reply in self._held if index <= settled]
         self._held = [each for each in self._held if each[0] > settled]
-        self._passed, self.is_due = [], self._wanted > applied
-        if not self.is_due:
+        self._passed = replies[RELEASED_MAX:]
+        self._has_backlog = bool(self._passed)
+        if self._wanted <= applied:
             self._wanted = 0
-        return replies
+        self.is_due = self._has_backlog or self._wanted > 0
+        return replies[:RELEASED_MAX]

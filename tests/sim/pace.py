@@ -8,6 +8,7 @@ from cluster.replication import group, origin, steps, transient_group
 from node.broker.queues.checkpoint import machine_rows
 from node.broker.queues.commands import costs
 from node.broker.queues.mqtt import rows
+from node.control import held_answers
 from tests.sim.limits import Limits
 
 
@@ -21,6 +22,8 @@ def draw(limits: Limits, rng: random.Random) -> None:
         (costs, "WIDE_TARGETS_MIN", rng.choice((2, 2, 32))),
         (origin, "COST_IN_FLIGHT_MAX", rng.choice((1, 6))),
         (origin, "COSTLY_IN_FLIGHT_MIN", 1),
+        (transient_group, "DIRTY_ENTRIES_MAX", rng.choice((5, 4_096))),
+        (held_answers, "RELEASED_MAX", rng.choice((1, 256))),
         (rows, "STEP_ROWS_MAX", 1),
         (snapshot, "READ_ROWS_MAX", rng.choice((5, 2_048))),
     ]

@@ -4,11 +4,12 @@ import ctypes
 import os
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 import pytest
 
-from node.system.memory import TRIM_POLLS_MAX, HeapTrimmer, usable_bytes
+from node.system.memory import TRIM_POLLS_MAX, HeapTrimmer, collect_if_short, usable_bytes
 
 MIB = 1 << 20
 MACHINE = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
@@ -154,6 +155,16 @@ def test_gc_scans_few_objects_at_once() -> None:
     """The clients of the node wait for it."""
     done = subprocess.run([sys.executable, "-c", GARBAGE], capture_output=True, text=True, check=True)
     assert done.stdout == "True True\n"
+
+
+def test_full_collection_waits_while_the_heap_is_large(monkeypatch: pytest.MonkeyPatch) -> None:
+    made: list[int] = []
+    monkeypatch.setattr("node.system.memory.FULL_GC_ALLOCATIONS", 0)
+    for blocks_max in (1, 1 << 40):
+        monkeypatch.setattr("node.system.memory.FULL_GC_BLOCKS_MAX", blocks_max)
+        monkeypatch.setattr("gc.collect", partial(made.append, blocks_max))
+        collect_if_short()
+    assert made == [1 << 40]
 
 
 THREAD = """

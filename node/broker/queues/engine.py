@@ -8,7 +8,7 @@ from collections import ChainMap, defaultdict
 from collections.abc import Iterable, Mapping
 from itertools import chain
 
-from cluster.replication.steps import Steps
+from cluster.replication.steps import Steps, finish
 from node.broker.queues.checkpoint.machine_rows import DirtyQueues
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.commands.consuming import pairs
@@ -31,6 +31,7 @@ RELEASED_RUNS_MAX = 8192
 """Most delayed runs of a queue that one `apply` makes ready. The rest waits for the next entry."""
 RETRIED_RUNS_MAX = 100_000
 """Returned runs are not packed. While so many are ready in a queue with delayed retries, no more become ready."""
+STEP_TIMERS_MAX = 128
 ABSENT_CONSUMERS_MAX = 1_000
 """With more detached consumers, an auto-delete queue waits for no further link. Any client can claim to be one."""
 
@@ -80,9 +81,9 @@ class Engine:
         self.slices_left = 0
         self.fanout_offset = -1
         self.has_refused = False
-        self.load({}, ())
+        finish(self.load({}, ()))
 
-    def load(self, stored: Mapping[int, Queue], expired: Iterable[int]) -> None:
+    def load(self, stored: Mapping[int, Queue], expired: Iterable[int]) -> Steps[None]:
         """Replace the queues, and build their indexes."""
         queues = self.queues = {uid: queue for uid, queue in stored.items() if not queue.has_ended}
         self.ended = {uid: queue for uid, queue in stored.items() if queue.has_ended}
@@ -91,10 +92,12 @@ class Engine:
         for queue in stored.values():
             queue.witness = self.witness
         self.consumers = ConsumerRegistry(self.effects.local_node, queues.values())
+        yield
         self.timers: TimerHeap[int] = TimerHeap(lambda uid: queues[uid].due_ts if uid in queues else 0)
         self.retimed = {uid: None for uid, queue in queues.items() if queue.is_timed}
-        self.rearm()
+        yield from self.rearm_in_steps()
         self.refcounts = EntryRefCounts(stored.values())
+        yield
         self.unfinished = {uid: None for uid, queue in queues.items() if queue.kind.is_unfinished(queue)}
         self.to_merge = {uid: None for uid, queue in queues.items() if queue.kind.is_merge_due}
         self.with_many_names = {uid: None for uid, queue in queues.items() if queue.kind.has_many_names}
@@ -260,12 +263,20 @@ class Engine:
                 self.timers.trim(len(self.queues))
         self.retimed = {}
 
+    def rearm_in_steps(self) -> Steps[None]:
+        uids = list(self.retimed)
+        for start in range(0, len(uids), STEP_TIMERS_MAX):
+            self.retimed = dict.fromkeys(uids[start : start + STEP_TIMERS_MAX])
+            self.rearm()
+            yield
+
     def _fire_timers(self) -> Steps[None]:
         due = []
         while (uid := self.timers.pop_due(self.now)) is not None:
             self.queues[uid].due_ts = 0
             self.retimed[uid] = None
             due.append(uid)
+            yield
         if self.version >= Behaviour.RELEASE_0_4:  # the order of the timers differs between replicas
             due.sort()
         for uid in due:

@@ -121,7 +121,7 @@ class QueuePart(ShardPart):
         dirty.take_orphans(rows)
         yield
         stored = yield from machine_rows.restore(rows, kind_for, in_blocks=version >= Behaviour.RELEASE_0_4)
-        engine.load(*stored)
+        yield from engine.load(*stored)
         engine.dirty = dirty
         self._saved_overflows = {OVERFLOW_KEY.unpack(key)[1] for key in origins}
         engine.effects.unreported_overflows = set(self._saved_overflows)

@@ -292,7 +292,7 @@ def only_the_oldest_batch_is_sent_again(patch: Patch) -> None:
 
 def effects_run_on_replay(patch: Patch) -> None:
     """Effects for an earlier process of this node are replayed to this one's clients."""
-    patch.setattr(Group, "publish_effects", lambda group, effects: group._output.effects.extend(effects))
+    patch.setattr(Group, "publish_effects", lambda group, effects: group.output.effects.extend(effects))
 
 
 def gone_streams_stay(patch: Patch) -> None:

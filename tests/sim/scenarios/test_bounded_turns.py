@@ -1,10 +1,15 @@
 """Work for many queues is spread over turns, and others are served meanwhile. Here, a turn has one step."""
 
+import itertools
 from collections.abc import Callable
+from typing import Any
 
 import pytest
 
-from cluster.replication import origin
+from cluster.membership import leader_balancer
+from cluster.replication import origin, transient_group
+from cluster.replication.steps import TURN_NS, Steps
+from cluster.types import transient_group_of
 from node.broker.queues.checkpoint.machine_rows import STEP_QUEUES_MAX
 from node.broker.queues.engine import Engine
 from tests.amqp_client import Confirmed, Received
@@ -155,3 +160,38 @@ def test_narrow_publish_overtakes_wide_ones_unless_they_share_a_queue(
     step(scene.cluster, scene.client)
     bodies = [event.body for event in scene.client.events if isinstance(event, Received)]
     assert bodies == [b"m", b"first", *[b"m"] * len(crowd), b"last"]
+
+
+def test_exclusive_queues_drop_their_notes_in_steps(monkeypatch: pytest.MonkeyPatch) -> None:
+    scene = Scene(exclusive=True)
+    changes = scene.changes(1, lambda engine: len(engine.dirty.touched), transient_group_of(1))
+    monkeypatch.setattr(transient_group, "DIRTY_ENTRIES_MAX", 1)
+    scene.publish(scene.client)
+    scene.run(300)
+    assert max(changes) < QUEUES == sum(changes)
+
+
+def test_node_that_still_replays_gets_no_leadership_back(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(leader_balancer, "SETTLED_MS", 100)
+    cluster = SimCluster(1, shards=1)
+    world, preferred = cluster.world, cluster.roster.placements[SHARD].leader
+    world.run(until_ms=world.now_ms + 1_500)
+    cluster.crash(preferred)
+    world.run(until_ms=world.now_ms + 1_500)
+    world.start(preferred)
+    group, ends_ms = cluster.cores[preferred].host.groups[SHARD], world.now_ms + 1_500
+    apply = group.machine.apply_in_steps
+
+    def slowly(*arguments: Any) -> Steps[list[Any]]:
+        while world.now_ms < ends_ms:
+            yield
+        return (yield from apply(*arguments))
+
+    monkeypatch.setattr(group.machine, "apply_in_steps", slowly)
+    monkeypatch.setattr(group.budget, "_clock_ns", itertools.count(step=TURN_NS).__next__)
+    world.nodes[preferred].turn_ms = lambda: 10
+    world.run(until_ms=ends_ms - 1)
+    assert group.is_amid_entry
+    assert not group.raft.is_leader
+    world.run(until_ms=ends_ms + 2_000)
+    assert group.leads
