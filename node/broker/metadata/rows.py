@@ -35,6 +35,7 @@ from node.broker.metadata.records import (
     VhostMetadata,
 )
 from node.broker.metadata.stepping import slices_of
+from node.broker.topics.filter_trie import needs_tree
 from node.broker.topics.subscriptions import SubscriberQueue
 from node.message.nesting import decoded_bytes
 from node.sizes import NUMBER_BYTES, Holder, Sizes
@@ -181,6 +182,7 @@ _NUMEROUS = frozenset(_KINDS_BY_TYPE.values())
 _KINDS = {kind.value: kind for kind in RowKind}
 _new = tuple.__new__
 _uid_of = _UID_MASK.__and__
+_COUNTED_ROWS = 8
 EARLY_ROWS = 256
 """So many changed rows are encoded in one step."""
 
@@ -285,21 +287,21 @@ _VALUES: dict[int, Callable[[Any], tuple[Any, ...]]] = {
 """Any other entity is the tuple of its fields."""
 
 _SIZES: dict[int, tuple[Holder, int]] = {
-    RowKind.QUEUE: (Holder.QUEUES, 900),
     RowKind.ONLINE: (Holder.QUEUES, 300),
     RowKind.MOVE: (Holder.QUEUES, 500),
     RowKind.TOMBSTONE: (Holder.QUEUES, 900),
     RowKind.EXCHANGE: (Holder.BINDINGS, 1_400),
-    RowKind.BINDING: (Holder.BINDINGS, 700),
     RowKind.CONNECTION: (Holder.CONNECTIONS, 500),
-    RowKind.SUBSCRIBER_QUEUE: (Holder.SUBSCRIBERS, 800),
-    RowKind.SUBSCRIPTION: (Holder.SUBSCRIBERS, 900),
     RowKind.AUDIT_RECORD: (Holder.AUDIT, 300),
     RowKind.AUDIT_TALLY: (Holder.AUDIT, 700),
 }
 """The holder of a row, and the memory of its objects and of its places in the tables of its part, beside its texts."""
 _OTHER_SIZE = (Holder.DEFINITIONS, 700)
-_WORD_BYTES = 450
+_QUEUE_BYTES, _OWNER_BYTES, _BINDING_BYTES, _SUBSCRIBER_BYTES, _FILTER_BYTES = 480, 350, 480, 480, 220
+"""The same for the `_NUMEROUS` kinds."""
+_FORK_BYTES = 650
+"""For a filter in a tree, or the pattern of a headers binding."""
+_WORD_BYTES = 280
 """For each word of a binding key, which a topic exchange keeps in a tree."""
 
 
@@ -438,12 +440,49 @@ class MetadataRows:
 
     def count_memory(self, sizes: Sizes) -> None:
         sizes.add(Holder.DEFINITIONS, NUMBER_BYTES * len(self._dirty))
-        sizes.count_each(self._entities, self._count_row)
+        places = list(self._entities)
+        sizes.count_each(
+            range(0, len(places), _COUNTED_ROWS),
+            lambda at, _: self._count_rows(places[at : at + _COUNTED_ROWS], sizes),
+        )
 
-    def _count_row(self, place: int, sizes: Sizes) -> None:
-        if (entity := self._entities.get(place)) is not None:
-            holder, size_bytes = _SIZES.get(_key_of(place, entity) >> _KIND_SHIFT, _OTHER_SIZE)
-            sizes.add(holder, size_bytes + _varying_bytes(entity))
+    def _count_rows(self, places: list[int], sizes: Sizes) -> None:
+        of_queues = of_bindings = of_subscribers = 0
+        for place in places:
+            if (entity := self._entities.get(place)) is None:
+                continue
+            if place > _UID_MASK:
+                holder, size_bytes = _SIZES.get(place >> _KIND_SHIFT, _OTHER_SIZE)
+                sizes.add(holder, size_bytes + _varying_bytes(entity))
+            elif type(entity) is QueueRecord:
+                of_queues += _QUEUE_BYTES + entity.name.__sizeof__() + len(entity.table)
+                of_queues += 0 if entity.owner is None else _OWNER_BYTES
+            elif type(entity) is Binding:
+                of_bindings += _binding_bytes(entity)
+            elif type(entity) is SubscriberQueue:
+                of_subscribers += _SUBSCRIBER_BYTES + entity.client_id.__sizeof__()
+            else:
+                of_subscribers += _filter_bytes(entity[1])
+        sizes.add(Holder.QUEUES, of_queues)
+        sizes.add(Holder.BINDINGS, of_bindings)
+        sizes.add(Holder.SUBSCRIBERS, of_subscribers)
+
+
+def _binding_bytes(binding: Binding) -> int:
+    matcher, key = binding.source.matcher, binding.routing_key
+    size_bytes = _BINDING_BYTES + key.__sizeof__() + len(binding.arguments)
+    if isinstance(matcher, Topic):
+        size_bytes += _WORD_BYTES * (key.count(".") + 1) + len(key)
+    elif isinstance(matcher, Headers):
+        size_bytes += 2 * decoded_bytes(dict(decode_table(binding.arguments))) + _FORK_BYTES
+    return size_bytes
+
+
+def _filter_bytes(text: str) -> int:
+    """A tree, and a shared subscription, keep a copy of the text."""
+    if needs_tree(text) or text[0] == "$":
+        return _FILTER_BYTES + _FORK_BYTES + 2 * text.__sizeof__()
+    return _FILTER_BYTES + text.__sizeof__()
 
 
 def _varying_bytes(entity: object) -> int:
@@ -456,12 +495,6 @@ def _varying_bytes(entity: object) -> int:
             size_bytes += sum(map(getsizeof, field))
     if isinstance(entity, ExchangeRecord):
         size_bytes += decoded_bytes(dict(entity.arguments))
-    elif isinstance(entity, Binding):
-        matcher = entity.source.matcher
-        if isinstance(matcher, Topic):
-            size_bytes += _WORD_BYTES * (entity.routing_key.count(".") + 1)
-        elif isinstance(matcher, Headers):
-            size_bytes += 2 * decoded_bytes(dict(decode_table(entity.arguments))) + _WORD_BYTES
     return size_bytes
 
 

@@ -192,7 +192,8 @@ class Vhost:
     ) -> bool:
         """Add a binding. Returns False if it exists already."""
         binding = Binding(uid, source, destination, key, share_table(arguments))
-        if source.outgoing.setdefault(binding.key, binding) is not binding:
+        identity = (type(destination) is ExchangeNode, destination.record.name, key, binding.arguments)
+        if source.outgoing.setdefault(identity, binding) is not binding:
             return False
         destination.incoming = with_item(destination.incoming, binding)
         source.matcher.add(binding)

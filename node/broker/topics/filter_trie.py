@@ -65,13 +65,13 @@ class FilterTrie(Generic[K, V]):
         yield from radix.paths(self._root)
 
     def get(self, topic_filter: str) -> Mapping[K, V] | None:
-        if _is_in_tree(topic_filter):
+        if needs_tree(topic_filter):
             return radix.get(self._root, topic_filter)
         return self._by_text.get(topic_filter)
 
     def add(self, topic_filter: str, key: K, value: V) -> bool:
         """Set the key's value. Returns whether the filter is new."""
-        is_in_tree = _is_in_tree(topic_filter)
+        is_in_tree = needs_tree(topic_filter)
         old = radix.get(self._root, topic_filter) if is_in_tree else self._by_text.get(topic_filter)
         if isinstance(old, dict):
             old[key] = value
@@ -93,7 +93,7 @@ class FilterTrie(Generic[K, V]):
         if isinstance(old, dict) and len(old) > 1:
             del old[key]
             return False
-        if _is_in_tree(topic_filter):
+        if needs_tree(topic_filter):
             radix.pop(self._root, topic_filter)
         else:
             del self._by_text[topic_filter]
@@ -136,7 +136,7 @@ class FilterTrie(Generic[K, V]):
         return found
 
 
-def _is_in_tree(topic_filter: str) -> bool:
+def needs_tree(topic_filter: str) -> bool:
     return "+" in topic_filter or (
         "#" in topic_filter and not 0 < topic_filter.count("/") <= PREFIX_LEVELS_MAX
     )

@@ -325,15 +325,6 @@ class Topology(MetadataPart):
 
     def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
         match kind:
-            case RowKind.EXCHANGE:
-                vhost, name, type_, durable, auto_delete, internal, raw = fields
-                host, table = self._vhosts[vhost], decode_table(raw)
-                policy_lookup = PolicyLookup(host.vhost_policies, "exchange", name)
-                host.add_exchange(
-                    ExchangeRecord(
-                        uid, vhost, name, type_, durable, auto_delete, internal, table, policy_lookup
-                    )
-                )
             case RowKind.QUEUE:
                 vhost, name, group, durable, auto_delete, arguments, exclusive, node, session = fields
                 owner = Owner(node, session) if exclusive else None
@@ -343,6 +334,15 @@ class Topology(MetadataPart):
                 host = self._vhosts[vhost]
                 target = (host.exchanges if to_exchange else host.queues)[destination]
                 host.bind(uid, host.exchanges[source], target, key, arguments)
+            case RowKind.EXCHANGE:
+                vhost, name, type_, durable, auto_delete, internal, raw = fields
+                host, table = self._vhosts[vhost], decode_table(raw)
+                policy_lookup = PolicyLookup(host.vhost_policies, "exchange", name)
+                host.add_exchange(
+                    ExchangeRecord(
+                        uid, vhost, name, type_, durable, auto_delete, internal, table, policy_lookup
+                    )
+                )
             case RowKind.ONLINE:
                 node = self._queues[fields[0]]
                 self.put_online(node, replace(node.record, online=fields[1], changed=uid))
