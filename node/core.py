@@ -124,6 +124,7 @@ class NodeCore:
         self._answers = HeldAnswers(self.metadata, self.host.invalidations)
         self._followed_changes: object = None  # `MetadataMachine.change_count`, as the services know it
         self.frontend = Frontend(sessions, self)
+        self._cohorts = self.frontend.context.cohorts
         self._faults = self.frontend.context.faults
         self.auditor = Auditor(self.frontend.context, self.shards)
         self.frontend.watch_leases(self.host.health.leases.lapsed)
@@ -236,6 +237,11 @@ class NodeCore:
             # Another node's transient group replies only locally. Here, "applied" stands in for the reply.
             forwarded = self._forwarded.setdefault(group, deque())
             forwarded.append((self.host.directory[group].pipeline.submitted, request_ids))
+
+    def hurry(self, group: int) -> None:
+        if (handle := self.host.handles[group]).pipeline.has_gathered:
+            handle.pipeline.hurry()
+            handle.touch()
 
     def submit_background(self, group: int, parts: tuple[bytes, ...]) -> None:
         self.host.directory.submit_background(group, parts)
@@ -461,7 +467,11 @@ class NodeCore:
             self._faults.guard(None, start)
 
     def broadcast_if_stalled(self, now_ms: int) -> bool:
-        return self.host.broadcast_if_stalled(now_ms)
+        """This is the core's only timer below a tick, so it also ends the wait of a cohort."""
+        is_awaited = self.host.broadcast_if_stalled(now_ms)
+        if self._cohorts.is_crowded:
+            self._cohorts.send_if_due()
+        return is_awaited or self._cohorts.is_crowded
 
     def has_pending_work(self) -> bool:
         if self.host.has_pending_work() or self.frontend.has_pending_work() or self._answers.is_due:
@@ -488,6 +498,9 @@ class NodeCore:
         """Process all input since the last turn. Returns what to write to the disk, to peers and to clients."""
         host, frontend = self.host, self.frontend
         turn, resets = host.open.turn, []
+        if self._cohorts.is_crowded:
+            host.set_clock(now_ms)
+            self._cohorts.send_if_due()
         # Two passes, so that commands caused by the first pass's effects share this turn's write and envelopes.
         for _ in (1, 2):
             host.collect(now_ms)
@@ -517,6 +530,7 @@ class NodeCore:
             host.transients.own.evict_dead()
         host.close_turn()
         turn.resets, turn.outputs = resets, outputs
+        turn.awaits_commit |= self._cohorts.is_crowded
         turn.more = turn.more or self._answers.is_due or any(frontend.left_over)
         for service in self._services:
             turn.more = turn.more or (service.is_active and service.has_pending_work())

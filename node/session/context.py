@@ -38,6 +38,7 @@ from node.session.monitoring.sender import BoundedSender
 from node.session.monitoring.taps import Taps
 from node.session.pending_requests import PendingRequests
 from node.session.publishing.router import Router
+from node.session.topology.cohorts import Cohorts
 from node.session.topology.metadata_sync import MetadataSync
 from node.session.topology.moving_queues import MovingQueues
 from node.session.topology.queue_creation import QueueCreator
@@ -87,9 +88,9 @@ class SessionContext:
     """One for each node. `sessions` is a live view of all connected clients, by connection."""
 
     __slots__ = (
-        "channel_counts", "closes", "consumers", "counters", "dirty", "events", "expansions", "faults", "firehose",
-        "input_budget", "lag_control", "local_transient", "locator", "memory", "metadata_sync", "moves", "node",
-        "options", "output_budget", "outputs", "pressure", "publish_notes", "queue_creator", "queue_watchers",
+        "channel_counts", "closes", "cohorts", "consumers", "counters", "dirty", "events", "expansions", "faults",
+        "firehose", "input_budget", "lag_control", "local_transient", "locator", "memory", "metadata_sync", "moves",
+        "node", "options", "output_budget", "outputs", "pressure", "publish_notes", "queue_creator", "queue_watchers",
         "readers", "requests", "router", "stalled", "stopwatch", "stream_names", "successions", "taps", "throttles",
         "tickets", "timers", "topics", "tracer", "transactions", "windows",
     )  # fmt: skip
@@ -150,6 +151,7 @@ class SessionContext:
         self.windows = Windows(self.consumers, self.memory)
         self.successions = Successions(self.consumers, options.request_timeout_ms)
         self.moves = MovingQueues(self.requests, self.consumers)
+        self.cohorts = Cohorts(node)
         self.queue_creator = QueueCreator(node)
         self.queue_watchers = QueueWatchers()
         self.router: Router = Router(node, self.moves, self.queue_creator, self.counters)

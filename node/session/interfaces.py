@@ -69,6 +69,9 @@ class NodeInterface(Protocol):
             is_deferred: nobody waits for the command. It may leave with a later one, or after the next tick.
         """
 
+    def hurry(self, group: int) -> None:
+        """Somebody waits for the deferred commands of a group now, unless they have left."""
+
     def submit_background(self, group: int, parts: tuple[bytes, ...]) -> None:
         """Like `submit`, for commands without a reply. They leave now, but may wait for a tick at the leader."""
 

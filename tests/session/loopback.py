@@ -93,6 +93,9 @@ class Loopback:
     def submit_background(self, group: int, parts: tuple[bytes, ...]) -> None:
         self.submit(group, parts)
 
+    def hurry(self, group: int) -> None:
+        """Nothing is deferred here."""
+
     def submit(self, group: int, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
         """Queue a command of this node. The enqueue commands of a burst come together, and are recorded apart."""
         data = b"".join(parts)

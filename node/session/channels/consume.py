@@ -90,7 +90,7 @@ def _start_consumer(
         priority, timeout_ms, is_single_active = 0, 0, False
     else:
         yield from require_access(channel, "read", "queue", name)
-        record = yield from find_queue(channel, name)
+        record = yield from find_queue(channel, name, is_deferred=True)
         if record.exclusive and (
             error := (yield from decided(channel, session, partial(consume_error, session, name)))
         ):
@@ -250,11 +250,10 @@ def _attach_in_turn(
             group = consumer.group
             in_turn = not channel.is_silenced and successions.must_wait(newcomer, group)
             channel.groups[group] = None
-            channel.session.node.submit(
-                group, command(channel.request(group), uid=consumer.uid, in_turn=in_turn)
-            )
+            request_id = channel.request(group)
+            parts = command(request_id, uid=consumer.uid, in_turn=in_turn)
             channel.attaching = consumer
-            value = yield
+            value = yield from channel.session.context.cohorts.ask(group, request_id, parts)
             channel.attaching = None
             if value is not Rejection.PRECEDED:
                 return value

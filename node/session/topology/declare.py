@@ -371,7 +371,9 @@ def _change(
     **kwargs: Fields.kwargs,
 ) -> Generator[None, Any, Any]:
     """Submit a command to the metadata group and wait for the answer. Raises the error if the group refuses it."""
-    value = yield from script.ask(METADATA_GROUP, command, *args, **kwargs)
+    request_id = script.request(METADATA_GROUP)
+    parts = command(request_id, *args, **kwargs)
+    value = yield from script.session.context.cohorts.ask(METADATA_GROUP, request_id, parts)
     if isinstance(value, AmqpError):
         raise value
     return value

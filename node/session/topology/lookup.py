@@ -70,11 +70,16 @@ def forget_if_ended(script: Task, node: NodeInterface, record: QueueRecord) -> S
         yield from script.ask(METADATA_GROUP, delete_ended, record)
 
 
-def find_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, QueueRecord]:
+def find_queue(
+    script: Sequencer[Any], name: str, *, is_deferred: bool = False
+) -> Generator[None, Any, QueueRecord]:
     """Find a queue that the connection may use. Raises 404, or 405 if it belongs to another connection.
 
     Another node may have declared the queue a moment ago. Or its owner may have gone, which nobody is answered for,
     so the lease does not prove a 405.
+
+    Args:
+        is_deferred: if its group must create the queue, that command leaves with the caller's next one.
     """
     session = script.session
     owner = Owner(session.node.node_id, session.id)
@@ -85,7 +90,7 @@ def find_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, QueueR
         if isinstance(result, AmqpError):
             raise result
     record = yield from await_move(script, result)
-    session.context.queue_creator.ensure(record)
+    session.context.queue_creator.ensure(record, is_deferred=is_deferred)
     return record
 
 

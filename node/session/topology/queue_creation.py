@@ -26,13 +26,13 @@ class QueueCreator:
         """False also for a queue whose deletion has reached its group, and not yet the local metadata."""
         return record.uid in self.created or self._node.knows_queue(record.group, record.uid)
 
-    def ensure(self, record: QueueRecord) -> None:
+    def ensure(self, record: QueueRecord, *, is_deferred: bool = False) -> None:
         """Make sure that the group knows the queue. Call this before a command that names the queue."""
         if self.is_created(record):
             return
         if len(self.created) >= CREATED_MAX:
             self.created.clear()
-        self.create(record)
+        self.create(record, is_deferred=is_deferred)
 
     def renew(self, record: QueueRecord) -> None:
         """The same for a declaration, also a passive one: it counts as a use of a queue with x-expires."""
@@ -41,10 +41,10 @@ class QueueCreator:
         else:
             self.ensure(record)
 
-    def create(self, record: QueueRecord) -> None:
+    def create(self, record: QueueRecord, *, is_deferred: bool = False) -> None:
         """Create the queue in its group. If the group has it already, this counts as use of the queue (x-expires)."""
         self.created[record.uid] = None
-        self._node.submit(record.group, create_command(self._node.metadata, record))
+        self._node.submit(record.group, create_command(self._node.metadata, record), is_deferred=is_deferred)
 
 
 def create_command(metadata: MetadataMachine, record: QueueRecord) -> commands.Parts:
