@@ -471,15 +471,16 @@ class GroupLog:
             txn.cursor(self._environment.tables[b"rows"]) as cursor,
         ):
             more = cursor.set_range(prefix if after is None else prefix + after + b"\0")
-            while more and cursor.key()[: len(prefix)] == prefix:
-                key = bytes(cursor.key()[len(prefix) :])
-                first = cursor.value()
-                count = schema.row_pieces(schema.row_length(self._group, first))
-                further = _continuation_pieces(
-                    txn, pieces, partial(schema.row_piece_key, self._group, key), count
-                )
-                rows[key] = schema.decode_row(self._group, key, [first, *further])
-                bytes_max -= len(key) + len(rows[key])
+            while more and (stored_key := bytes(cursor.key())).startswith(prefix):
+                key, first = stored_key[len(prefix) :], cursor.value()
+                if (value := schema.decode_short_row(stored_key, first)) is None:
+                    count = schema.row_pieces(schema.row_length(self._group, first))
+                    further = _continuation_pieces(
+                        txn, pieces, partial(schema.row_piece_key, self._group, key), count
+                    )
+                    value = schema.decode_row(self._group, key, [first, *further])
+                rows[key] = value
+                bytes_max -= len(key) + len(value)
                 if bytes_max <= 0:
                     return rows, key
                 more = cursor.next()

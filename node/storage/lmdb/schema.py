@@ -178,6 +178,14 @@ def row_length(group: int, first: Buffer) -> int:
     return length
 
 
+def decode_short_row(stored_key: bytes, first: Buffer) -> bytes | None:
+    """A quick `decode_row`, by the `row_key`. None: the row has further pieces, an old checksum, or damage."""
+    value = bytes(first[_ROW_HEAD.size :])
+    return (
+        value if first[: _ROW_HEAD.size] == _ROW_HEAD.pack(checksum(stored_key, value), len(value)) else None
+    )
+
+
 def decode_row(group: int, key: bytes, pieces: list[Buffer]) -> bytes:
     """Value of a row of the snapshot from all its pieces. Raises CorruptRow."""
     length = row_length(group, pieces[0])
