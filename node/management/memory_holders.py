@@ -18,6 +18,8 @@ NAMED_MAX: Final = 3
 NAMED_PARTS: Final = 10
 """An alarm does not name a holder that has less than one of so many parts of the largest."""
 NAME_SIZE_MAX: Final = 100
+SURVEYED_AT_START_MAX: Final = 5000
+"""Queues."""
 REST_S_MIN: Final = 1.0
 REST_FACTOR: Final = 20
 """After a survey, so many times its work passes before the next. So surveys take a twentieth of the time at most."""
@@ -149,6 +151,11 @@ class MemoryHolders:
         self._task: asyncio.Task[None] | None = None
         self._ended_s = self._due_s = 0.0
         self.last: MemoryStatus | None = None
+
+    def start(self) -> None:
+        """Prepare for the first scrape. A node with many queues has more urgent work, and waits until it is asked."""
+        if self._core.metadata.topology.queue_count <= SURVEYED_AT_START_MAX:
+            self.refresh()
 
     def refresh(self) -> None:
         """Begin a survey, unless the last one is recent."""

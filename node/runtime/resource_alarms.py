@@ -63,7 +63,7 @@ class ResourceAlarms:
         """Measure now, and then every `POLL_MS`. A node that sleeps does so whenever it has a tick."""
         self._driver = driver
         self.disk = disk_alarm(self._environment, self._free_bytes_min)
-        self._holders.refresh()
+        self._holders.start()
         self._poll()
         driver.repeat(POLL_MS, self._poll)
 
