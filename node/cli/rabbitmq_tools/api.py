@@ -78,10 +78,10 @@ class Api(NamedTuple):
         print_warnings(response.warnings)
         return answer
 
-    def find(self, *path: str) -> Any:
+    def find(self, *path: str, **query: str) -> Any:
         """None if there is no such thing."""
         try:
-            return self.call("GET", *path)
+            return self.call("GET", *path, **query)
         except Refused as error:
             if error.status != 404:
                 raise

@@ -9,6 +9,21 @@ from node.cli.api_client import fill_path
 from node.cli.output import find, print_line, printable
 from node.cli.rabbitmq_tools.api import BAD_DATA, NO_USER, USAGE, Api, Failure
 
+NEVER_NULL = frozenset(
+    {
+        "name",
+        "messages",
+        "messages_ready",
+        "messages_unacknowledged",
+        "consumers",
+        "state",
+        "user",
+        "peer_host",
+        "peer_port",
+    }
+)
+"""Common columns of the long lists, which the API can select: it leaves out a column that is null."""
+
 
 class Table(NamedTuple):
     """`columns` are shown unless the command names others. In `path`, `{user}` is the command's argument.
@@ -105,13 +120,14 @@ def show_list(api: Api, table: Table, words: list[str], options: Mapping[str, st
     if form != "json" and not options.keys() & {"quiet", "silent"}:
         for line in table.banner.split("\n"):
             print_line(line.format_map(values))
-    items = api.find(*fill_path(table.path, values))
+    columns = " ".join(words).replace(",", " ").split() or table.columns.split()
+    is_narrow = table.path.startswith(("queues", "connections")) and NEVER_NULL.issuperset(columns)
+    items = api.find(*fill_path(table.path, values), **{"columns": ",".join(columns)} if is_narrow else {})
     if items is None and "user" in values:
         raise Failure(f'{{:no_such_user, "{values["user"]}"}}', NO_USER)
     if items is None:
         raise Failure(f"Virtual host '{values['vhost']}' does not exist", BAD_DATA)
     items = _selected(table, items, values)
-    columns = " ".join(words).replace(",", " ").split() or table.columns.split()
     rows = [{column: _value(item, column) for column in columns} for item in items]
     if form == "json":
         print("[", "\n,".join(map(_json, rows)), "]", sep="\n")
