@@ -29,6 +29,9 @@ PACKED_BYTES_MAX = 1 << 30
 """A shard is full with so many queues or stored bytes. Once the cluster grows, it is copied and placed as a whole."""
 PACKED_QUEUES_MAX_RELAYED = 4
 """The same where members have different shards. Beyond it, the numbers of queues are evened out."""
+QUEUES_PER_REPEAT = 500
+REPEATS_MAX = 32
+"""Among many queues, a few more in one shard do not matter. So a burst repeats a choice, once for each so many."""
 MOVES_MAX = 8
 """Queues that move at once."""
 
@@ -42,6 +45,7 @@ class QueuePlacement:
         self._handles = handles
         self._membership = membership
         self._topology = metadata.topology
+        self._last = self._repeats = 0
         self.recount()
 
     def choose_shard(self, vhost: str, name: str, *, is_stream: bool = False) -> int:
@@ -50,6 +54,10 @@ class QueuePlacement:
         record = self._topology.queue(vhost, name)
         if record is not None and record.group in counts:
             return record.group
+        if self._repeats and not is_stream and handles[self._last].leader:
+            self._repeats -= 1
+            counts[self._last] += 1
+            return self._last
         led = [shard for shard in counts if handles[shard].leader]
         current = [shard for shard in led if handles[shard].version >= handles[METADATA_GROUP].version]
         membership = self._membership
@@ -59,9 +67,17 @@ class QueuePlacement:
             usable = [shard for shard in usable if stored.get(shard, 0) < least + PACKED_BYTES_MAX]
         chosen = choose(membership.roster, membership.node, counts, usable, large_shards(stored))
         counts[chosen] += 1
+        repeats = min(self._topology.queue_count // QUEUES_PER_REPEAT, REPEATS_MAX)
+        self._last, self._repeats = (
+            chosen,
+            repeats
+            if counts[chosen] > PACKED_QUEUES_MAX
+            else min(repeats, PACKED_QUEUES_MAX - counts[chosen]),
+        )
         return chosen
 
     def recount(self) -> None:
+        self._repeats = 0
         self._queue_counts = {shard: len(self._topology.uids_in(shard)) for shard in self._handles if shard}
 
 

@@ -46,7 +46,7 @@ SYNC_BATCH_MAX = 100
 """Queues whose arguments are synced in one batch; clients wait while it is applied."""
 MATCHED_MAX = 1000
 """Pattern matches between two yields to the event loop."""
-SUBMIT_BATCH_MAX = 400
+SUBMIT_BATCH_MAX = 500
 """Commands submitted in one batch; clients wait while it is applied."""
 NO_QUEUE = 0
 """No queue has this uid."""
@@ -179,9 +179,10 @@ class Administration:
                 )
             pending = Replies(self._core, METADATA_GROUP, caller.name)
             for _, command, _ in batch:
-                pending.submit(prefix, command)
+                pending.add(prefix, command)
                 if is_yield_due():  # a command with large arguments takes milliseconds
                     await yield_to_loop()
+            pending.submit()
             self._wake()
             replies = await pending.all()
             self.check_service(caller)

@@ -50,16 +50,22 @@ class Replies:
     def __init__(self, core: NodeCore, group: int, user: str) -> None:
         self._core, self._group, self._user = core, group, user
         self._replies: list[object] = []
+        self._unsent: list[tuple[bytes, ...]] = []
         self._open_count = 0
         self._failure = ""
         self._ended = asyncio.Event()
 
-    def submit(self, prefix: tuple[bytes, ...], command: Command) -> None:
-        """The caller must wake the driver."""
+    def add(self, prefix: tuple[bytes, ...], command: Command) -> None:
         task = self._core.frontend.context.requests.run(self._collect, len(self._replies), user=self._user)
         self._replies.append(None)
         self._open_count += 1
-        self._core.submit(self._group, prefix + command(task.request(self._group, has_deadline=True)))
+        self._unsent.append(prefix + command(task.request(self._group, has_deadline=True)))
+
+    def submit(self) -> None:
+        """All in one turn, so that they share a round. The caller must wake the driver."""
+        for parts in () if self._failure else self._unsent:
+            self._core.submit(self._group, parts)
+        self._unsent.clear()
 
     def _collect(self, _task: Task, number: int) -> Script:
         try:
@@ -72,7 +78,7 @@ class Replies:
 
     async def all(self) -> list[object]:
         """In the order of the commands. Raises UnansweredError."""
-        if self._open_count:
+        if self._open_count and not self._failure:
             self._ended.clear()
             await self._ended.wait()
         if self._failure:
