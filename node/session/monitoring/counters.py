@@ -152,7 +152,7 @@ class NodeCounters:
     """
 
     __slots__ = (
-        "_collect_routes", "_drop_leftovers", "_labelled", "_now_ms", "_unbooked", "churn", "due_ms", "exchanges",
+        "_checked_version", "_collect_routes", "_drop_leftovers", "_labelled", "_now_ms", "_unbooked", "churn", "due_ms", "exchanges",
         "forced_closes", "protocols", "publishers", "queue_latencies", "queues", "sizes", "stream_errors",
         "stream_publishers", "vhost_latencies", "vhosts",
     )  # fmt: skip
@@ -174,6 +174,7 @@ class NodeCounters:
         self.stream_errors: Counter[int] = Counter()
         self._labelled: dict[tuple[str, str], Traffic] = {}  # by label and vhost, since the last `collect`
         self._unbooked: Counter[frozenset[int]] = Counter()  # published messages, by their queues
+        self._checked_version = -1  # of the routes, when all `queues` were last looked up
         self._collect_routes, self._drop_leftovers = collect, drop_leftovers
         self._now_ms, self.due_ms = now_ms, now_ms()
 
@@ -196,7 +197,11 @@ class NodeCounters:
                     setattr(new, kind, 0)
 
     def queue(self, uid: int) -> QueueTraffic:
-        return self.queues.get(uid) or self.queues.setdefault(uid, QueueTraffic(self._now_ms()))
+        traffic = self.queues.get(uid)
+        if traffic is None:
+            traffic = self.queues[uid] = QueueTraffic(self._now_ms())
+            self._checked_version = -1
+        return traffic
 
     def latencies_of(self, queue: QueueRecord) -> Latencies:
         if queue.uid not in self.queue_latencies:
@@ -236,6 +241,8 @@ class NodeCounters:
         self._drop_leftovers()
         self.churn.sample(self._now_ms())
         unbooked, self._unbooked = self._unbooked, Counter()
+        version = task.requests.node.metadata.routes_version
+        may_be_gone, self._checked_version = unbooked or version != self._checked_version, version
         uids = set(self.queues).union(*unbooked) if unbooked else self.queues
         unsampled: list[Traffic | int] = [*self.vhosts.values(), *self.exchanges.values(), *uids]
         count = max(SAMPLES_PER_TICK_MIN, -(-len(unsampled) // SAMPLING_TICKS))
@@ -247,7 +254,7 @@ class NodeCounters:
             for each in unsampled[first : first + count]:
                 if isinstance(each, Traffic):
                     each.sample(now_ms)
-                elif topology.queue_by_uid(each) is None:
+                elif may_be_gone and topology.queue_by_uid(each) is None:
                     self.queues.pop(each, None)
                     self.queue_latencies.pop(each, None)
                 else:
