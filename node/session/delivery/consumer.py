@@ -413,7 +413,7 @@ class ClientConsumer:
             self.ack(*piece.ids)
         elif self.window and self.reads_ahead:
             self._ack_rate.start = (self._settled_count, consumers.node.clock.now_ms)
-        self.progress.sent(self.uid, piece, self.unacked - held, 0, now_ms, waits=records.waits)
+        self.progress.sent(self.uid, piece, self.unacked - held, 0, now_ms, records.waits)
         return True
 
     def catch_up(self) -> None:

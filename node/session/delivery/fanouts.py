@@ -107,7 +107,7 @@ class Fanouts:
                         continue
                     read[shared] = shared.read(locator, now_ms, consumers.stopwatch.clock.ahead_ms)
                     writes += len(shared.slices) // WRITE_MESSAGES
-                records = shared and read[shared]
+                records = None if shared is None else read[shared]
                 if records is not None and consumer.send_shared(records, now_ms):
                     self._served.add(consumer.id)
                     writes += 1 + records.count // WRITE_MESSAGES + len(records.data) // WRITE_BYTES
@@ -124,4 +124,4 @@ class Fanouts:
             self._latest, self._extended = None, {}
 
     def _contain(self, consumer: ClientConsumer, error: Exception) -> None:
-        self._consumers.faults.contain(consumer.writer and consumer.writer.session, error)
+        self._consumers.faults.contain(consumer.writer.session if consumer.writer else None, error)

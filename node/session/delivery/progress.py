@@ -75,8 +75,8 @@ class Progress:
         self._done = 0  # messages that were settled for good
         self._older = self._newer = (0, 0)  # samples of the time and of `_done`
 
-    def sent(
-        self, uid: int, piece: Slice, unsettled: int, due_ms: int, now_ms: int, *, waits: int = 0
+    def sent(  # noqa: PLR0917 - a keyword would slow each call down
+        self, uid: int, piece: Slice, unsettled: int, due_ms: int, now_ms: int, waits: int = 0
     ) -> None:
         """A slice of the queue `uid` is written, and the client is to settle so many of its messages.
 
@@ -123,7 +123,7 @@ class Progress:
             del marks[0]
             self.held_ms = now_ms - sent_ms
             latencies.add(pack_times(AT_CONSUMER, self.held_ms, count), now_ms)
-            is_last = True
+            at, is_last = 0, True
         else:
             at = 0 if first_id < end else bisect_right(marks, first_id, key=_END_ID)
             count, is_last = 0, False

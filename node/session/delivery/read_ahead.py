@@ -31,8 +31,9 @@ AGE_MS_MAX = READ_AHEAD_MS_MAX + SLOW_MS
 """When a message has been buffered for so long, the buffer is returned."""
 assert AGE_MS_MAX < EXPIRY_MS_MIN, "a buffered message is back in its queue before it expires"
 
-_NO_SLICES: Final[deque[Slice]] = deque(maxlen=0)
-"""Of all empty buffers: a deque takes 760 bytes."""
+LISTED_MAX: Final = 64
+"""More slices are kept in a deque, which takes 760 bytes even when it is empty."""
+
 _new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
 
@@ -82,7 +83,7 @@ class ReadAheadBuffer:
         self.count = 0
         self.shared: SharedSlices | None = None
         self.added = 0  # slices, since its owner last took the number
-        self._slices = _NO_SLICES
+        self._slices: list[Slice] | deque[Slice] = []
         self.end_id = 1  # the delivery id after the last one that came
         self._arrivals: Sequence[tuple[int, int]] = ()  # (id, ms): all lower ids had come by this time
 
@@ -99,14 +100,14 @@ class ReadAheadBuffer:
         """Add messages that the group has assigned. There is at least one."""
         if self.shared is not None:
             self._unshare()
-        if self._slices:
-            self._slices += slices
-        else:
-            self._slices = deque(slices)
+        self._slices += slices
         for piece in slices:
             self.count += piece.count
             self.added += 1
-        self.end_id = slices[-1].first_id + slices[-1].count
+        last = slices[-1]
+        self.end_id = last.first_id + last.count
+        if self.count > LISTED_MAX and len(self._slices) > LISTED_MAX and type(self._slices) is list:
+            self._slices = deque(self._slices)
 
     def share(self, whole: SharedSlices, first_id: int, new: SharedSlices) -> None:
         """Add `new` messages, which begin with this id. `whole` is all that it has then."""
@@ -149,16 +150,15 @@ class ReadAheadBuffer:
                 Slice, (index, offset, record, count, first_id, redelivered, attempts, delivery_count)
             )
         elif count == self.count:
-            self._slices = _NO_SLICES
+            self._slices = []
         else:
-            self._slices.popleft()
+            del self._slices[0]
         self.count -= count
         return piece
 
     def put_back(self, piece: Slice) -> None:
         """Undo the last `take`, because the slice cannot be sent yet."""
-        self._slices = self._slices or deque()
-        self._slices.appendleft(piece)
+        self._slices.insert(0, piece)
         self.count += piece.count
 
     def keep(self, count_max: int) -> int:
@@ -172,7 +172,7 @@ class ReadAheadBuffer:
             self.end_id = piece.first_id + kept
             if kept:
                 self._slices.append(piece._replace(count=kept))
-        self._slices, self._arrivals = self._slices or _NO_SLICES, ()
+        self._slices, self._arrivals = self._slices or [], ()
         return self.end_id
 
     def is_stale(self, now_ms: int) -> bool:

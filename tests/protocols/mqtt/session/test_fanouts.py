@@ -13,7 +13,7 @@ from node.protocols.mqtt.session.delivery import fan_out
 from node.protocols.mqtt.session.delivery.options import identifiers
 from node.protocols.mqtt.session.delivery.session_consumer import SessionConsumer
 from node.protocols.mqtt.session.delivery.session_filters import SessionFilters
-from node.session.delivery import fanouts, read_ahead
+from node.session.delivery import fanouts
 from tests.counting import counted
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet
@@ -91,5 +91,5 @@ def test_a_device_that_has_answered_costs_little_work_and_memory() -> None:
         frontend.receive(consumer.session.conn, b"\x40\x02" + device.take()[0].packet_id.to_bytes(2))
     owners = [consumer, consumer.read_ahead, consumer.progress, consumer.filters, consumer.session.outbound]
     parts = [each for each in gc.get_referents(*owners) if type(each) in (dict, list, tuple, deque)]
-    size_bytes = sum([sys.getsizeof(each) for each in owners + parts if each is not read_ahead._NO_SLICES])
+    size_bytes = sum([sys.getsizeof(each) for each in owners + parts])
     assert (consumer.unacked, work.lines < 110, size_bytes < 1_400) == (0, True, True)
