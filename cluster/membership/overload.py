@@ -7,7 +7,7 @@ Invariant: this only postpones the end of sessions and connections. Leases lapse
 """
 
 from cluster.membership.failure_detector import FailureDetector
-from cluster.membership.stall_detector import LATE_MS, RECOVERY_MS
+from cluster.membership.stall_detector import LATE_MS, OUTLIER_FACTOR, RECOVERY_MS, StallDetector
 
 SLACK_FACTOR = 6
 """A lease takes a round trip for the contact and two for a barrier, and a slow node holds up each half of them."""
@@ -28,7 +28,7 @@ class Overload:
         self._updated_ms = self._saturated_until_ms = 0
 
     def update(
-        self, detector: FailureDetector, voters: tuple[int, ...], now_ms: int, *, is_saturated: bool
+        self, detector: FailureDetector, stalls: StallDetector, voters: tuple[int, ...], now_ms: int
     ) -> None:
         since_ms = now_ms - detector.grace_ms - self.slack_ms
         delays = [detector.pause_ms] if detector.node in voters else []
@@ -42,7 +42,8 @@ class Overload:
         wanted_ms = min(SLACK_FACTOR * usual_ms, SLACK_GRACES_MAX * detector.grace_ms)
         left_ms = self.slack_ms - min(now_ms - self._updated_ms, 2 * LATE_MS)
         self.slack_ms = max(left_ms, wanted_ms if usual_ms >= LATE_MS else 0)
-        self._updated_ms = now_ms
-        if is_saturated:
+        self._updated_ms, self.processor_share = now_ms, stalls.processor_share
+        is_starved_alone = stalls.expected_ms >= max(LATE_MS, OUTLIER_FACTOR * usual_ms)
+        if stalls.is_saturated and not is_starved_alone:
             self._saturated_until_ms = now_ms + RECOVERY_MS
         self.is_busy = hears_majority and (self.slack_ms > 0 or now_ms < self._saturated_until_ms)

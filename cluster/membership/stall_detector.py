@@ -165,19 +165,23 @@ class StallDetector:
         self.timed_turn = 0
         self._durable = 0
         self._took_ms = 0  # of the last write
-        self._idle_ms = 0
+        self._idle_ms = self._behind_ms = 0
         self._ticked: tuple[int, int, int] | None = None  # the time, and `processor_ms` then
         self._used = self._waited = 0.0  # as shares of the recent time
 
-    def tick(self, now_ms: int, *, written: int, durable: int, backlog_ms: int) -> None:
+    def tick(self, now_ms: int, *, written: int, durable: int, backlog_ms: int, is_behind: bool) -> None:
         """Args:
         written, durable: the last turn that had a write, and the last that is durable.
         backlog_ms: the age of the envelopes that this node reads.
+        is_behind: the last turn has left work of the groups for the next.
         """
         ticked = (now_ms, *self._processor_ms())
         before, self._ticked = self._ticked or ticked, ticked
         step_ms, used_ms, waited_ms = map(sub, ticked, before)
         rested_ms, self.ticked_ms = max(0, self.ticked_ms - before[0]), now_ms
+        self._behind_ms = self._behind_ms + step_ms if is_behind else 0
+        # Such work counts only as far as a lack of processor time explains it. Any node would be behind with the rest.
+        backlog_ms = max(backlog_ms, min(self._behind_ms, 2 * self.expected_ms))
         self._time_loop(step_ms, rested_ms, used_ms=used_ms, waited_ms=waited_ms, backlog_ms=backlog_ms)
         # During a pause, the end of a write goes unnoticed. That is not the fault of the disk.
         step_ms = rested_ms + min(step_ms - rested_ms, 2 * TICK_MS)
@@ -195,6 +199,11 @@ class StallDetector:
     def is_saturated(self) -> bool:
         return self._used + self._waited >= SATURATED
 
+    @property
+    def expected_ms(self) -> int:
+        """How long a pass under load waits for the processor."""
+        return round(PASS_MS / self.processor_share) - PASS_MS
+
     def _time_loop(
         self, step_ms: int, rested_ms: int, *, used_ms: int, waited_ms: int, backlog_ms: int
     ) -> None:
@@ -206,8 +215,7 @@ class StallDetector:
         pause_ms = 0 if used_ms * BUSY_SHARE >= gap_ms else gap_ms - TICK_MS
         delay_ms = max(pause_ms, backlog_ms if self.is_saturated else 0)
         self._measure_share()
-        expected_ms = round(PASS_MS / self.processor_share) - PASS_MS
-        self.pause_peak.observe(max(delay_ms, gap_ms - TICK_MS, expected_ms), step_ms=step_ms)
+        self.pause_peak.observe(max(delay_ms, gap_ms - TICK_MS, self.expected_ms), step_ms=step_ms)
         # The load of a busy node would overwhelm the next one, too.
         may_yield = pause_ms >= LATE_MS or self._used * BUSY_SHARE < 1
         self.loop.observe(delay_ms, step_ms=step_ms, usual_ms=self._usual_ms if may_yield else lambda: None)

@@ -125,11 +125,16 @@ class HealthMonitor:
         if now_ms < self.calm_until_ms and written <= durable and not (is_periodic or stalls.timed_turn):
             stalls.ticked_ms = now_ms
             return
-        stalls.tick(now_ms, written=written, durable=durable, backlog_ms=detector.backlog_ms(now_ms))
+        stalls.tick(
+            now_ms,
+            written=written,
+            durable=durable,
+            backlog_ms=self.backlog_ms(),
+            is_behind=self._open.budget.is_behind,
+        )
         detector.write_ms, detector.pause_ms = stalls.write_peak.ms, stalls.pause_peak.ms
         voters = self._replicas.groups[METADATA_GROUP].configuration.voters
-        self.overload.update(detector, voters, now_ms, is_saturated=stalls.is_saturated)
-        self.overload.processor_share = stalls.processor_share
+        self.overload.update(detector, stalls, voters, now_ms)
         if stalls.is_in_doubt:
             self.calm_until_ms = 0
         if self.calm_until_ms:

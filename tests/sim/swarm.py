@@ -127,6 +127,7 @@ FEATURES: dict[str, Row] = {
     "damaged rows": Row(0, "damaged rows"),
     "clock jumps": Row(0, "clock_jump"),
     "full disks": Row(0.15, "full disk"),
+    "slow nodes": Row(0.15, "slow nodes"),
     "cold disks": Row(0.25, "cold reads"),
     "lasting faults": Row(0.12, "lasting faults"),
     # The rest counts for no pair. Most are traits of `Run`.

@@ -68,18 +68,24 @@ def test_only_a_slow_majority_gains_time_and_only_while_it_is_slow() -> None:
     assert not any(each.slack_ms or each.is_busy for each in overloads)
 
 
+@pytest.mark.parametrize("way", ["pauses", "applies late"])
 @pytest.mark.parametrize(("peers_percent", "is_stalled"), [(10, False), (90, True)])
-def test_starved_node_yields_only_to_nodes_that_get_more(peers_percent: int, is_stalled: bool) -> None:
+def test_starved_node_yields_only_to_nodes_that_get_more(
+    way: str, peers_percent: int, is_stalled: bool
+) -> None:
     """The peers are punctual either way."""
     watched = watch(3)
     world, begun_ms = watched.cluster.world, watched.cluster.world.now_ms
     stalls = {node: core.host.health.stalls for node, core in watched.cluster.cores.items()}
-    for node in (2, 3):
-        stalls[node]._processor_ms = lambda: tuple(
-            (world.now_ms - begun_ms) * each // 100 for each in (peers_percent, 100 - peers_percent)
+    for node, percent in {1: 10, 2: peers_percent, 3: peers_percent}.items():
+        stalls[node]._processor_ms = lambda used=percent: tuple(
+            (world.now_ms - begun_ms) * each // 100 for each in (used, 100 - used)
         )
     watched.run(2_000)
-    starve(watched, [1], stop_ms=1_500)
+    if way == "pauses":
+        starve(watched, [1], stop_ms=1_500)
+    else:
+        world.on_step.append(lambda: setattr(watched.cluster.cores[1].host.budget, "is_behind", True))
     watched.run(8_000)
     assert (Health.STALLED in stalls[1].health) is is_stalled
 
