@@ -72,8 +72,8 @@ class LoginAdmission:
             if now_s - since_s
             < holds_s.get(self._frontend.state_of(client.conn) if client.conn else HANDSHAKE, 0)
         }
-        while self._waiting and len(self._admitted_s) < slots:
-            client = self._waiting.take()
+        cohort = [self._waiting.take() for _ in range(min(len(self._waiting), slots - len(self._admitted_s)))]
+        for client in reversed(cohort):  # those of one address in the order in which they came
             self._admitted_s[client] = now_s
             self._frontend.admit(client.conn)
             self._pacer.defer(client.flush)

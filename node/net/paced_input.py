@@ -119,7 +119,11 @@ class PacedInput(asyncio.Protocol):
             self._take()
             self._pacing.admission.remove(self)
         self._has_eof = True
-        if not self._kept:
+        if self._arrived_s:  # a device that connects anew for each message must not overtake itself
+            self._arrived_s = 0.0
+            self._pacing.admission.remove(self)
+            self._pacing.pacer.defer(self.flush)
+        elif not self._kept:
             self._pacing.pacer.run(self.flush)
         return True
 

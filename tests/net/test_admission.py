@@ -95,8 +95,6 @@ def test_client_that_closes_while_it_waits(
         async with serving() as crowd:
             await crowd.arrive(b"a", b"b", b"c")
             crowd.end_last(is_reset=is_reset)
-            if not has_given_up:
-                crowd.frontend.states[1] = OPEN
             await crowd.until(lambda: ("disconnect", 3) in crowd.frontend.calls)
             assert crowd.frontend.received == (b"ab" if has_given_up else b"abc")
             assert crowd.pacing.kept_bytes == 0
@@ -131,5 +129,16 @@ def test_handshake_that_waits_for_the_node_is_not_evicted(monkeypatch: pytest.Mo
             await asyncio.sleep(0)
             assert crowd.pacing.kept_bytes == 3
             unfinished.close()
+
+    run(scenario())
+
+
+def test_cohort_keeps_its_order() -> None:
+    async def scenario() -> None:
+        async with serving() as crowd:
+            await crowd.arrive(b"a", b"b", b"c", b"d")
+            crowd.frontend.states = {1: OPEN, 2: OPEN}
+            await crowd.until(lambda: len(crowd.frontend.received) == 4)
+            assert crowd.frontend.received == b"abcd"
 
     run(scenario())

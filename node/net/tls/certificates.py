@@ -80,6 +80,7 @@ def make_context(
                 "tls_ciphers: names no cipher suite of TLS 1.2: see `openssl ciphers`"
             ) from None
     context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_CIPHER_SERVER_PREFERENCE
+    context.num_tickets = 1  # each costs time and memory, and a client gets a new one whenever it resumes
     certificate, key, ca = read_files(files)
     try:
         with as_file(certificate) as certificate_path, as_file(key) as key_path:

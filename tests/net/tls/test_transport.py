@@ -16,6 +16,7 @@ from node.config.settings import load
 from node.net import unfinished_handshakes
 from node.net.tls.ca import CertificateAuthority
 from node.net.tls.contexts import TlsContexts
+from node.net.tls.transport import TlsTransport
 from tests.net.loops import LOOPS, run
 
 HOST = "127.0.0.1"
@@ -218,3 +219,23 @@ def test_tls(
     """Each scenario on both event loops: uvloop's transports are not asyncio's."""
     monkeypatch.setattr(unfinished_handshakes, "WAITING_MAX", 10)
     run(scenario(tmp_path), loop)
+
+
+def test_nothing_is_computed_for_a_client_that_has_gone(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    computed, compute = set(), TlsTransport.compute_step
+    monkeypatch.setattr(TlsTransport, "compute_step", lambda self: computed.add(self) or compute(self))
+
+    async def scenario() -> None:
+        server, hello = Server(tmp_path), ssl.MemoryBIO()
+        await server.start()
+        with contextlib.suppress(ssl.SSLWantReadError):
+            server.context().wrap_bio(ssl.MemoryBIO(), hello, server_hostname=HOST).do_handshake()
+        with socket.create_connection((HOST, server.port)) as gone:
+            gone.sendall(hello.read())
+        assert await server.echo() == b"hello"
+        server.close()
+
+    run(scenario())
+    assert len(computed) == 1

@@ -91,6 +91,7 @@ def step_down(task: Task, session: MqttClient, give_up: Callable[[], None]) -> S
         read_count = session.read_count
         yield from task.sleep(QUIET_MS)
         now_ms, is_blocked = node.now_ms(), session.mqtt.reading_paused or session.has_input
+        is_blocked |= session.read_count == read_count and session.context.timers.has_unread(session.conn)
         read_ms = now_ms if is_blocked else read_ms
         is_quiet = session.read_count == read_count and not is_blocked
         if is_quiet or now_ms - read_ms >= TALK_MS_MAX or now_ms - asked_ms >= BLOCKED_MS_MAX:
