@@ -8,7 +8,7 @@ ended.
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -32,6 +32,8 @@ _logger = logging.getLogger(__name__)
 
 BACKOFF_MS_MIN = 50
 BACKOFF_MS_MAX = 1_000
+BUSY_HELLO_MS_MAX = 60_000
+"""The hellos take dozens of passes of both event loops, and a starved node makes only a few in a second."""
 DYING_MS = 30
 """The kernel closes the sockets of a dying process one by one: its port may still be open when a stream breaks."""
 
@@ -197,7 +199,7 @@ class PeerConnection:
             open_bulk_channel(identity, address, dialer.port, name=dialer.host),
         )
         try:
-            async with asyncio.timeout(CONNECT_TIMEOUT_MS / 1000):
+            async with _hello_timeout(channels.control):
                 control, answer = await handshake(
                     identity, self.node, channels.control, CONTROL, self._on_hint
                 )
@@ -265,6 +267,26 @@ class PeerConnection:
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
+
+
+@contextlib.asynccontextmanager
+async def _hello_timeout(control: grpc.aio.Channel) -> AsyncIterator[None]:
+    """`CONNECT_TIMEOUT_MS`, and again while a thread of gRPC answers the pings: then the peer is only busy."""
+    loop = asyncio.get_running_loop()
+
+    def check() -> None:
+        nonlocal timer
+        if control.get_state() is grpc.ChannelConnectivity.READY:
+            timer = loop.call_later(CONNECT_TIMEOUT_MS / 1000, check)
+        elif not timeout.expired():
+            timeout.reschedule(loop.time())
+
+    async with asyncio.timeout(BUSY_HELLO_MS_MAX / 1000) as timeout:
+        timer = loop.call_later(CONNECT_TIMEOUT_MS / 1000, check)
+        try:
+            yield
+        finally:
+            timer.cancel()
 
 
 async def _write(call: Call, lane: SendQueue) -> None:

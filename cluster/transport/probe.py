@@ -5,7 +5,7 @@ import enum
 import errno
 
 CONNECT_TIMEOUT_MS = 2_000
-"""For the probe, and for the hello. With longer round trips a cluster is of no use."""
+"""For the probe, and for the connection of gRPC. With longer round trips a cluster is of no use."""
 
 _NO_SUCH_NETWORK = frozenset({errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL, errno.ENETUNREACH})
 

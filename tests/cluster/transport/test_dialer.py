@@ -16,6 +16,7 @@ from cluster.transport import dialer, resolver
 from cluster.transport import peer_connection as connection
 from cluster.transport.address_hints import decode_hints, encode_hints
 from cluster.transport.discovery import Discovery
+from cluster.transport.servicer import PeerServicer
 from tests.cluster.transport.caller import SECRET
 from tests.cluster.transport.test_discovery import identity
 from tests.cluster.transport.test_network import End, free_ports, until
@@ -276,3 +277,22 @@ def test_hints_are_numbers_with_ip_addresses() -> None:
     hints = {1: "10.0.0.4", 3: "fd00::7"}
     assert decode_hints(encode_hints(hints)) == hints
     assert decode_hints(b"1=example.com,x=10.0.0.1,\xff=10.0.0.1,,2,4=10.0.0.9") == {4: "10.0.0.9"}
+
+
+def test_link_comes_up_although_the_peer_is_slow_with_each_hello(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(connection, "CONNECT_TIMEOUT_MS", 200)
+    read_hello = PeerServicer._read_hello
+
+    async def read_late(servicer: PeerServicer, context: object) -> object:
+        await asyncio.sleep(0.11)
+        return await read_hello(servicer, context)
+
+    monkeypatch.setattr(PeerServicer, "_read_hello", read_late)
+    own, port = free_ports(2)
+
+    async def run() -> None:
+        one, two = End(1, {2: (HERE, port)}, own, 11, "c"), End(2, {1: (HERE, own)}, port, 22, "c")
+        async with running(one, two):
+            await until(lambda: one.ups == [(2, 22)])
+
+    asyncio.run(run())
