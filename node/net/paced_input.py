@@ -56,7 +56,7 @@ class PacedInput(asyncio.Protocol):
     def has_unread(self) -> bool:
         """Whether the client has sent something that the node has not got round to."""
         own = self._socket.get_extra_info("socket")
-        return bool(self._kept) or (own is not None and unread_bytes(own.fileno()) > 0)
+        return bool(self._kept or self._has_eof) or (own is not None and unread_bytes(own.fileno()) > 0)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         began_s = perf_counter()

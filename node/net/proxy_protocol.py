@@ -67,6 +67,7 @@ class _HeaderReader(asyncio.Protocol):
             self._proxies.unfinished.abort(self.transport, str(error))
             return
         if header is None:
+            self._proxies.unfinished.note_begun(self.transport)
             return
         self._proxies.unfinished.remove(self.transport)
         transport = self.transport

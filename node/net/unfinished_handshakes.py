@@ -14,8 +14,10 @@ from node.config.addresses import Address
 from node.limits import HANDSHAKE_TIMEOUT_MS
 from node.net.paced_input import paced_input_of
 
-WAITING_MAX: Final = 2_000
-"""In each list. With TLS, a socket takes up to 40 KiB of memory."""
+WAITING_MAX: Final = 10_000
+"""In each list. As many may come at once after a restart, and one that is evicted returns and evicts the next."""
+BEGUN_MAX: Final = 2_000
+"""Those of them that have sent a part. Only these take much memory: up to 40 KiB each."""
 TIMEOUT_S: Final = HANDSHAKE_TIMEOUT_MS / 1000
 
 
@@ -28,23 +30,31 @@ class UnfinishedHandshakes:
 
     def __init__(self, rejections: RejectionLog, *, evicted: str, late: str) -> None:
         self._rejections = rejections
-        self._evicted = evicted.format(count=WAITING_MAX)
+        self._evicted = evicted
         self._late = late.format(seconds=round(TIMEOUT_S))
         self._waiting: dict[asyncio.Transport, tuple[float, asyncio.TimerHandle]] = {}  # the oldest first
+        self._begun: dict[asyncio.Transport, None] = {}
         self._excused: dict[asyncio.Transport, asyncio.TimerHandle] = {}  # these wait for the node
 
     def add(self, client: asyncio.Transport, waited_s: float = 0.0) -> None:
         """Wait for a client until `remove`. `waited_s` is what the earlier steps of its handshake have taken."""
         if len(self._waiting) >= WAITING_MAX:
-            self._expire(next(iter(self._waiting)), self._evicted)
+            self._expire(next(iter(self._waiting)), self._evicted.format(count=WAITING_MAX))
         loop = asyncio.get_running_loop()
         self._waiting[client] = (
             loop.time(),
             loop.call_later(TIMEOUT_S - waited_s, self._expire, client, self._late),
         )
 
+    def note_begun(self, client: asyncio.Transport) -> None:
+        """The node keeps a part of this client's handshake, and waits for the rest."""
+        self._begun[client] = None
+        if len(self._begun) > BEGUN_MAX:
+            self.abort(next(iter(self._begun)), self._evicted.format(count=BEGUN_MAX))
+
     def remove(self, client: asyncio.Transport) -> float:
         """Wait no longer. Returns how long the wait was; 0 if the client is not in the list."""
+        self._begun.pop(client, None)
         if client in self._excused:
             self._excused.pop(client).cancel()
         if client not in self._waiting:

@@ -148,6 +148,7 @@ class TlsTransport(Layer):
             self._read(self._serve(), b"")  # the client may have sent more with its last step
         else:
             self._unfinished.add(self, self._waited_s)
+            self._unfinished.note_begun(self)
         if self._has_eof and not self.is_closing():
             self.eof_received()
             self._socket.close()

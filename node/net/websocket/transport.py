@@ -104,6 +104,7 @@ class WebSocketTransport(Layer):
         reply = _check_start(head + end, self._endpoint)
         if reply is None and not end:
             self._request = head
+            self._unfinished.note_begun(self)
             return
         self._request = b""
         self._unfinished.remove(self)
