@@ -52,7 +52,7 @@ LOGIN: Final = Charge("login", Need.ESSENTIAL, 0, is_shared=False)
 CHANNEL: Final = Charge("channel", Need.ESSENTIAL, 4 << 10, is_shared=False)
 PUBLISHER: Final = Charge("publisher", Need.OPTIONAL, 6 << 10, is_shared=False)
 """Of the stream protocol."""
-CONSUMER: Final = Charge("consumer", Need.ESSENTIAL, 6 << 10)
+CONSUMER: Final = Charge("consumer", Need.ESSENTIAL, 4 << 10)
 LINK_CONSUMER: Final = Charge("consumer of a link", Need.OPTIONAL, 2 << 10)
 """What stays of it when it leaves with unsettled messages, which the queue reserves for its link."""
 GETTER: Final = Charge("getter", Need.ESSENTIAL, 6 << 10)
@@ -64,7 +64,7 @@ WAITING_MESSAGE: Final = Charge("large message", Need.OPTIONAL, 384 << 10, is_sh
 """One read of a socket, and a frame: the beginning of a message that waits for the input budget."""
 UNCOMMITTED: Final = Charge("uncommitted run", Need.GROWTH, 512, is_shared=False)
 """Beside its bytes, which back-pressure counts."""
-QUEUE: Final = Charge("queue", Need.GROWTH, 12 << 10)
+QUEUE: Final = Charge("queue", Need.GROWTH, 8 << 10)
 EXCHANGE: Final = Charge("exchange", Need.GROWTH, 3 << 10)
 BINDING: Final = Charge("binding", Need.GROWTH, 4 << 10)
 WORD_BYTES: Final = 512
