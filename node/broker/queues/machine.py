@@ -88,6 +88,7 @@ class QueueMachine:
     Attributes:
         has_leader_tasks: whether `leader_tasks`, a job or a part has any. It is stored, because each turn reads it.
         backfill_pending, with_dead_letters, to_merge: see `Engine`. The leader has a job for each of these queues.
+        changes: it grows whenever the state may have changed, so not with a comparison of replicas. Not replicated.
         has_throttled_publishers: publishers of this node are under back-pressure from queues here. Not replicated.
     """
 
@@ -101,6 +102,7 @@ class QueueMachine:
         }
         self._handlers[CommandKind.DROP_ALL_SOURCES] = (0, partial(_drop_all_sources, self._parts))
         self.has_throttled_publishers = False
+        self.changes = 0
         self._on_loaded()
 
     def _new_engine(self, local_node: int) -> Engine:
@@ -154,7 +156,7 @@ class QueueMachine:
         if engine.begin(meta.ts, self.version, meta.incarnation):
             yield from engine.catch_up()
         if engine.upgraded_to < self.version:
-            admin.upgrade_queues(engine, meta)
+            yield from admin.upgrade_queues(engine, meta)
         for part in self._parts:
             if part.due_ts <= meta.ts:
                 yield from part.fire_timers(meta.ts)
@@ -188,9 +190,11 @@ class QueueMachine:
         if self.version >= Behaviour.RELEASE_1_1:
             for part in self._parts:
                 part.rolled_back(now)
+            self.changes += 1
 
     def _end(self) -> list[QueueEffect]:
         engine = self._engine
+        self.changes += 1
         if engine.starved:
             engine.recall_read_ahead()
         if engine.retimed:

@@ -87,7 +87,13 @@ def _shared_bytes(queue: Queue, sizes: Sizes) -> int:
         queue.delayed.fresh, queue.kind.history.open_extents() if queue.kind.history is not None else ()
     )
     saved_bytes = RUN_BYTES - _REFERENCE_BYTES
-    return saved_bytes * sizes.repeats(runs) + (saved_bytes + PAIR_BYTES) * sizes.repeats(pairs)
+    is_repeated = queue.saved_blocks and not sizes.is_new(queue.saved_blocks)
+    tables_bytes = (
+        sum([PAIR_BYTES + getsizeof(each) for each in queue.saved_blocks.values()]) if is_repeated else 0
+    )
+    return (
+        tables_bytes + saved_bytes * sizes.repeats(runs) + (saved_bytes + PAIR_BYTES) * sizes.repeats(pairs)
+    )
 
 
 def _consumers_bytes(queue: Queue) -> int:

@@ -5,6 +5,7 @@ from copy import deepcopy
 
 import pytest
 
+from cluster.replication.state_machine import Meta
 from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.mqtt.state import MqttState
@@ -18,6 +19,7 @@ from tests.sim.checks.memory import Scale
 
 UIDS = range(1_000, 1_300)
 FOR_EVER = mqtt.NEVER_EXPIRES_S
+KEPT = {"clean_start": False, "expiry_s": FOR_EVER, "will": b"", "will_delay_s": 0}
 
 
 def create(driver: Driver) -> None:
@@ -39,8 +41,7 @@ def test_a_session_shrinks_again_when_its_messages_and_its_client_have_gone() ->
     create(driver)
     assert bytes_of_each(driver) < 1_100
     for uid in UIDS:
-        options = {"clean_start": False, "expiry_s": FOR_EVER, "will": b"", "will_delay_s": 0}
-        driver.run(mqtt.open_session(0, uid, 1, f"device-{uid}", "guest", **options))
+        driver.run(mqtt.open_session(0, uid, 1, f"device-{uid}", "guest", **KEPT))
     sessions = list(zip(UIDS, driver.machine.state_of(MqttState).sessions.by_uid, strict=True))
     driver.run(*[enqueue(UIDS, 1)] * 3)
     driver.checkpoint()
@@ -51,6 +52,8 @@ def test_a_session_shrinks_again_when_its_messages_and_its_client_have_gone() ->
     for uid, session in sessions:
         driver.run(mqtt.end_connection(0, uid, session, has_will=False, expiry_s=FOR_EVER, first_unsent=0))
     assert bytes_of_each(driver) < 1_600
+    driver.run(enqueue(UIDS, 1))
+    assert bytes_of_each(driver) < 1_800
 
 
 @pytest.mark.parametrize(("act", "lines_max"), [(Driver.checkpoint, 90), (Driver.restored, 200)])
@@ -62,6 +65,17 @@ def test_unused_parts_cost_no_work(act: Callable[[Driver], object], lines_max: i
     with counted() as work:
         act(driver)
     assert work.lines / len(UIDS) < lines_max
+
+
+def test_the_first_entry_after_a_load_and_the_end_of_a_vhost_can_pause() -> None:
+    driver = Driver()
+    create(driver)
+    driver.run(*[mqtt.open_session(0, uid, 1, str(uid), "guest", **KEPT) for uid in UIDS])
+    driver.checkpoint()
+    machine = driver.restored()
+    for index, command in enumerate([commands.tick(), mqtt.drop_vhost(1)], driver.index + 1):
+        assert len(list(machine.apply_in_steps(Meta(index, driver.ts, 1), b"".join(command), 0))) > 3
+    assert not machine.state_of(MqttState).vhosts()
 
 
 def test_shared_tables_stay_empty() -> None:

@@ -5,6 +5,7 @@ Replicas may cut the same runs into different blocks.
 
 import struct
 from collections.abc import Iterator
+from functools import lru_cache
 
 from node.broker.queues.checkpoint.layout import (
     DEAD_LETTER_BLOCK,
@@ -20,6 +21,9 @@ from node.broker.queues.state.delayed import DUE, Remainder
 from node.broker.queues.state.queue import Queue
 
 TAKEN = struct.Struct(">I")
+SHARED_MAX = 64
+SHARED_BYTES_MAX = 1024
+"""After a fanout, many queues have the same one block. So many recent ones of this size share their tables."""
 
 
 def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
@@ -58,7 +62,21 @@ def pack(queue: Queue, version: int) -> Blocks:
     if queue.outbox.run_count:
         queue.outbox.pack()
         values[DEAD_LETTER_BLOCK, 0] = dict(queue.outbox.blocks)
-    return {section: by_number for section, by_number in values.items() if by_number}
+    return _shared({section: by_number for section, by_number in values.items() if by_number})
+
+
+def _shared(values: Blocks) -> Blocks:
+    """Return the same values. Other queues may have that object too, so it must not change."""
+    if len(values) == 1 and len(values.get((READY_BLOCK, 0), ())) == 1:
+        ((number, block),) = values[READY_BLOCK, 0].items()
+        if len(block) <= SHARED_BYTES_MAX:
+            return _only_block(number, block)
+    return values
+
+
+@lru_cache(SHARED_MAX)
+def _only_block(number: int, block: bytes) -> Blocks:
+    return {(READY_BLOCK, 0): {number: block}}
 
 
 def read_block(queue: Queue, key: bytes, value: bytes) -> None:
@@ -70,7 +88,7 @@ def read_block(queue: Queue, key: bytes, value: bytes) -> None:
 
 def restore(queue: Queue) -> None:
     """Give a queue the blocks of its rows. They are not copied, so a start takes no more memory than the queue did."""
-    saved = queue.saved_blocks
+    saved = queue.saved_blocks = _shared(queue.saved_blocks)
     if saved and not queue.is_in_blocks:
         raise ValueError(f"queue {queue.uid} has blocks, and is of a version without them")
     for (section, priority), values in saved.items():

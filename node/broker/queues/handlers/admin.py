@@ -1,6 +1,7 @@
 """Applies the commands that create, change, pause, purge and delete a queue, or act on single messages in it."""
 
 from cluster.replication.state_machine import Meta
+from cluster.replication.steps import Steps
 from node.broker.effects import QueueState, Rejection
 from node.broker.queues.commands.admin import (
     CHANGE,
@@ -21,15 +22,15 @@ from node.broker.queues.streams import forgetting
 from node.broker.queues.streams.kind import stream_of
 from node.broker.version import Behaviour
 
+STEP_QUEUES_MAX = 64
+
 
 def create_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     request_id, uid, config = decode_create_queue(data, body, end)
     # An expired queue is not created again: it is on its way out of the metadata. Nor is one that has moved.
     if uid not in engine.queues and uid not in engine.expired and uid not in engine.departed:
         config = config.with_arguments(config.arguments, engine.version)
-        created = Queue(
-            uid, config, kind_for(config.settings), is_in_blocks=engine.version >= Behaviour.RELEASE_0_4
-        )
+        created = Queue(uid, config, kind_for(config.settings), engine.version >= Behaviour.RELEASE_0_4)
         if uid in engine.ended:  # its deletion has not reached the metadata
             engine.replace(engine.ended[uid], created)
         else:
@@ -50,18 +51,24 @@ def change_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
     engine.effects.reply(meta, request_id, Rejection.NO_QUEUE if queue is None else None)
 
 
-def upgrade_queues(engine: Engine, meta: Meta) -> None:
+def upgrade_queues(engine: Engine, meta: Meta) -> Steps[None]:
     """Put the arguments into effect that were stored before the group knew them, as if a policy set them now.
 
     Also open the books of the queues that are older than these, and pack their deduplication ids.
     """
     engine.upgraded_to = engine.version
-    for _, queue in sorted(engine.queues.items()):
+    current = None  # the last configuration that needed nothing. Most queues share it
+    for number, uid in enumerate(sorted(engine.queues), 1):
+        queue = engine.queues[uid]
         engine.open_books(queue)
         engine.pack_ids(queue)
-        if queue.config.awaits_upgrade(engine.version):
+        if queue.config is current or not queue.config.awaits_upgrade(engine.version):
+            current = queue.config
+        else:
             # Only the header of a revised queue stores a pending backfill.
             _change(engine, queue, queue.revision or 1, queue.config.arguments, meta)
+        if number % STEP_QUEUES_MAX == 0:
+            yield
 
 
 def _change(engine: Engine, queue: Queue, revision: int, arguments: bytes, meta: Meta) -> None:

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from heapq import nsmallest
 
 from cluster.replication.state_machine import Meta
+from cluster.replication.steps import Steps
 from node.broker.effects import AskedToLeave, Overflowed, Rejection, Reply, SessionOpened, StaleIds
 from node.broker.queues.commands import UNLIMITED_WINDOW, CommandKind, merge_ranges
 from node.broker.queues.commands.consuming import decode_settle
@@ -140,7 +141,7 @@ def delete_session(state: MqttState, meta: Meta, data: bytes, body: int, end: in
     state.engine.effects.reply(meta, request_id, int(session is not None))
 
 
-def drop_vhost(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
+def drop_vhost(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> Steps[None]:
     vhost = decode_one(data, body, end)
     sessions, retained = state.sessions, state.retained
     for uid in nsmallest(DROPPED_MAX, [each.uid for each in sessions.by_vhost.get(vhost, {}).values()]):
@@ -148,6 +149,7 @@ def drop_vhost(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -
         session.will, session.will_ts = b"", 0
         _vacate(state, session, meta.ts, is_kept=False, is_deleted=True)
         state.engine.unsaved_runs += 1
+        yield
     if vhost in retained.by_vhost:
         state.engine.unsaved_runs += retained.delete_first(vhost, DROPPED_MAX)
 
@@ -262,7 +264,7 @@ def store_retained(state: MqttState, meta: Meta, data: bytes, body: int, end: in
     )
 
 
-HANDLERS: dict[int, Callable[[MqttState, Meta, bytes, int, int], None]] = {
+HANDLERS: dict[int, Callable[[MqttState, Meta, bytes, int, int], Steps[None] | None]] = {
     CommandKind.OPEN_SESSION: open_session,
     CommandKind.ATTACH_SESSION: attach_session,
     CommandKind.END_CONNECTION: end_connection,

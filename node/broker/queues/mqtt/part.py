@@ -32,9 +32,17 @@ class MqttPart(ShardPart):
     def handlers(self) -> Mapping[int, Handler]:
         return {kind: partial(self._apply, handler) for kind, handler in HANDLERS.items()}
 
-    def _apply(self, handler: Callable[..., None], meta: Meta, data: bytes, body: int, end: int) -> None:
-        handler(self.state, meta, data, body, end)
+    def _apply(
+        self, handler: Callable[..., Steps[None] | None], meta: Meta, data: bytes, body: int, end: int
+    ) -> Steps[None] | None:
+        if steps := handler(self.state, meta, data, body, end):
+            return self._finish(steps, meta.ts)
         self._refresh(meta.ts)
+        return None
+
+    def _finish(self, steps: Steps[None], now: int) -> Steps[None]:
+        yield from steps
+        self._refresh(now)
 
     def take_rows(self, _version: int, *, full: bool) -> list[Row]:
         return rows.take_rows(self.state, full=full)
