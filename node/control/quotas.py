@@ -11,7 +11,6 @@ from cluster.multiraft.directory import GroupDirectory
 from cluster.raft.membership import is_voter
 from cluster.replication.envelope import StoredBytes
 from cluster.replication.messenger import Messenger
-from cluster.types import METADATA_GROUP
 from node.broker.metadata.accounts.limits import STORED_BYTES, is_reached
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import Scope
@@ -36,8 +35,8 @@ class StorageQuotas:
         self._metadata = metadata
         self._queues = queues
         self._reported: dict[int, Counter[str]] = {}  # by shard and vhost
-        # By group, the oldest first: what it and the metadata had applied, and its bytes by vhost.
-        self._counted: dict[int, tuple[tuple[int, int] | None, Counter[str]]] = {}
+        # By group, the oldest first: the state that was counted, and its bytes by vhost.
+        self._counted: dict[int, tuple[object, Counter[str]]] = {}
         messenger.on(StoredBytes, self._receive)
 
     def check(self) -> dict[str, int]:
@@ -64,21 +63,22 @@ class StorageQuotas:
         }
 
     def _recount(self, limited: Container[str]) -> None:
-        """Count the groups that have changed. A transient group has no index that would tell."""
-        groups, metadata, left = self._directory.groups, self._metadata, COUNTED_MAX
+        """Count the groups that have changed."""
+        metadata, left = self._metadata, COUNTED_MAX
         counted = self._counted = {gid: each for gid, each in self._counted.items() if gid in self._queues}
         for gid in [*[gid for gid in self._queues if gid not in counted], *counted]:
-            applied = (groups[gid].applied, groups[METADATA_GROUP].applied) if gid in groups else None
-            if left <= 0 or (applied and gid in counted and counted[gid][0] == applied):
+            machine, queue_count = self._queues[gid], len(metadata.topology.uids_in(gid))
+            state = (id(machine), machine.changes, metadata.revision, queue_count)
+            if left <= 0 or (gid in counted and counted[gid][0] == state):
                 continue
-            by_uid, by_vhost = self._queues[gid].stored_by_uid(), Counter[str]()
+            by_uid, by_vhost = machine.stored_by_uid(), Counter[str]()
             for uid, size_bytes in by_uid.items():
                 record = metadata.topology.queue_by_uid(uid) or metadata.tombstones.get(uid)
                 if record is not None and record.group == gid and record.vhost in limited and size_bytes > 0:
                     by_vhost[record.vhost] += size_bytes
-            left -= len(by_uid) + len(metadata.topology.uids_in(gid)) // EMPTY_PER_COUNTED
+            left -= len(by_uid) + queue_count // EMPTY_PER_COUNTED
             counted.pop(gid, None)
-            counted[gid] = (applied, by_vhost)
+            counted[gid] = (state, by_vhost)
 
     def _receive(self, node: int, stored: StoredBytes) -> None:
         handle = self._directory.handles.get(stored.group)

@@ -4,15 +4,18 @@ from typing import Any
 
 import pytest
 
+from cluster.repair.consistency_check import FIRST_MS
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.mqtt.state import MqttState
 from node.control import jobs, quotas, reconciler
 from node.control.jobs import JobKind
+from node.management.stats.shard_levels import ShardLevels
 from tests.control.lone_leader import LoneLeader
 from tests.control.test_storage_quota import BODY, LIMIT, Serving
 from tests.node.single_node import SHARD, SingleNode
 from tests.protocols.mqtt.session.fleet import Fleet
+from tests.sim.scenarios.test_partitions import started, wait
 
 
 def calls_of(monkeypatch: pytest.MonkeyPatch, owner: Any, name: str) -> list[tuple[Any, ...]]:
@@ -99,3 +102,15 @@ def test_queues_of_sessions_are_not_swept_again_and_again(monkeypatch: pytest.Mo
     examined.clear()
     fleet.wait(2_500)
     assert not examined
+
+
+def test_a_comparison_of_replicas_causes_no_recount() -> None:
+    """With many queues it has many parts, and goes on for minutes."""
+    cluster = started(3, 1)
+    core = cluster.cores[1]
+    levels, group = ShardLevels(core), core.host.groups[SHARD]
+    wait(cluster, FIRST_MS // 2)
+    applied, counted = group.applied, list(levels.steps(SHARD, core.shards[SHARD]))[-1]
+    wait(cluster, FIRST_MS)
+    assert group.applied > applied
+    assert list(levels.steps(SHARD, core.shards[SHARD])) == [counted]

@@ -6,7 +6,6 @@ from dataclasses import dataclass, field
 from itertools import compress
 from typing import Final
 
-from cluster.types import METADATA_GROUP
 from node.broker.queues.levels import Level, read_levels
 from node.broker.queues.machine import QueueMachine
 from node.core import NodeCore
@@ -64,7 +63,8 @@ class ShardLevels:
         """None wherever the caller may pause, and then the result."""
         core, groups = self._core, self._core.host.groups
         is_kept = wanted == ALL_UIDS and core.shards.get(gid) is machine and gid in groups
-        state = (id(machine), groups[gid].applied, groups[METADATA_GROUP].applied) if is_kept else None
+        records = (core.metadata.revision, len(core.metadata.topology.uids_in(gid)))
+        state = (id(machine), machine.changes, records) if is_kept else None
         if gid in self._kept and self._kept[gid][0] == state:
             yield self._kept[gid][1]
             return
