@@ -67,6 +67,7 @@ class Turn:
             this one. So it takes nothing from this process, and another must begin above it. 0: it knows none.
         roster: this node has adopted a newer roster: store it, and link to its members and to no others.
         awaits_commit: a group that this node leads has entries without a majority. See `Host.broadcast_if_stalled`.
+            The core also sets it if it needs that call for a short wait of its own.
         more: there is more to do, and nothing to wait for.
     """
 

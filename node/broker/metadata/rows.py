@@ -9,7 +9,7 @@ import zlib
 from collections.abc import Callable
 from enum import IntEnum
 from gc import get_referents
-from itertools import islice
+from itertools import compress, islice, takewhile
 from operator import attrgetter
 from sys import getsizeof
 from typing import Any, NamedTuple
@@ -401,12 +401,9 @@ class MetadataRows:
         return rows
 
     def _new_places(self) -> list[int]:
-        places, older = list[int](), reversed(self._entities)
-        while some := list(islice(older, EARLY_ROWS)):
-            if some[-1] & _UID_MASK <= self._saved_uid:
-                places += [place for place in some if place & _UID_MASK > self._saved_uid]
-                break
-            places += some
+        """Those above `_saved_uid`, by falling uid. They may be half a million, so no line of Python runs for each."""
+        uids = map(_uid_of, reversed(self._entities))
+        places = compress(reversed(self._entities), takewhile(bool, map(self._saved_uid.__lt__, uids)))
         return sorted(places, key=_uid_of, reverse=True)
 
     def mark_restored(self) -> Steps[None]:
