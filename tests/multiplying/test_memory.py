@@ -56,6 +56,7 @@ WITHOUT_A_ROW = {
         *(RowKind.AUDIT_SECTION, RowKind.AUDIT_RECORD, RowKind.AUDIT_TALLY, RowKind.AUDIT_MIXED_TALLY),
     },
     "it is a cache or a backlog with a bound of its own": {
+        "cohorts",
         "events",
         "firehose",
         "locator",
