@@ -9,7 +9,7 @@ import pytest
 from cluster.membership import leader_balancer
 from cluster.replication import origin, transient_group
 from cluster.replication.steps import TURN_NS, Steps
-from cluster.types import transient_group_of
+from cluster.types import METADATA_GROUP, transient_group_of
 from node.broker.queues.checkpoint.machine_rows import STEP_QUEUES_MAX
 from node.broker.queues.engine import Engine
 from tests.amqp_client import Confirmed, Received
@@ -195,3 +195,11 @@ def test_node_that_still_replays_gets_no_leadership_back(monkeypatch: pytest.Mon
     assert not group.raft.is_leader
     world.run(until_ms=ends_ms + 2_000)
     assert group.leads
+
+
+def test_half_applied_change_of_the_metadata_is_not_settled() -> None:
+    cluster = SimCluster(1, nodes=1, shards=1)
+    cluster.world.run(until_ms=cluster.world.now_ms + 1_500)
+    host = cluster.cores[1].host
+    assert host.invalidations.is_settled(applied := host.groups[METADATA_GROUP].applied)
+    assert not host.invalidations.is_settled(applied + 1)
