@@ -37,10 +37,13 @@ import node.relay.endpoint
 import node.relay.frames
 import node.relay.record_cache
 import node.session.delivery.consumer
+import node.session.delivery.fanouts
 import node.session.delivery.locator
 import node.session.delivery.read_ahead
 import node.session.flow_control.consumer_lag
+import node.session.publishing.audiences
 import node.session.publishing.route_cache
+import node.session.publishing.router
 from cluster.raft.core import RaftOptions
 from node.protocols.mqtt.options import MqttOptions
 from node.protocols.mqtt.session import rounds
@@ -110,6 +113,16 @@ BUDGETS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (cluster.repair.snapshot, "PART_INDEXES_MAX", (3, 1_024, 1_024)),
 )
 """Of work that grows with the stored entries."""
+
+FANOUTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
+    (node.session.delivery.fanouts, "TURN_WRITES_MAX", (1, 3, 64)),
+    (node.session.delivery.fanouts, "RESTING_MIN", (2, 256)),
+    (node.session.delivery.fanouts, "SLICES_MAX", (2, 256)),
+    (node.session.publishing.router, "WIDE_MIN", (8, 8, 256)),
+    (node.session.publishing.router, "CREATIONS_MAX", (8, 2_048)),
+    (node.session.publishing.audiences, "STEP_QUEUES", (16, 16_384)),
+)
+"""Small ones make a few dozen queues a wide fanout."""
 
 MEMBERSHIP: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (cluster.membership.manager, "IDLE_TICKS", (1, 1, 3, 10)),
@@ -209,6 +222,7 @@ class Limits:
             (rounds, "CROWDED_SHARDS", crowds.choice((1, 2, rounds.CROWDED_SHARDS))),
             (rounds, "COHORT_MAX", crowds.choice((2, rounds.COHORT_MAX))),
         ]
+        limits.constants += [(owner, name, apart.choice(values)) for owner, name, values in FANOUTS]
         limits.fault_ms = rng.choice((10, 30, 80))
         limits.actor_ms = rng.choice((10, 30, 80))
         limits.election_ticks = rng.choice((3, 5, 10))
