@@ -165,7 +165,7 @@ async def traffic(
     core: NodeCore, prefix: str, columns: Iterable[Column[Traffic]], vhosts: Collection[str] | None
 ) -> Parts:
     """The series of the queues that clients of this node have used."""
-    counters, found = core.frontend.counters, []
+    counters, found = core.frontend.counters, list[tuple[str, Traffic]]()
     counters.collect()
 
     def note(uid: int) -> None:
