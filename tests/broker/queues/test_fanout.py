@@ -195,7 +195,7 @@ def _many_queues(count: int, arguments: dict[str, Any]) -> tuple[Driver, range]:
 def test_a_backlog_takes_a_few_bytes_in_each_queue(
     arguments: dict[str, Any], options: dict[str, Any]
 ) -> None:
-    driver, uids = _many_queues(100, arguments)
+    driver, uids = _many_queues(80, arguments)
     queues, weights = driver.machine._engine.queues.values(), []
     for count in (1, 4, 60):
         if count == 4:
@@ -229,3 +229,14 @@ def test_a_receiver_costs_hardly_a_line_of_python(arguments: dict[str, Any]) -> 
         driver.machine.take_flows()
     assert (driver.machine.counts(1), driver.machine.counts(2)) == ((0, 0, 1), (2, 0, 0))
     assert work.lines < 3 * len(uids)
+
+
+def test_streams_at_different_offsets_keep_a_backlog_packed() -> None:
+    driver, uids = _many_queues(10, {"x_queue_type": "stream"})
+    driver.run(*[enqueue([uid], uid) for uid in uids])
+    queues = driver.machine._engine.queues.values()
+    before = Scale().weigh(queues)
+    for _ in range(200):
+        driver.run(enqueue(uids, 1, packed(1, 300)))
+    assert Scale().weigh(queues) - before < 20 * 200 * len(uids)
+    assert [each.log_index for each in driver.machine.history(3).extents(3)] == list(range(3, 203))

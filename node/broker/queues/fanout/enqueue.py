@@ -125,6 +125,8 @@ class Fanout:
             queue.delayed.share_newest(index, offset, self._equal)
         if queue.kind.history is not None:
             queue.kind.history.share_newest(self._equal)
+            if not queue.consumers.attached_count:
+                queue.kind.history.keep_packed()
 
 
 def _without(queues: list[Queue], others: list[Queue]) -> list[Queue]:

@@ -12,7 +12,7 @@ A block has at least one record.
 import struct
 from collections.abc import Mapping, Sequence
 from functools import cache, lru_cache
-from operator import mul
+from operator import mul, sub
 from typing import NamedTuple
 
 _HEAD = struct.Struct(">IB")
@@ -192,6 +192,25 @@ def replaced(block: bytes, field: int, values: Mapping[int, int]) -> bytes:
     _VALUE.pack_into(changed, layout.lows_at + field * _VALUE.size, low)
     _VALUE.pack_into(changed, layout.lows_at + (columns + field) * _VALUE.size, low + spread)
     return bytes(changed)
+
+
+def appended(block: bytes, values: Sequence[int]) -> bytes | None:
+    """Add a record without decoding the block. None: it does not fit the lowest values and the widths."""
+    limits, lows_at, start, stored = _layout_of(block)
+    count, highs_at = length(block), lows_at + limits.size
+    distances, parts = list(map(sub, values, limits.unpack_from(block, lows_at))), []
+    if len(values) != block[4]:
+        return None
+    for field, (width, before) in stored.items():
+        if distances[field] >> 8 * width:  # also if it is negative
+            return None
+        at = start + count * before
+        parts += (block[at : at + count * width], distances[field].to_bytes(width))
+        distances[field] = 0
+    if any(distances):
+        return None
+    highs = limits.pack(*map(max, values, limits.unpack_from(block, highs_at)))
+    return b"".join([(count + 1).to_bytes(4), block[4:highs_at], highs, *parts])
 
 
 def extended(block: bytes, values: Sequence[int]) -> bytes:

@@ -34,6 +34,8 @@ START, TS, BYTES, IS_EVEN, HEAD_BYTES = range(packed.FIELDS, packed.FIELDS + 5)
 """The columns of a block behind those of the runs. The last one is left out if it is 0 throughout."""
 OPEN_BLOCKS: Final = 4
 """So many blocks at the end stay unpacked between checkpoints: readers and merges work there."""
+_PACKED_EVERY: Final = 16
+"""Messages. Retention may open a block again with each one."""
 
 
 class Extent(NamedTuple):
@@ -127,7 +129,8 @@ class History:
     """
 
     __slots__ = (
-        "_blocks", "_counts", "_starts", "acked_bytes", "count", "end", "head_bytes", "rewrites", "saved", "size_bytes",
+        "_blocks", "_counts", "_starts", "_stays_packed", "acked_bytes", "count", "end", "head_bytes", "rewrites",
+        "saved", "size_bytes",
     )  # fmt: skip
 
     def __init__(self, end: int = 0) -> None:
@@ -137,6 +140,7 @@ class History:
         self.saved: dict[int, bytes] = {}
         self._blocks: list[_Block] = []
         self._starts: list[int] = []
+        self._stays_packed = False  # see `keep_packed`
         self._counts: list[int] = []  # the messages of each block: a replay leaves gaps between positions
 
     # --- reading ---
@@ -255,7 +259,8 @@ class History:
         extent = Extent(run, self.end, max(now, self.last_ts), size_bytes, is_even, head_bytes)
         blocks = self._blocks
         if blocks and _length(blocks[-1]) < BLOCK_RUNS:
-            self._open(-1).append(extent)
+            if not (self._stays_packed and self._append_packed(extent)):
+                self._open(-1).append(extent)
         else:
             if len(blocks) > OPEN_BLOCKS:
                 blocks[-OPEN_BLOCKS] = _packed(blocks[-OPEN_BLOCKS])
@@ -268,6 +273,22 @@ class History:
         self.size_bytes += size_bytes
         self.head_bytes += head_bytes
         self.acked_bytes += run[COUNT] * run[TRAITS][SIZE]
+
+    def _append_packed(self, extent: Extent) -> bool:
+        block, self._stays_packed = self._blocks[-1], False
+        if isinstance(block, list):
+            return False
+        values = (*extent.run[:TRAITS], *extent.run[TRAITS], *extent[1:])
+        longer = columns.appended(block, values if extent.head_bytes else values[:-1])
+        self._blocks[-1] = longer or block
+        return longer is not None
+
+    def keep_packed(self) -> None:
+        """Trade time for memory, up to the next append. Streams at different offsets cannot share their extents."""
+        self._stays_packed = True
+        last = self._blocks[-1] if self._blocks else None
+        if isinstance(last, list) and self.end % _PACKED_EVERY < last[-1].run[COUNT]:
+            self._blocks[-OPEN_BLOCKS:] = map(_packed, self._blocks[-OPEN_BLOCKS:])
 
     def share_newest(self, equal: dict[Any, Any]) -> None:
         """Replace the last extent by the one in `equal`, or add it to that."""
