@@ -394,8 +394,8 @@ class Engine:
             self.backfill_pending,
             self.to_merge,
             self.with_many_names,
-            *self.published.values(),
-            *self.effects.delivered.values(),
         ):
             index.pop(queue.uid, None)
+        for counts in chain(self.published.values(), self.effects.delivered.values()):
+            counts.pop(queue.uid, None)
         self.dirty.drop(queue)

@@ -91,6 +91,7 @@ class Fanout:
                 index, self._commands[start:stop], options, engine.now
             )
         asked = [queue for queue in queues if are_all_new(queue, options)] if options.source_uid else queues
+        left: list[Queue]
         served, left = loops.spread(engine, self._meta.origin, asked, shares)
         if count := shares.count * (len(asked) - len(left)):
             engine.enqueued += count

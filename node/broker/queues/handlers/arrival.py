@@ -8,10 +8,11 @@ from node.broker.queues.commands.special_ids import UNWARNED
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.numbered import admit_numbered
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import PLAIN
+from node.broker.queues.state.runs import PLAIN, Run
 
 Head = tuple[int, int, int, MessageOptions | None]
 """Of a command: its request id, its offset, the number of its messages, and their options."""
+_NO_RUN: Run = (0, 0, 0, 0, 0, 0, PLAIN)
 
 
 def offer(  # noqa: PLR0917 - the hot path: no object, no keywords
@@ -28,7 +29,7 @@ def offer(  # noqa: PLR0917 - the hot path: no object, no keywords
     index, live = meta.index, engine.refcounts.recent
     is_warned = request_id < UNWARNED or engine.version < RELEASE_1_0
     rejected: list[Range] = []
-    run_size = -1
+    run, run_size = _NO_RUN, -1
     for queue in queues:
         engine.enqueued += count
         engine.published[meta.origin][queue.uid] += count

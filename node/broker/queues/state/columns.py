@@ -198,7 +198,8 @@ def appended(block: bytes, values: Sequence[int]) -> bytes | None:
     """Add a record without decoding the block. None: it does not fit the lowest values and the widths."""
     limits, lows_at, start, stored = _layout_of(block)
     count, highs_at = length(block), lows_at + limits.size
-    distances, parts = list(map(sub, values, limits.unpack_from(block, lows_at))), []
+    distances = list(map(sub, values, limits.unpack_from(block, lows_at)))
+    parts: list[bytes] = []
     if len(values) != block[4]:
         return None
     for field, (width, before) in stored.items():
