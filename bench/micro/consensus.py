@@ -12,7 +12,7 @@ from bench.micro.timing import best_us
 from cluster.membership.placement import first_configuration
 from cluster.multiraft.host import Host, HostOptions
 from cluster.replication.envelope import Envelope
-from cluster.replication.state_machine import Meta, Row
+from cluster.replication.state_machine import Meta, Row, StateMachine
 from cluster.replication.version import FIRST
 from cluster.types import TRANSIENT_GROUP, GroupId
 from node.relay.frames import FrameCodec
@@ -25,7 +25,7 @@ HEARTBEATS_TICKS = 8
 ELECTED_TICKS_MAX = 400
 
 
-class Counter:
+class Counter(StateMachine):
     """A state machine that only counts entries."""
 
     version = 1

@@ -56,7 +56,7 @@ FIGURES = {
     "list_s": "GET /api/queues, s",
     "start_cpu_s": "processor time of a start, s",
     "login_ms": "processor time of a login, ms",
-    "tls_login_ms": "the same with TLS, ms",
+    "tls_login_ms": "the same with TLS and P-256, ms",
 }
 
 

@@ -20,7 +20,11 @@ def dial(host: str, *, has_tls: bool = False) -> socket.socket:
 
 @functools.cache
 def tls_context() -> ssl.SSLContext:
-    """It checks no certificate, which would take processor time from the brokers."""
+    """It checks no certificate, which would take processor time from the brokers.
+
+    The client chooses the key exchange, and a machine's default may be P-384, which takes several times as long.
+    """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.set_ecdh_curve("prime256v1")
     return context
