@@ -1,9 +1,9 @@
 """The loop around the pure core of a node: it makes one turn of all that has happened since the last turn.
 
 The loop schedules a turn once, at the end of the current pass of the event loop. So the node answers together what its
-sockets, its links and its disk brought in this pass: with one write to the disk and one envelope for each peer. No
-timer waits for more input. A busy node gathers more, because its turns take longer. It hears its peers first
-(pacer.py).
+sockets, its links and its disk brought in this pass: with one write to the disk and one envelope for each peer. A
+quiet node never waits for more input. A busy node gathers more, because its turns take longer. It hears its peers
+first (pacer.py).
 
 A core at rest sleeps through its ticks (multiraft/rest.py), so its clock gets old. Each input sets the clock first.
 """
@@ -130,6 +130,7 @@ class Driver:
         on_later_boot: Callable[[int], None] = lambda _: None,
         on_tick: Callable[[], None] = lambda: None,
         backlog_ms: Callable[[], int] = lambda: 0,
+        busy_groups: Callable[[], int] = lambda: 0,
     ) -> None:
         """Take over a core. `attach` must follow before any input.
 
@@ -142,9 +143,9 @@ class Driver:
             on_roster: takes `Turn.roster`.
             on_later_boot: takes `Turn.later_boot`.
             on_tick: called after each tick of the core. What it submits is part of the next turn.
-            backlog_ms: see `Pacer`.
+            backlog_ms, busy_groups: see `Pacer`.
         """
-        self.pacer = Pacer(backlog_ms)
+        self.pacer = Pacer(backlog_ms, busy_groups)
         self._core = core
         self._clock = clock
         self._on_failure = on_failure

@@ -5,6 +5,9 @@ thousands of active clients would hear its peers ever later, until they take eac
 
 In each pass, new work for clients gets one slice of time, and work that had to wait gets another. So a quiet client
 overtakes a crowd. If the envelopes of the peers are old after a long pass, the node reads them all before it goes on.
+
+It also does so while many groups have rounds under way. Otherwise each envelope would cause a turn, and each turn new
+envelopes, so that a backlog of small ones would last as long as the load.
 """
 
 import asyncio
@@ -22,12 +25,19 @@ CATCH_UP_S_MAX: Final = 0.25
 POLL_S: Final = 0.001
 QUIET_POLLS: Final = 2
 """After so many without an envelope, none waits. A thread of gRPC brings them, and it may have missed one poll."""
+BUSY_GROUPS_MIN: Final = 4
+"""Fewer cause no backlog, because each pipeline waits for its own round."""
+GATHER_AFTER_S_MIN: Final = 0.001
+GATHER_AFTER_S_MAX: Final = 0.064
+"""The work between two waits for the envelopes of busy groups. It doubles after a wait that has brought none."""
 
 Step = Callable[[], None]
 
 
 class Pacer:
     """`backlog_ms` tells how old the envelopes of the peers are when this node reads them.
+
+    `busy_groups` tells how many groups have a round under way.
 
     Attributes:
         left_s: of this pass's slice. While it is positive, serve a client and subtract the time. Otherwise `defer`.
@@ -36,8 +46,12 @@ class Pacer:
         quiet_polls: set it to 0 with each envelope.
     """
 
-    def __init__(self, backlog_ms: Callable[[], int] = lambda: 0) -> None:
+    def __init__(
+        self, backlog_ms: Callable[[], int] = lambda: 0, busy_groups: Callable[[], int] = lambda: 0
+    ) -> None:
         self._backlog_ms = backlog_ms
+        self._busy_groups = busy_groups
+        self._worked_s, self._gather_after_s = 0.0, GATHER_AFTER_S_MIN
         self.left_s = self._slice_s = SLICE_S_MIN
         self.waiting: deque[Step] = deque()
         self.is_catching_up = False
@@ -64,18 +78,30 @@ class Pacer:
         self._after_peers.append(step)
 
     def end_turn(self, spent_s: float) -> None:
-        if spent_s + self._slice_s - self.left_s < SLICE_S_MIN and not self._has_served:
+        pass_s = spent_s + self._slice_s - self.left_s
+        self._worked_s += pass_s
+        if pass_s < SLICE_S_MIN and not self._has_served:
             self.left_s = self._slice_s = SLICE_S_MIN
-            return
-        self._has_served = False
-        self.left_s = self._slice_s = min(max(spent_s, SLICE_S_MIN), SLICE_S_MAX)
-        if self._backlog_ms() > BACKLOG_MS_MAX:
-            self.is_catching_up, self.quiet_polls = True, 0
-            ends_s = perf_counter() + min(spent_s + self._slice_s, CATCH_UP_S_MAX)
-            asyncio.get_running_loop().call_later(POLL_S, self._poll_peers, ends_s)
+        else:
+            self._has_served = False
+            self.left_s = self._slice_s = min(max(spent_s, SLICE_S_MIN), SLICE_S_MAX)
+            if self._backlog_ms() > BACKLOG_MS_MAX:
+                self._catch_up(min(spent_s + self._slice_s, CATCH_UP_S_MAX), quiet_polls=0)
+                return
+        if self._worked_s >= self._gather_after_s:
+            worked_s, self._worked_s = self._worked_s, 0.0
+            if self._busy_groups() >= BUSY_GROUPS_MIN:
+                self._gather_after_s = min(2 * self._gather_after_s, GATHER_AFTER_S_MAX)
+                self._catch_up(min(2 * worked_s, SLICE_S_MIN), quiet_polls=QUIET_POLLS)
+
+    def _catch_up(self, time_s_max: float, *, quiet_polls: int) -> None:
+        self.is_catching_up, self.quiet_polls = True, quiet_polls
+        asyncio.get_running_loop().call_later(POLL_S, self._poll_peers, perf_counter() + time_s_max)
 
     def _poll_peers(self, ends_s: float) -> None:
         loop = asyncio.get_running_loop()
+        if not self.quiet_polls:
+            self._gather_after_s = GATHER_AFTER_S_MIN
         if self.quiet_polls < QUIET_POLLS and perf_counter() < ends_s:
             self.quiet_polls += 1
             loop.call_later(POLL_S, self._poll_peers, ends_s)

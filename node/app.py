@@ -243,6 +243,7 @@ class Node:
             on_later_boot=self._on_later_boot,
             on_tick=self._on_tick,
             backlog_ms=core.host.health.backlog_ms,
+            busy_groups=core.host.replicas.count_busy,
         )
         self._build_clients()
         self._writer = Writer(store, loop, driver.persisted, self._fail)

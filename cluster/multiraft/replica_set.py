@@ -92,6 +92,15 @@ class ReplicaSet:
             return not gateway.leader and any(is_voter(each, self._node) for each in known)
         return not group.is_relayed or is_voter(group.configuration, self._node)
 
+    def count_busy(self) -> int:
+        """The groups in which this node waits for a round: for its own commands, or as the leader."""
+        count = 0
+        for group in self.groups.values():
+            raft = group.raft
+            if not group.is_quiescent:
+                count += group.pipeline.is_busy or (raft.is_leader and raft.log.commit < raft.log.last_index)
+        return count
+
     def check_intact(self) -> None:
         """Call this after a turn of the metadata. A lost store knows all shards by the time that this has caught up."""
         self._is_intact = not self.groups[METADATA_GROUP].raft.recovering

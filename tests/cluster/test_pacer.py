@@ -66,3 +66,22 @@ def test_node_that_keeps_up_never_waits(backlog_ms: int, turn_s: float) -> None:
     pacer = Pacer(lambda: backlog_ms)
     pacer.end_turn(turn_s)
     assert not pacer.is_catching_up
+
+
+@pytest.mark.parametrize(
+    ("groups", "has_backlog", "waits"),
+    [(module.BUSY_GROUPS_MIN - 1, True, 0), (module.BUSY_GROUPS_MIN, True, 40), (16, False, 5)],
+)
+def test_busy_groups_gather_envelopes_while_that_pays(groups: int, has_backlog: bool, waits: int) -> None:
+    async def scenario() -> int:
+        pacer, count = Pacer(busy_groups=lambda: groups), 0
+        for _ in range(40):
+            pacer.end_turn(1.01 * module.GATHER_AFTER_S_MIN)
+            count += pacer.is_catching_up
+            if has_backlog:
+                pacer.quiet_polls = 0
+            while pacer.is_catching_up:
+                await asyncio.sleep(0)
+        return count
+
+    assert asyncio.run(scenario()) == waits
