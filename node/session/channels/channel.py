@@ -196,7 +196,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
         for event in self._waiting:
             burst_bytes = charged_bytes(event.runs) if type(event) is Publish else 0
             self.session.release(self._waiting_bytes(event) + burst_bytes)
-        self._waiting.clear()
+        self._waiting = ()
         self.session.release(self._deferred_bytes)
         self._deferred_bytes, self.numbering, self.outcomes = 0, None, None
         if self.transaction is not None:
@@ -469,10 +469,10 @@ class ClientChannel(Sequencer[ChannelEvent]):
         """The queue must drain to move. So acks overtake the publishes that wait for it, but never a request."""
         self._awaits_move = self.transaction is None
         waiting = list(self._waiting)
-        self._waiting.clear()
+        self._waiting = ()
         for event in waiting:
             if not self._overtakes(event):
-                self._waiting.append(event)
+                self._line().append(event)
             else:
                 self.session.release(EVENT_BYTES)
         yield from self.wait(self.session.context.moves.ended)

@@ -28,7 +28,7 @@ class Sequencer(Task, Generic[Event]):
     def __init__(self, session: ClientSession) -> None:
         super().__init__(session.requests, session)
         self._request_id = 0
-        self._waiting: deque[Event] = deque()
+        self._waiting: deque[Event] | tuple[()] = ()  # an empty deque takes as much as a session
 
     @abstractmethod
     def _dispatch(self, event: Event) -> None:
@@ -45,7 +45,13 @@ class Sequencer(Task, Generic[Event]):
             return
         if not self._overtakes(event):
             self.session.charge(self._waiting_bytes(event))
-            self._waiting.append(event)
+            self._line().append(event)
+
+    def _line(self) -> deque[Event]:
+        """The waiting events, for adding one."""
+        if not self._waiting:
+            self._waiting = deque()
+        return self._waiting
 
     def _waiting_bytes(self, _event: Event) -> int:
         """What an event is charged while it waits."""
@@ -67,7 +73,9 @@ class Sequencer(Task, Generic[Event]):
         try:
             while self._waiting and self.script is None:
                 self.session.release(self._waiting_bytes(self._waiting[0]))
-                self._dispatch(self._waiting.popleft())
+                event = self._waiting.popleft()
+                self._waiting = self._waiting or ()
+                self._dispatch(event)
         except Exception as fault:  # noqa: BLE001 - another client's work may have resumed this one
             self.requests.faults.contain(self.owner, fault)
 
@@ -82,7 +90,7 @@ class Sequencer(Task, Generic[Event]):
         """Give up the running script and the waiting events. Returns these events."""
         self._drop_script()
         dropped = list(self._waiting)
-        self._waiting.clear()
+        self._waiting = ()
         self.session.release(sum(map(self._waiting_bytes, dropped)))
         return dropped
 

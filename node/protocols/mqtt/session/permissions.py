@@ -13,6 +13,8 @@ from node.session.access.remote_grant import RemoteGrant
 from node.session.access.token_scopes import Identity
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
 
+_new = tuple.__new__  # makes a named tuple in a third of the time
+
 
 def publish_error(session: MqttClient, vhost: str, topic: str) -> str:
     identity = Identity(session.user, session.grant)
@@ -45,8 +47,10 @@ def read_error(session: MqttClient, topic_filter: str) -> str:
 
 def queue_error(session: MqttClient, queue: str, *actions: str, vhost: str = "") -> str:
     """`vhost` is for a client that has not entered one yet."""
-    errors = (_access_error(session, vhost or session.vhost, action, "queue", queue) for action in actions)
-    return next(filter(None, errors), "")
+    for action in actions:
+        if error := _access_error(session, vhost or session.vhost, action, "queue", queue):
+            return error
+    return ""
 
 
 def refusal_of(session: MqttClient, error: str) -> Refusal:
@@ -56,14 +60,14 @@ def refusal_of(session: MqttClient, error: str) -> Refusal:
 
 
 def _access_error(session: MqttClient, vhost: str, action: str, kind: str, name: str) -> str:
-    identity = Identity(session.user, session.grant)
+    identity = _new(Identity, (session.user, session.grant, ()))
     error = access_control.permission_error(session.node, identity, vhost, action, kind=kind, name=name)
     return "" if error is None else error.text
 
 
 def _filter_error(session: MqttClient, topic_filter: str) -> str:
     """A share needs more than some allowed topic: what a member may not read is late for the others."""
-    identity = Identity(session.user, session.grant)
+    identity = _new(Identity, (session.user, session.grant, ()))
     rights = access_control.topic_rights(session.node, identity, session.vhost, "read", session.client_id)
     group, matched = split_share(topic_filter)
     if rights is None or (rights.allows_text(matched) if group else rights.may_allow_some(matched)):

@@ -122,7 +122,7 @@ class StompChannel(ClientChannel):
             self.wire, burst.runs[at:], burst.first_seq and burst.first_seq + totals(before)[0], burst.details
         )
         self.session.charge(self._waiting_bytes(rest))
-        self._waiting.appendleft(rest)
+        self._line().appendleft(rest)
         yield from self._publish_when_current(before, 0, burst.first_seq)
         options = shared_queue(headers, durable=flag_in(headers, b"durable", default=True))
         yield from require_access(self, "write", "exchange", "")

@@ -165,6 +165,9 @@ class KeptSubscriptions(Subscriptions):
         attaching = session.requests.run(self._attach_aside, record, attached, session=session)
         if session.has_crashed:
             return
+        known = session.node.metadata.subscribers.queue(record.uid)
+        if known is not None and known.filters == self.filters:
+            added = self.filters = dict(known.filters)  # so the node has each text once
         self._use(added)
         if retained:
             yield from self._copy_retained(RetainedScan(session.service, session.vhost, retained))
@@ -335,7 +338,8 @@ class KeptSubscriptions(Subscriptions):
     def consumers(self) -> Iterator[QueueConsumer]:
         if self._consumer is not None:
             yield self._consumer
-        yield from super().consumers()
+        if self._shares is not None:
+            yield from super().consumers()
 
     def close(self) -> None:
         if self._consumer is not None:
