@@ -64,7 +64,10 @@ class UnfinishedHandshakes:
         return asyncio.get_running_loop().time() - since_s
 
     def _expire(self, client: asyncio.Transport, reason: str) -> None:
-        if (paced := paced_input_of(client)) is not None and paced.has_unread:
+        paced = paced_input_of(client)
+        if paced is not None and client.is_closing():  # it has given up, which is not worth a line in the log
+            self.remove(client)
+        elif paced is not None and paced.has_unread:
             self.remove(client)
             self._excused[client] = asyncio.get_running_loop().call_later(
                 TIMEOUT_S, self._expire, client, self._late
