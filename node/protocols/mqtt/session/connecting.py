@@ -230,7 +230,7 @@ def _open_session(
         replaces=replaces if session.node.has_version(session.home, Behaviour.RELEASE_0_5) else 0,
         in_turn=in_turn,
         is_external=is_external and session.node.has_version(session.home, Behaviour.RELEASE_1_1),
-        hung_up_accepted_ms=max(takeover.accepted_ms(session), 1) if session.has_hung_up else 0,
+        hung_up_accepted_ms=takeover.yields_after_ms(session),
     )
     try:
         reply = yield from opening

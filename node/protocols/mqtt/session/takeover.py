@@ -23,6 +23,8 @@ TALK_MS_MAX: Final = 500
 """An owner whose client goes on sending is read for so long."""
 BLOCKED_MS_MAX: Final = 3_000
 """One that back-pressure keeps from being read gets so long. Some devices wait only 4 s for CONNACK."""
+OVERTAKEN_MS: Final = 1_000
+"""An owner that has connected so long after an attempt was submitted has overtaken it, even if the clocks differ."""
 
 Attempt = Callable[[bool], Generator[None, Any, object]]
 
@@ -55,7 +57,7 @@ def open_in_turn(session: MqttClient, vhost: str, attempt: Attempt) -> Generator
 def _repeat(session: MqttClient, attempt: Attempt) -> Generator[None, Any, object]:
     successions, attempts = session.context.successions, 0
     with successions.arriving(session.id) as newcomer:
-        while not newcomer.is_vouched_for:
+        while not (newcomer.is_vouched_for and session.has_hung_up):
             yield from session.service.rounds.join(session.script)
             reply = yield from attempt(successions.must_wait(newcomer, session.home))
             if reply is not Rejection.PRECEDED:
@@ -64,6 +66,14 @@ def _repeat(session: MqttClient, attempt: Attempt) -> Generator[None, Any, objec
             if attempts >= QUICK_ATTEMPTS:
                 yield from successions.pause(session.script, newcomer)
     return Rejection.PRECEDED
+
+
+def yields_after_ms(session: MqttClient) -> int:
+    """An owner that has connected after this time stays.
+
+    While an attempt waits in a busy cluster, its client may give up and connect again. If it has not, it tries again.
+    """
+    return max(accepted_ms(session), 1) if session.has_hung_up else session.node.cluster_ms() + OVERTAKEN_MS
 
 
 def accepted_ms(session: MqttClient) -> int:

@@ -215,3 +215,19 @@ def test_shared_subscription_repeats_with_dup(fleet: Fleet) -> None:
         (b"sent", True),
         (b"waits", False),
     ]
+
+
+@pytest.mark.parametrize("has_given_up", [True, False])
+def test_login_that_was_overtaken_takes_over_only_if_its_client_is_still_there(
+    fleet: Fleet, has_given_up: bool
+) -> None:
+    fleet.connect(node=2)
+    with holding_back(fleet, 2, home_of(fleet, "a")):
+        old = Device(fleet, 2, 5)
+        old.socket.send(wire.connect("a", clean=False, properties=KEPT))
+        fleet.wait(1_500)
+        if has_given_up:
+            old.socket.drop()
+        new = fleet.kept("a", node=3)
+    fleet.wait(1_000)
+    assert (old.socket.is_open, new.socket.is_open) == (not has_given_up, has_given_up)
