@@ -41,6 +41,7 @@ class Site:
     has_fixed_members = True
     is_calm = False
     calm_checks = None
+    traits: frozenset[str] = frozenset()
 
     def __init__(
         self, name: str, cluster: SimCluster, network: Network, history: History, seen: Counter[str]
