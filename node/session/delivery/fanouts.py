@@ -15,10 +15,11 @@ from node.session.delivery.consumer import ClientConsumer, Consumers
 from node.session.delivery.shared_slices import SharedRecords, SharedSlices
 
 TURN_WRITES_MAX = 64
-"""Consumers that are served in one turn, if each gets a small message. A confirm takes several turns."""
+"""Connections that are served in one turn, if each gets a small message. A confirm takes several turns."""
+WRITE_CONSUMERS: Final = 4
 WRITE_MESSAGES: Final = 16
 WRITE_BYTES: Final = 16 << 10
-"""So many messages or bytes count as a further write."""
+"""So many further consumers, messages or bytes of a connection count as a further write."""
 RESTING_MIN = 256
 """Consumers rest when so many have been served within a tick."""
 WRITES_PER_MS: Final = 10
@@ -87,10 +88,12 @@ class Fanouts:
 
     def step(self) -> None:
         """Serve those that have waited longest."""
-        self._serve(list(islice(self._consumers.due, TURN_WRITES_MAX)), writes_max=TURN_WRITES_MAX)
+        self._serve(
+            list(islice(self._consumers.due, WRITE_CONSUMERS * TURN_WRITES_MAX)), writes_max=TURN_WRITES_MAX
+        )
 
     def _serve(self, served: list[ClientConsumer], *, writes_max: int | None) -> None:
-        consumers, writes = self._consumers, 0
+        consumers, writes, conns = self._consumers, 0.0, set[int]()
         locator, due, now_ms = consumers.locator, consumers.due, consumers.stopwatch.now_ms()
         read: dict[SharedSlices, SharedRecords | None] = {}
         if not self._served:
@@ -99,7 +102,9 @@ class Fanouts:
             due.pop(consumer, None)
             if consumer.writer is None:
                 continue
-            shared = consumer.read_ahead.shared
+            shared, conn = consumer.read_ahead.shared, consumer.writer.session.conn
+            writes += 1 / WRITE_CONSUMERS if conn in conns else 1
+            conns.add(conn)
             try:
                 if shared is not None and shared not in read:
                     if not locator.is_leased(shared.group):
@@ -110,7 +115,7 @@ class Fanouts:
                 records = None if shared is None else read[shared]
                 if records is not None and consumer.send_shared(records, now_ms):
                     self._served.add(consumer.id)
-                    writes += 1 + records.count // WRITE_MESSAGES + len(records.data) // WRITE_BYTES
+                    writes += records.count // WRITE_MESSAGES + len(records.data) // WRITE_BYTES
                 else:
                     writes += consumer.read_ahead.slice_count
                     consumer.catch_up()

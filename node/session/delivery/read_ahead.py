@@ -100,7 +100,7 @@ class ReadAheadBuffer:
         """Add messages that the group has assigned. There is at least one."""
         if self.shared is not None:
             self._unshare()
-        self._slices += slices
+        self._slices.extend(slices)
         for piece in slices:
             self.count += piece.count
             self.added += 1

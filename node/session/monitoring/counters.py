@@ -152,9 +152,9 @@ class NodeCounters:
     """
 
     __slots__ = (
-        "_checked_version", "_collect_routes", "_drop_leftovers", "_labelled", "_now_ms", "_unbooked", "churn", "due_ms", "exchanges",
-        "forced_closes", "protocols", "publishers", "queue_latencies", "queues", "sizes", "stream_errors",
-        "stream_publishers", "vhost_latencies", "vhosts",
+        "_checked_version", "_collect_routes", "_drop_leftovers", "_labelled", "_now_ms", "_unbooked", "churn",
+        "due_ms", "exchanges", "forced_closes", "protocols", "publishers", "queue_latencies", "queues", "sizes",
+        "stream_errors", "stream_publishers", "vhost_latencies", "vhosts",
     )  # fmt: skip
 
     def __init__(
