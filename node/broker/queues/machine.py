@@ -33,7 +33,7 @@ from node.broker.queues.commands.forgetting import Remembered
 from node.broker.queues.commands.special_ids import AUDIT_UIDS
 from node.broker.queues.consumer_summary import ConsumerSummary, summarize
 from node.broker.queues.effect_buffer import EffectBuffer, by_queue, new_counts
-from node.broker.queues.engine import Engine
+from node.broker.queues.engine import STEP_TIMERS_MAX, Engine
 from node.broker.queues.handlers import admin, gets, reconfigure
 from node.broker.queues.handlers.reconfigure import Backfill
 from node.broker.queues.handlers.transactions import ConditionFailed
@@ -171,6 +171,8 @@ class QueueMachine:
                 continue
             except ConditionFailed as failed:
                 failed.skip(batch)
+        if engine.retimed and len(engine.retimed) > STEP_TIMERS_MAX:
+            yield from engine.rearm_in_steps()
         return self._end()
 
     def origin_gone(self, meta: Meta) -> list[QueueEffect]:
@@ -183,6 +185,7 @@ class QueueMachine:
             yield from self._engine.catch_up()
         for part in reversed(self._parts):
             yield from part.origin_gone(meta.origin, meta.ts)
+        yield from self._engine.rearm_in_steps()
         return self._end()
 
     def rolled_back(self, now: int) -> None:
