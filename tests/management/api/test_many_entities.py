@@ -2,13 +2,17 @@
 
 import asyncio
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
+from aiohttp import ClientPayloadError
 
-from node.management.api.resources.topology import queue_rows
+from node.management.api.resources.topology import queue_rows, queues
 from node.management.api.responses import json_writer, pagination, sorting
+from node.management.interfaces import UnansweredError
 from node.management.stats.recorder import sample
 from node.protocols.amqp091.wire import methods as m
+from node.system import cooperative
 from tests.counting import counted
 from tests.management.api.client import ApiDriver
 
@@ -129,3 +133,36 @@ def test_recorder_does_not_look_at_queues_that_have_not_changed(large: ApiDriver
     with counted() as work:
         asyncio.run(sample(large.core, large.here, 10))
     assert work.lines < 2 * COUNT
+
+
+def test_import_submits_each_batch_in_one_turn(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(cooperative, "TIME_SLICE_S", -1.0)
+    api = ApiDriver()
+    before = api.core.applied_index(0)
+
+    async def run() -> None:
+        importing = asyncio.create_task(api.request("POST", "definitions", definitions(50, "/", [{}])))
+        while not importing.done():
+            api.alone.turn()
+            await asyncio.sleep(0)
+
+    asyncio.run(run())
+    assert api.core.metadata.topology.queue_count == 50
+    assert api.core.applied_index(0) - before < 10
+
+
+def test_list_that_fails_halfway_is_not_taken_for_whole(
+    varied: ApiDriver, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(pagination, "LOADED_ROWS_MAX", 4)
+    monkeypatch.setattr(json_writer, "LONG_BYTES", 100)
+    monkeypatch.setattr(queues, "check_shards_reachable", Mock(side_effect=[None, UnansweredError("lost")]))
+    with pytest.raises(ClientPayloadError):
+        varied("GET", "queues")
+
+
+def test_queues_without_a_leader_can_be_sorted_by_node(
+    varied: ApiDriver, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(type(varied.core), "placement_of", lambda *_: (None, ["n1"]))
+    assert varied("GET", "queues?sort=node").status == 200

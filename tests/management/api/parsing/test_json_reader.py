@@ -69,3 +69,17 @@ def test_long_body_yields_to_the_event_loop(monkeypatch: pytest.MonkeyPatch) -> 
         return turns
 
     assert asyncio.run(count()) >= 1000 // json_reader.STEP
+
+
+def test_runs_of_objects_keep_the_limits_and_the_first_of_repeated_keys() -> None:
+    objects = [{"a": "}, {" if number % 300 == 0 else number, "b": {"c": 1}} for number in range(1000)]
+    raw = json.dumps(objects).encode()
+    assert asyncio.run(read_json(raw, 4001)) == objects
+    with pytest.raises(TooManyValues):
+        asyncio.run(read_json(raw, 4000))
+    repeated: list[str] = []
+    assert asyncio.run(read_json(b'[{"a":1,"a":2},{}]', 9, repeated.append)) == [{"a": 1}, {}]
+    assert repeated == ["a"]
+    assert read("[" + '{"a":' * 99 + "1" + "}" * 99 + ",{}]")
+    with pytest.raises(ValueError, match="too deep"):
+        read("[" + '{"a":' * 100 + "1" + "}" * 100 + ",{}]")
