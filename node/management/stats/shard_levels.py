@@ -1,6 +1,5 @@
 """What the queues of each local replica hold. All statistics share one count, kept until the replica changes."""
 
-from array import array
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import compress
@@ -25,9 +24,9 @@ class Levels:
             node's metadata does not have.
     """
 
-    uids: "array[int]" = field(default_factory=lambda: array("Q"))
-    ready: "array[int]" = field(default_factory=lambda: array("q"))
-    unacked: "array[int]" = field(default_factory=lambda: array("q"))
+    uids: list[int] = field(default_factory=list)
+    ready: list[int] = field(default_factory=list)
+    unacked: list[int] = field(default_factory=list)
     special: list[int] = field(default_factory=list)
     by_vhost: dict[str | int, list[int]] = field(default_factory=dict)
 
