@@ -3,18 +3,18 @@
 from collections.abc import Iterable
 from functools import partial
 
+from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import QueueRecord
-from node.broker.metadata.state.topology import Topology
 from node.management.api.responses.sorting import sorted_cooperatively
 from node.system.cooperative import map_cooperatively
 
 
 async def first_queues(
-    topology: Topology, vhosts: Iterable[str], count: int
+    metadata: MetadataMachine, vhosts: Iterable[str], count: int
 ) -> tuple[list[QueueRecord], int]:
     """At most `count` of them, and the number of the others."""
     records: list[QueueRecord] = []
-    others = 0
+    topology, others = metadata.topology, 0
     for vhost in sorted(vhosts):
         names = topology.queue_names(vhost)
         others += len(names)

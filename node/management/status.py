@@ -232,7 +232,7 @@ class CoreStatus:
     ) -> tuple[list[QueueStatus], int]:
         metadata = self._core.metadata
         first, others = await first_queues(
-            metadata.topology, metadata.vhosts.names() if vhosts is None else vhosts, start + count
+            metadata, metadata.vhosts.names() if vhosts is None else vhosts, start + count
         )
         records = first[start:]
         reader = await read_queues(self._stats, records)

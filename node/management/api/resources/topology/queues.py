@@ -221,7 +221,7 @@ async def _list(request: ApiRequest, vhosts: Sequence[str]) -> Listing[QueueReco
     records: Iterable[QueueRecord] = chain.from_iterable(map(topology.queues, vhosts))
     omitted, details = 0, _ListDetails(request)
     if (count := rows_needed(query)) and not (query.get("name") or query.get("only") or search_text(query)):
-        records, omitted = await first_queues(topology, vhosts, count)
+        records, omitted = await first_queues(request.metadata, vhosts, count)
     return Listing(
         records,
         details.show,
