@@ -40,7 +40,6 @@ class Site:
 
     has_fixed_members = True
     is_calm = False
-    traits: frozenset[str] = frozenset()
     calm_checks = None
     traits: frozenset[str] = frozenset()
 
