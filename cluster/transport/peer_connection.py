@@ -272,6 +272,7 @@ class PeerConnection:
 @contextlib.asynccontextmanager
 async def _hello_timeout(control: grpc.aio.Channel) -> AsyncIterator[None]:
     """`CONNECT_TIMEOUT_MS`, and again while a thread of gRPC answers the pings: then the peer is only busy."""
+    timer: asyncio.TimerHandle
     loop = asyncio.get_running_loop()
 
     def check() -> None:
