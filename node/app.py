@@ -211,8 +211,7 @@ class Node:
 
     def _build(self) -> None:
         """Wire the parts; nothing runs yet."""
-        config, loop = self._config, asyncio.get_running_loop()
-        bootstrap = self._bootstrap
+        config, bootstrap, loop = self._config, self._bootstrap, asyncio.get_running_loop()
         environment = self._environment = bootstrap.environment
         store = self._store = bootstrap.store
         core = self._core = make_core(
