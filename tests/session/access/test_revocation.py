@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from node.broker.metadata import changes
+from node.broker.metadata.rows import RowKind
 from node.broker.metadata.state.accounts import CHANGES_KEPT
 from node.protocols.amqp091.wire import methods as m
 from node.session.access import revocation
@@ -139,7 +140,8 @@ def test_withdrawal_is_found_without_a_record_of_its_change(how: str) -> None:
     publisher(broker)
     client, accounts = consumer(broker, "q"), broker.metadata.accounts
     if how == "snapshot":
-        accounts.clear()
+        rows = broker.metadata.checkpoint(full=True)
+        broker.metadata.restore([row for row in rows if row[0][0] != RowKind.PERMISSION])
     else:
         accounts.apply_set_permissions(None, "u", "/", "", "", "")
         for _ in range(CHANGES_KEPT):
