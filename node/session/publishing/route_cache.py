@@ -7,13 +7,14 @@ the messages of a burst into bundles.
 
 import struct
 from collections import defaultdict
-from collections.abc import Callable, Collection, Hashable, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
 from copy import copy
 from itertools import chain, filterfalse
 
 from node.broker.exchanges.exchange_type import KeyIndex
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
+from node.broker.queues.commands.publishing import TARGETS_BYTES_MAX
 from node.broker.queues.commands.special_ids import UNWARNED
 from node.broker.version import Behaviour
 from node.session.interfaces import NodeInterface
@@ -43,8 +44,8 @@ class RoutePlan:
     Compared by identity: two plans of one `PlanCache` and version hardly ever mean the same.
 
     Attributes:
-        groups: each once. Empty: no queue takes the message.
-        targets: for each group its queues, as enqueue takes them.
+        groups: one for each enqueue command, so one with very many queues is repeated. Empty: there is no queue.
+        targets: for each command its queues, as enqueue takes them.
         uids: all the queues.
         records: of those that the metadata has.
         only: the uid of the queue, if there is just one and the messages have no options. Otherwise 0.
@@ -61,8 +62,7 @@ class RoutePlan:
     )  # fmt: skip
 
     def __init__(self, route: Route, records: Sequence[QueueRecord] = ()) -> None:
-        self.groups = tuple([group for group, _ in route])
-        self.targets = tuple([commands.targets(uids) for _, uids in route])
+        self.groups, self.targets = _by_command([(group, commands.targets(uids)) for group, uids in route])
         self.uids = frozenset(chain(*[uids for _, uids in route]))
         self.only = min(self.uids) if len(self.uids) == 1 else 0
         self.records = records
@@ -78,11 +78,9 @@ class RoutePlan:
 
     def joined(self, other: "RoutePlan") -> "RoutePlan":
         """The plan for the queues of both, without a step for each. They share no queue, and have no options."""
-        targets = dict(zip(self.groups, self.targets, strict=True))
-        for group, encoded in zip(other.groups, other.targets, strict=True):
-            targets[group] = targets.get(group, b"") + encoded
+        targets = zip(self.groups + other.groups, self.targets + other.targets, strict=True)
         plan = RoutePlan(())
-        plan.groups, plan.targets = tuple(targets), tuple(targets.values())
+        plan.groups, plan.targets = _by_command(targets)
         plan.uids, plan.records = self.uids | other.uids, [*self.records, *other.records]
         plan.may_refuse, plan.mark = self.may_refuse or other.may_refuse, self.mark & other.mark
         plan.priority_max = max(self.priority_max, other.priority_max)
@@ -93,12 +91,12 @@ class RoutePlan:
 
     def without(self, uids: frozenset[int]) -> "RoutePlan":
         """The plan for its other queues. It has no inboxes and no options, and stays as careful as it was."""
-        plan, targets = copy(self), {}
+        plan, targets = copy(self), []
         plan._variants, plan._if_consumed = {}, None
         for group, encoded in zip(self.groups, self.targets, strict=True):
             if left := list(filterfalse(uids.__contains__, struct.unpack(f">{len(encoded) // 8}Q", encoded))):
-                targets[group] = commands.targets(left)
-        plan.groups, plan.targets, plan.uids = tuple(targets), tuple(targets.values()), self.uids - uids
+                targets.append((group, commands.targets(left)))
+        (plan.groups, plan.targets), plan.uids = _by_command(targets), self.uids - uids
         plan.records = [record for record in self.records if record.uid not in uids]
         return plan
 
@@ -139,6 +137,21 @@ def new_plan(records: Sequence[QueueRecord], inboxes: Sequence[Inbox] = ()) -> R
     for group, uid in inboxes:
         by_group[group].append(uid)
     return RoutePlan(by_group.items(), records)
+
+
+def _by_command(targets: Iterable[tuple[int, bytes]]) -> tuple[tuple[int, ...], tuple[bytes, ...]]:
+    """The groups and the targets of as few enqueue commands as can name these queues."""
+    by_group: dict[int, bytes] = {}
+    for group, encoded in targets:
+        by_group[group] = by_group[group] + encoded if group in by_group else encoded
+    groups: tuple[int, ...] = ()
+    pieces: tuple[bytes, ...] = ()
+    for group, rest in by_group.items():
+        while rest:
+            groups += (group,)
+            pieces += (rest[:TARGETS_BYTES_MAX],)
+            rest = rest[TARGETS_BYTES_MAX:]
+    return groups, pieces
 
 
 def _unlike(records: Sequence[QueueRecord]) -> Collection[QueueRecord]:

@@ -8,6 +8,9 @@ from cluster.cluster_time import TICK_MS
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.changes import set_policy
 from node.broker.metadata.mqtt import changes
+from node.broker.queues import commands
+from node.broker.queues.commands.framing import HEAD
+from node.broker.queues.commands.publishing import UID_BYTES, decode_enqueue
 from node.broker.topics.subscriptions import Subscription
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
@@ -145,3 +148,42 @@ def test_each_queue_counts_its_messages_by_the_next_sample(monkeypatch: pytest.M
     scene.broker.tick(counters.SAMPLE_MS)
     queues = scene.broker.frontend.counters.queues
     assert [queues[uid].publish for uid in sorted(queues)] == [17, 17, *range(17, 0, -1)]
+
+
+def test_more_queues_of_a_group_than_a_command_can_count_get_several_commands() -> None:
+    def named(plan: RoutePlan) -> list[int]:
+        encoded = [b"".join(commands.enqueue(1, each, 1, [bytes(8)])) for each in plan.targets]
+        return [uid for data in encoded for uid in decode_enqueue(data, HEAD.size, len(data))[2]]
+
+    uids = list(range(1, 65_538))
+    whole = RoutePlan([(1, uids)])
+    grown = (
+        RoutePlan([(1, uids[:-2])]).joined(RoutePlan([(1, uids[-2:-1])])).joined(RoutePlan([(1, uids[-1:])]))
+    )
+    assert named(whole) == named(grown) == uids
+    assert whole.groups == grown.groups == (1, 1)
+    assert named(whole.without(frozenset([1]))) == uids[1:]
+    assert whole.without(frozenset([1, 2])).groups == (1,)
+
+
+@pytest.mark.parametrize("is_transacted", [False, True])
+def test_a_message_in_several_commands_for_a_group_is_answered_once(
+    monkeypatch: pytest.MonkeyPatch, is_transacted: bool
+) -> None:
+    monkeypatch.setattr(route_cache, "TARGETS_BYTES_MAX", 2 * UID_BYTES)
+    scene = Scene(5 * SHARDS)
+    scene.subscribe(5 * SHARDS, **{"x-max-length": 1, "x-overflow": "reject-publish"})
+    if is_transacted:
+        client = scene.broker.connect().login().open()
+        client.call(m.TxSelect(), m.TxSelectOk)
+        client.publish("all", b"x", exchange="amq.topic")
+        client.call(m.TxCommit(), m.TxCommitOk)
+    else:
+        client = publisher(scene.broker, queues=())
+        for answer in (m.BasicAck, m.BasicNack):
+            client.publish("all", b"x", exchange="amq.topic")
+            assert [type(each) for each in client.take_methods()] == [answer]
+    assert len(scene.plan().groups) == 3 * SHARDS
+    for record in scene.plan().records[:-1]:
+        declared = client.call(m.QueueDeclare(queue=record.name, passive=True), m.QueueDeclareOk)
+        assert declared.message_count == 2 - is_transacted

@@ -16,6 +16,8 @@ ENQUEUE_BODY = struct.Struct(">QIH")
 OPTIONS = struct.Struct(">BqqqQQQH")
 OPTIONS_LENGTH = struct.Struct(">I")
 UID_BYTES = 8
+TARGETS_BYTES_MAX = 0xFFFF * UID_BYTES
+"""A command counts its queues in 16 bits."""
 RECORD = struct.Struct(">II")  # bytes of head and body of a packed record
 RECORD_BYTES_MIN = RECORD.size
 KIND_ENQUEUE = int(CommandKind.ENQUEUE)
