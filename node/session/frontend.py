@@ -363,11 +363,15 @@ class Frontend:
         sessions = [self._sessions.get(output.conn) for output in outputs if isinstance(output, Write)]
         consuming = [each.conn for each in sessions if each is not None and each.consumes and not each.ended]
         self._withheld.add(consuming, self._node.now_ms())
+        for conn in consuming:
+            self._sessions[conn].set_withheld(is_withheld=True)
         return self._withheld.filter(outputs)
 
     def _settle_withheld(self) -> None:
         requests = self._context.requests
         if not self._lapsed:
+            for session in filter(None, map(self._sessions.get, self._withheld.conns)):
+                session.set_withheld(is_withheld=False)
             self._context.outputs.extend(self._withheld.take())
         elif self._node.now_ms() - self._withheld.since_ms > requests.timeout_ms + requests.overtime_ms:
             self._revoke_withheld()

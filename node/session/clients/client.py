@@ -321,12 +321,18 @@ class ClientSession(ClientConnection):
     def set_unread(self, size_bytes: int, pinned_bytes: int = 0) -> None:
         """Record how many bytes of output wait in the socket, and how many sent ones they keep in memory."""
         self.context.output_budget.set(self, size_bytes + self.held_bytes, self.node.now_ms(), pinned_bytes)
-        self.writable = self.unread_bytes <= UNREAD_BYTES_MAX and not self.is_ending
+        self.writable = self.unread_bytes <= UNREAD_BYTES_MAX and not (self.is_ending or self.is_withheld)
         if self.writable and self.stalled:
             self.context.stalled[self.conn] = self
         if size_bytes <= UNREAD_BYTES_MAX and self._reply_bytes:
             reply_bytes, self._reply_bytes = self._reply_bytes, 0
             self.release(reply_bytes)
+
+    def set_withheld(self, *, is_withheld: bool) -> None:
+        """While its output waits (withheld_output.py), no socket would stop further deliveries."""
+        self.is_withheld = is_withheld
+        if not self.ended:
+            self.set_unread(self.unread_bytes - self.held_bytes, self.pinned_bytes)
 
     def set_held(self, size_bytes: int) -> None:
         """Output that the core holds back takes memory like that which waits for the socket."""

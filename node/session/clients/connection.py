@@ -62,6 +62,7 @@ class ClientConnection(ABC):
         ended: all further events of the client are ignored.
         has_crashed: a bug has ended it. All its bytes are released, and later charges do not count.
         is_ending: it has had to wait in `Closes`, and is not `writable` any more.
+        is_withheld: its output waits in `WithheldOutput`, and until then it is not `writable`.
         submitted_bytes: all bytes that the client has ever submitted.
         pending_bytes: those of them that the groups have not applied yet.
         expanded_bytes: those of them that are reserved for input that grows; see `Expansions`.
@@ -93,6 +94,7 @@ class ClientConnection(ABC):
         "held_input",
         "id",
         "is_ending",
+        "is_withheld",
         "kind",
         "node",
         "partial_bytes",
@@ -132,7 +134,7 @@ class ClientConnection(ABC):
         self.core = core
         self.id = node.next_id()
         self.user = self.vhost = ""
-        self.ended = self.is_ending = self.has_crashed = False
+        self.ended = self.is_ending = self.is_withheld = self.has_crashed = False
         self.submitted_bytes = self.pending_bytes = self.expanded_bytes = self.transaction_bytes = 0
         self.partial_bytes = self.received_bytes = 0
         self.unread_bytes = self.pinned_bytes = self.read_ms = 0
