@@ -14,6 +14,7 @@ from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.state import MqttState
 from node.broker.topics.subscriptions import SubscriberQueue
 from node.control.jobs import Job, JobKind
+from node.control.reconciler import SWEPT_PER_PASS
 from node.protocols.mqtt.session.publishing.wills import send_wills
 from node.protocols.mqtt.session.service import MqttService
 from node.session.pending_requests import Script, Task
@@ -48,6 +49,7 @@ class MqttLeader(Service):
         self._sweeping = Worker(service.context.requests, repeats=False)
         self._swept: tuple[int, dict[int, int]] | None = None  # see `_sweep`
         self._watched: list[int] = []
+        self._resting_passes = 0  # in which it looks only at the watched queues
         self._unused: dict[int, None] = {}  # the shared subscriptions without a consumer in this sweep
         self._unused_before: dict[int, None] = {}
 
@@ -68,9 +70,13 @@ class MqttLeader(Service):
         metadata, handles = self._metadata, self._directory.handles
         led = {gid: machine.queue_changes for gid, machine in self._shards.items() if handles[gid].leads}
         edition, uids = (metadata.revision, led), self._watched
-        if edition != self._swept:
-            uids = list(chain.from_iterable(map(metadata.topology.uids_in, led)))
         is_whole, watched = not metadata.moves.active, []
+        if self._resting_passes:
+            self._resting_passes -= 1
+            is_whole &= edition == self._swept
+        elif edition != self._swept:
+            uids = list(chain.from_iterable(map(metadata.topology.uids_in, led)))
+            self._resting_passes = len(uids) // SWEPT_PER_PASS
         for number, uid in enumerate(uids, 1):
             queue, record = metadata.subscribers.queue(uid), metadata.topology.queue_by_uid(uid)
             if queue is not None and record is not None and not self._ends_with_session(queue, record.group):

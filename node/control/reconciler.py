@@ -27,6 +27,8 @@ SYNCED_MAX = 200
 """Queues whose existence and arguments one tick checks, and those of them that it creates or changes."""
 EXPIRED_MAX = 200
 """Expired queues of a group that are being deleted at a time."""
+SWEPT_PER_PASS = 500
+"""A sweep is followed by one pass of rest for so many queues. Else a cluster that grows would sweep all the time."""
 UNCHANGED_PASSES = 60
 """A group is checked in one of so many passes while no queue comes, goes or changes, in it or in the metadata."""
 
@@ -53,6 +55,7 @@ class Reconciler:
         self._queues = queues
         self._ended = EndedQueues(directory, metadata, queues)
         self._passes = 0
+        self._resting_passes = 0
         self._to_sync: deque[int] = deque()  # uids that `sync_queues` has yet to check
         # By group: its `_edition` when its last sweep began, unless that has found something to do.
         self._swept: dict[int, tuple[int, int, int]] = {}
@@ -64,6 +67,9 @@ class Reconciler:
         """Delete orphans and, if the last sweep has ended, give `sync_queues` all queues of the groups led here."""
         self._ended.start_pass()
         self._deleting.clear()
+        if self._resting_passes:
+            self._resting_passes -= 1
+            return
         self._passes += 1
         budget = DELETIONS_MAX
         is_sweep_done, is_due = not self._to_sync, self._passes % UNCHANGED_PASSES == 0
@@ -79,6 +85,8 @@ class Reconciler:
                         self._to_sync.extend(self._topology.uids_in(group))
                         if budget and not (deleted or self._metadata.moves.active):
                             self._swept[group] = edition
+        if budget == DELETIONS_MAX:
+            self._resting_passes = len(self._to_sync) // SWEPT_PER_PASS
 
     def _edition(self, group: int, machine: QueueMachine) -> tuple[int, int, int]:
         """It changes with the queues that a group has or should have, and not with their messages."""

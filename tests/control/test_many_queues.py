@@ -38,6 +38,19 @@ def test_traffic_causes_no_sweep_but_a_lost_queue_does(monkeypatch: pytest.Monke
     assert machine.has_queue(uid)
 
 
+def test_a_growing_cluster_rests_between_its_sweeps(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(reconciler, "SWEPT_PER_PASS", 10)
+    node = SingleNode()
+    node.declare(*map(str, range(50)))
+    examined = calls_of(monkeypatch, reconciler.Reconciler, "_sync_command")
+    for second in range(10):
+        node.declare(f"late{second}")
+        node.wait(20)
+    assert len(examined) <= 2 * 60
+    node.wait(140)
+    assert all(node.core.shards[SHARD].has_queue(each.uid) for each in node.core.metadata.topology.queues())
+
+
 def test_queues_that_expire_together_are_deleted_a_few_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reconciler, "EXPIRED_MAX", 3)
     node, at_once, original = SingleNode(), [], reconciler.Reconciler.delete_expired
