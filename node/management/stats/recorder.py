@@ -21,6 +21,9 @@ from node.system.cooperative import yield_if_due
 
 BATCH_SERIES: Final = 50
 """Series recorded between two checks of the time slice."""
+SAMPLING_SHARE: Final = 0.1
+"""Of the time. A node that needs more, because it is busy and has many queues, leaves out samples."""
+REST_S_MAX: Final = 60
 FETCH_ATTEMPTS_MAX: Final = 30
 """Attempts of a new process to fetch its peers' history. It stops once all have responded."""
 
@@ -37,7 +40,7 @@ async def _record_totals(
     core: NodeCore, stats: ClusterStats, update_copied: Callable[[], Awaitable[None]]
 ) -> None:
     history = stats.local.history
-    left = FETCH_ATTEMPTS_MAX
+    left, due_s = FETCH_ATTEMPTS_MAX, 0.0
     shards: dict[int, Lengths] = {}
     counted_at: list[int] = []  # what each group had applied before the last complete count
     while True:
@@ -45,8 +48,9 @@ async def _record_totals(
             left = left - 1 if await _fetch_history(stats, history) else 0
         totals = (await stats.queries.ask_all(OwnTotals())).rows
         applied = [handle.applied for handle in core.host.handles.values()]
-        if applied != counted_at or not core.host.rest.is_deep:
+        if (began_s := time.monotonic()) >= due_s and (applied != counted_at or not core.host.rest.is_deep):
             counted = await count_shards(stats)
+            due_s = 0 if counted.unreachable else began_s + _rest_s(began_s)
             shards |= counted.by_shard  # a shard that is out of reach still has its messages
             counted_at = [] if counted.unreachable else applied
             await update_copied()  # the alarm about stuck moves goes by it
@@ -74,8 +78,15 @@ async def sample_forever(core: NodeCore, local: LocalStats) -> None:
         await asyncio.sleep(SAMPLE_S - time.time() % SAMPLE_S)
         now_s = round(time.time() / SAMPLE_S) * SAMPLE_S
         if now_s != last_s:  # a sleep can end a moment early by the wall clock
+            began_s = time.monotonic()
             await sample(core, local, now_s)
+            await asyncio.sleep(_rest_s(began_s))
         last_s = now_s
+
+
+def _rest_s(began_s: float) -> float:
+    """Beyond the usual pause."""
+    return min((time.monotonic() - began_s) / SAMPLING_SHARE, REST_S_MAX) - SAMPLE_S
 
 
 async def sample(core: NodeCore, local: LocalStats, now_s: int) -> None:
