@@ -58,7 +58,7 @@ class ReplicaSet:
         self._epoch = epoch
         self._store = store
         self._machines = dict(machines)  # those that no replica has taken yet
-        self._template = machines[max(machines)].blank
+        self._template = machines[max(machines)].blank().blank  # not of one in use, which it would keep alive
         self._new_group = new_group
         self.deleting: dict[int, int] = {}  # group -> the turn that deletes it
         self._deleted_installs = 0

@@ -185,6 +185,7 @@ class SnapshotReceivers:
                 return
         except Exception:  # noqa: BLE001 - malformed rows may raise anything
             self._malformed[gid] = receiver.sender
+            load.loaded.discard()
         else:
             self._completed[gid] = receiver.meta.index
             self._unwritten.append(load.answer)

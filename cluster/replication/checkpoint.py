@@ -64,6 +64,10 @@ class Loaded:
         deque(machine_rows, maxlen=0)
         _restore_others(self._others, self.meta.index, GroupState(self.machine))
 
+    def discard(self) -> None:
+        """Free a state that replaces none. A machine may have cycles, which no collection would find."""
+        self.machine.restore(())
+
     def replace(self, state: GroupState) -> None:
         state.machine.adopt(self.machine)
         _restore_others(self._others, self.meta.index, state)

@@ -105,6 +105,10 @@ class Compactor:
         self._checkpoint_at_bytes = self._compacted_at_bytes = self.applied_bytes
         self._is_requested = False
 
+    def detach(self) -> None:
+        """The replica is deleted. A cycle with its group would keep the whole state in memory."""
+        self._touch = lambda: None
+
     def request(self) -> None:
         """Checkpoint and compact in the next turn. After two requests, the log has none of the applied entries."""
         self._is_requested = True

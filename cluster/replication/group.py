@@ -414,6 +414,7 @@ class Group:
     def delete(self) -> list[int]:
         """This replica takes part in no turn any more. Returns the request ids of the barriers that still wait."""
         self.state, self.gateway, self._paused = TRANSITIONS[self.state]["delete"], None, None
+        self.compactor.detach()
         return [barrier.request_id for barrier in self._barriers.waiting if barrier.request_id]
 
     def _handle_ready(self, ready: Ready, output: GroupOutput) -> None:
@@ -656,6 +657,8 @@ class Group:
         self.raft.step(message)
         if self.raft.log.pending_snapshot is message.meta:
             self.staged, self.loaded = rows, loaded
+        else:
+            loaded.discard()
         self.touch()
 
     def installed(self, output: GroupOutput) -> None:

@@ -1,6 +1,7 @@
 """The retained messages of the vhosts whose home is this shard. They are state, and keep no log entry alive."""
 
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final, NamedTuple
 
 import xxhash
@@ -41,7 +42,7 @@ class RetainedStore(Counted):
         self.by_vhost: dict[int, RetainedTopics] = {}
         self.count = self.size_bytes = self.digest = 0
         self.sources: dict[int, int] = {}
-        self.timers: TimerHeap[TopicKey] = TimerHeap(self._due_of)
+        self.timers: TimerHeap[TopicKey] = TimerHeap(partial(_due_of, self.by_vhost))
         self.dirty: dict[TopicKey, None] = {}
 
     def get(self, vhost: int, topic: str) -> RetainedMessage | None:
@@ -101,9 +102,12 @@ class RetainedStore(Counted):
         self.digest ^= xxhash.xxh3_64_intdigest(message.record, seed)
         self.dirty[vhost, topic] = None
 
-    def _due_of(self, key: TopicKey) -> int:
-        message = self.get(*key)
-        return message.expires_ms if message is not None else 0
+
+def _due_of(by_vhost: dict[int, RetainedTopics], key: TopicKey) -> int:
+    """As a method it would make a cycle, which would keep all messages after a snapshot has replaced them."""
+    vhost, topic = key
+    message = by_vhost[vhost].tree.get(topic) if vhost in by_vhost else None
+    return message.expires_ms if message is not None else 0
 
 
 def encode_topic(topic: str) -> bytes:

@@ -1,6 +1,7 @@
 """The MQTT sessions whose home is this shard."""
 
 from dataclasses import dataclass
+from functools import partial
 from sys import getsizeof
 from typing import Final
 
@@ -67,7 +68,7 @@ class Sessions(Counted):
         self.by_node: dict[int, dict[int, Session]] = {}
         self.last_uid = self.saved_uid = 0
         self._newest = (0, "")
-        self.timers: TimerHeap[int] = TimerHeap(self._due_of)
+        self.timers: TimerHeap[int] = TimerHeap(partial(_due_of, self.by_uid))
         self.dirty: dict[int, None] = {}
 
     def find(self, vhost: int, client_id: str) -> Session | None:
@@ -131,6 +132,8 @@ class Sessions(Counted):
         sizes.count_each(self.by_uid.values(), Session.count_memory)
         sizes.measure(Holder.SUBSCRIBERS, self.timers)
 
-    def _due_of(self, uid: int) -> int:
-        session = self.by_uid.get(uid)
-        return session.due_ts if session is not None else 0
+
+def _due_of(by_uid: dict[int, Session], uid: int) -> int:
+    """As a method it would make a cycle, which would keep all sessions after a snapshot has replaced them."""
+    session = by_uid.get(uid)
+    return session.due_ts if session is not None else 0
