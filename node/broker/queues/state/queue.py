@@ -66,7 +66,7 @@ class Queue(CountedByOwner):
     Whatever leaves the queue or its outbox passes `book`. Runs that nothing needs any more go to `gone` or
     `gone_blocks`, from where the engine releases them.
 
-    Most queues are idle, so they share the parts that they do not use: see `unused`, and the methods named `own_`.
+    Most queues are idle, so they share the parts that they do not use: see `unused`, and methods like `own_outbox`.
     """
 
     uid: int
