@@ -57,15 +57,16 @@ def open_in_turn(session: MqttClient, vhost: str, attempt: Attempt) -> Generator
 def _repeat(session: MqttClient, attempt: Attempt) -> Generator[None, Any, object]:
     successions, attempts = session.context.successions, 0
     with successions.arriving(session.id) as newcomer:
-        while not (newcomer.is_vouched_for and session.has_hung_up):
+        while True:
             yield from session.service.rounds.join(session.script)
+            if newcomer.is_vouched_for and session.has_hung_up:
+                return Rejection.PRECEDED
             reply = yield from attempt(successions.must_wait(newcomer, session.home))
             if reply is not Rejection.PRECEDED:
                 return reply
             attempts += 1
             if attempts >= QUICK_ATTEMPTS:
                 yield from successions.pause(session.script, newcomer)
-    return Rejection.PRECEDED
 
 
 def yields_after_ms(session: MqttClient) -> int:

@@ -7,6 +7,7 @@ import pytest
 
 from cluster.types import METADATA_GROUP
 from node.limits import RELEASE_TIMEOUT_MS
+from node.protocols.mqtt.session.rounds import WAIT_MS_MAX, SharedRounds
 from node.protocols.mqtt.session.service import MqttService
 from node.session.pending_requests import Signal
 from tests.protocols.mqtt import client as wire
@@ -150,7 +151,10 @@ def test_connections_of_one_sensor_keep_their_order(fleet: Fleet) -> None:
 
 
 @pytest.mark.parametrize(("qos", "count"), [(1, 1), (2, 0)])
-def test_client_that_has_hung_up_leaves_its_next_connection_alone(fleet: Fleet, qos: int, count: int) -> None:
+@pytest.mark.parametrize("is_crowded", [False, True])
+def test_client_that_has_hung_up_leaves_its_next_connection_alone(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch, qos: int, count: int, is_crowded: bool
+) -> None:
     """At QoS 2, the next one repeats the message."""
     watcher = fleet.subscriber("state")
     fleet.connect(node=2)
@@ -162,7 +166,11 @@ def test_client_that_has_hung_up_leaves_its_next_connection_alone(fleet: Fleet, 
             Device(fleet, 2, 5).socket.hang_up(hello, wire.publish("state", b"21", qos=qos))
             fleet.wait()
         new = fleet.kept("a", node=3)
+        if is_crowded:  # the owner vouches while the second attempt waits for its round
+            monkeypatch.setattr(SharedRounds, "join", lambda _, script: script.sleep(WAIT_MS_MAX))
         fleet.cluster._login(*logins[0])
+    if is_crowded:
+        fleet.wait(4 * WAIT_MS_MAX)
     assert (new.socket.is_open, watcher.messages()) == (True, [("state", b"21")] * count)
 
 
