@@ -4,15 +4,19 @@ It lies below TLS and WebSocket, so their work waits too. It is no transport: th
 """
 
 import asyncio
+import logging
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from time import perf_counter
 from typing import Final, cast
 
 from cluster.pacer import Pacer
+from cluster.rate_limited_log import RateLimitedLog
 from node.net.admission import LoginAdmission
 from node.net.socketless import GONE
 from node.net.sockets import unread_bytes
+
+logger = logging.getLogger(__name__)
 
 KEPT_BYTES_MAX: Final = 64 << 10
 """Of one client. One that sends more is served at once, because only then can back-pressure stop it."""
@@ -20,6 +24,10 @@ ALL_KEPT_BYTES_MAX: Final = 32 << 20
 """The same for all clients together: 20,000 hellos of TLS with post-quantum keys."""
 GIVEN_UP_S: Final = 1.0
 """A client that closes after it has waited so long to be admitted has given up. An earlier one wanted no answer."""
+GIVEN_UP: Final = (
+    "clients have hung up while their logins waited for this busy node, and what they had sent is discarded: "
+    "let them wait longer, or add nodes"
+)
 
 
 @dataclass(slots=True)
@@ -29,6 +37,7 @@ class Pacing:
     pacer: Pacer
     admission: LoginAdmission
     kept_bytes: int = 0
+    given_up: RateLimitedLog = field(default_factory=lambda: RateLimitedLog(logger, "abandoned logins", 60))
 
 
 class PacedInput(asyncio.Protocol):
@@ -116,7 +125,7 @@ class PacedInput(asyncio.Protocol):
 
     def eof_received(self) -> bool:
         if self._has_given_up:
-            self._take()
+            self._discard()
             self._pacing.admission.remove(self)
         self._has_eof = True
         if self._arrived_s:  # a device that connects anew for each message must not overtake itself
@@ -131,9 +140,15 @@ class PacedInput(asyncio.Protocol):
     def _has_given_up(self) -> bool:
         return self._arrived_s > 0 and perf_counter() - self._arrived_s >= GIVEN_UP_S
 
+    def _discard(self) -> None:
+        self._take()
+        self._pacing.given_up.warn(GIVEN_UP, key=GIVEN_UP)
+
     def connection_lost(self, exc: Exception | None) -> None:
         """This cannot wait: only now can the rest of a broken socket be read (remains.py)."""
-        exc = None if self._has_given_up else exc
+        if self._has_given_up:
+            exc = None
+            self._discard()
         self._socket = GONE
         self._pacing.admission.remove(self)
         try:

@@ -87,7 +87,7 @@ def test_logins_that_do_not_end_keep_nobody_out(monkeypatch: pytest.MonkeyPatch)
 @pytest.mark.parametrize("is_reset", [False, True])
 @pytest.mark.parametrize("has_given_up", [False, True])
 def test_client_that_closes_while_it_waits(
-    monkeypatch: pytest.MonkeyPatch, has_given_up: bool, is_reset: bool
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, has_given_up: bool, is_reset: bool
 ) -> None:
     monkeypatch.setattr(paced_input, "GIVEN_UP_S", 0 if has_given_up else 1_000)
 
@@ -97,6 +97,7 @@ def test_client_that_closes_while_it_waits(
             crowd.end_last(is_reset=is_reset)
             await crowd.until(lambda: ("disconnect", 3) in crowd.frontend.calls)
             assert crowd.frontend.received == (b"ab" if has_given_up else b"abc")
+            assert (paced_input.GIVEN_UP in caplog.text) == has_given_up
             assert crowd.pacing.kept_bytes == 0
 
     run(scenario())
