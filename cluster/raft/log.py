@@ -20,6 +20,8 @@ from collections import deque
 from cluster.interfaces import Compacted, DamagedRow, LogView, RepairPending, Unavailable
 from cluster.types import Entry, SnapshotMeta
 
+HANDED_ENTRIES_MAX = 128
+"""In one Ready. After a restart, all groups read theirs from the disk in the same turn."""
 TAIL_BYTES_MAX = 4 << 20
 """Durable entries stay in memory until they are handed out for applying, unless the tail is larger than this."""
 
@@ -260,6 +262,8 @@ class RaftLog:
     def take_committed(self, bytes_max: int) -> list[Entry]:
         """Hand out committed, durable entries for applying: at least one, or none if the first one's row is damaged."""
         last = self.commit if self.commit < self.persisted else self.persisted
+        if last - self.handed > HANDED_ENTRIES_MAX:
+            last = self.handed + HANDED_ENTRIES_MAX
         try:
             entries = self.entries(self.handed + 1, last + 1, bytes_max)
         except RepairPending:

@@ -5,6 +5,7 @@ import contextlib
 import logging
 import socket
 from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 from cluster.backup.restore import FOUNDER
@@ -230,7 +231,7 @@ class Bootstrap:
         record = self._restored.found(cluster)
         self._history = history_of(self._directory)
         self.local = LocalRoster(self._config, self._directory)
-        self._open()
+        self._take(self._open())
         return DiscoveryResult(record, [], is_complete=True)
 
     async def _query_members(self) -> list[DiscoveryReply]:
@@ -293,7 +294,8 @@ class Bootstrap:
         """Open the store. A member waits for disk space, because another process would fare no better."""
         while not stop.is_set():
             try:
-                self._open()
+                with ThreadPoolExecutor(1) as pool:  # it replays the journal, which can take seconds
+                    self._take(await asyncio.wrap_future(pool.submit(self._open)))
             except DiskFull as error:
                 if self._history.member_of is None:
                     raise
@@ -303,7 +305,7 @@ class Bootstrap:
                 return True
         return False
 
-    def _open(self) -> None:
+    def _open(self) -> LmdbStore:
         for directory in quarantined(self._path):
             with contextlib.suppress(OSError):
                 release_reserve(directory)
@@ -312,8 +314,10 @@ class Bootstrap:
             (self._path / FAULTS).unlink(missing_ok=True)
             trusted = self._open_store().environment
             trusted.close_and_drop_journal(trusted.mark + TRUSTED_MARK_GAP)
-        self.store = self._open_store()
-        self.environment = self.store.environment
+        return self._open_store()
+
+    def _take(self, store: LmdbStore) -> None:
+        self.store, self.environment = store, store.environment
         self._records, self._is_open = ClusterRecords(self.environment), True
         self.peer_states = {node: Peer(mark=mark) for node, mark in self._records.marks().items()}
         if (record := self._records.bootstrap_record) is not None:

@@ -9,8 +9,9 @@ import heapq
 import sys
 from bisect import bisect_right
 from collections import deque
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping
 from functools import cached_property, partial
+from heapq import merge
 from io import BytesIO
 from itertools import groupby, islice
 from time import perf_counter
@@ -28,7 +29,7 @@ from node.storage.journal.record import PORTION_BYTES, Journaled, RowLocation
 from node.storage.lmdb import schema
 from node.storage.prefetcher import Prefetcher
 
-PAGE_BYTES = 1 << 20
+PAGE_BYTES = 64 << 10
 """A node that starts has no room for all rows of a group beside the state that it makes of them."""
 FAULT_S_MIN = 30e-6
 """A quicker read has not waited for a disk. To ask the kernel takes longer than to read the clock."""
@@ -234,10 +235,17 @@ class GroupLog:
 
     def rows(self) -> Iterator[tuple[bytes, bytes]]:
         """The snapshot rows in key order, read a page at a time. Take all before the next write. Raises CorruptRow."""
+        changed = self._rows
+        newer = ((key, value) for key in sorted(changed) if (value := changed[key][1]) is not None)
+        yield from merge(() if self._installing else self._stored_rows_but(changed), newer)
+
+    def _stored_rows_but(self, changed: Container[bytes]) -> Iterator[tuple[bytes, bytes]]:
         key = None
-        while page := self.rows_after(key, PAGE_BYTES):
-            key = page[-1][0]
-            yield from page
+        while True:
+            page, key = self._read_rows(key, PAGE_BYTES)
+            yield from [row for row in page.items() if row[0] not in changed]
+            if key is None:
+                return
 
     def rows_after(self, key: bytes | None, bytes_max: int) -> list[tuple[bytes, bytes]]:
         """A page of `rows`, after `key` or from the first. It is empty only at the end. Raises CorruptRow."""
