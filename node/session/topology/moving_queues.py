@@ -46,7 +46,16 @@ class MovingQueues:
         has_work: `step` is due even if the metadata has no active move. It is also due while scripts wait.
     """
 
-    __slots__ = ("_consumers", "_local", "_node", "_requests", "ended", "has_work", "transactions")
+    __slots__ = (
+        "_consumers",
+        "_is_retry_due",
+        "_local",
+        "_node",
+        "_requests",
+        "ended",
+        "has_work",
+        "transactions",
+    )
 
     def __init__(self, requests: PendingRequests, consumers: Consumers) -> None:
         self._node = requests.node
@@ -55,7 +64,7 @@ class MovingQueues:
         self._local: dict[int, _LocalMove] = {}
         self.ended = Signal()
         self.transactions: dict[object, list[Bundle]] = {}
-        self.has_work = False
+        self.has_work = self._is_retry_due = False
 
     def is_moving(self, uid: int) -> bool:
         return uid in self._local or uid in self._node.metadata.moves.active
@@ -64,11 +73,16 @@ class MovingQueues:
         return bool(self._local or self._node.metadata.moves.active) and any(map(self.is_moving, uids))
 
     def retry_soon(self) -> None:
-        """Fire `ended` with the next tick at the latest, for a message that waits for no move."""
-        self._requests.run(self._fire_next_tick)
+        """Fire `ended` with the next tick, for a message that waits for no move. Its attempts take long turns."""
+        if not self._is_retry_due:
+            self._is_retry_due = True
+            self._requests.run(self._fire_next_tick)
 
     def _fire_next_tick(self, task: Task) -> Script:
-        yield from task.next_tick()
+        try:
+            yield from task.next_tick()
+        finally:
+            self._is_retry_due = False
         self.ended.fire()
 
     def step(self) -> None:
@@ -78,7 +92,7 @@ class MovingQueues:
         ended = [uid for uid, local in list(self._local.items()) if self._advance(uid, local)]
         for uid in ended:
             del self._local[uid]
-        if ended or not self._local:
+        if ended or not (self._local or self._is_retry_due):
             self.ended.fire()
         self.has_work = bool(self._local)
 
