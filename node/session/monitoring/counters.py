@@ -11,7 +11,6 @@ from functools import lru_cache
 from operator import add, attrgetter
 from typing import ClassVar, Final, TypeVar
 
-from cluster.cluster_time import TICK_MS
 from cluster.replication.histogram import Histogram
 from node.broker.metadata.records import QueueRecord
 from node.session.monitoring.latencies import Latencies
@@ -25,9 +24,10 @@ SAMPLE_MS: Final = 5_000
 """From one sample of a counter to the next. A rate is the mean of one to two such times."""
 RATE_MS_MIN: Final = 1_000
 """A new counter counts as this old at least: else one message at its creation would look like thousands a second."""
-SAMPLES_PER_TICK_MIN: Final = 1000
-SAMPLING_TICKS: Final = SAMPLE_MS * 4 // 5 // TICK_MS
-"""Sampling is spread over so many ticks, so that no tick takes long."""
+SAMPLES_PER_TICK: Final = 250
+"""With more than 20,000 counters, or on a busy node, the samples are therefore further apart."""
+REST_MS_MIN: Final = 1_000
+"""From one round of samples to the next."""
 BOOKED_QUEUES_MAX = 1000
 """A message to more queues is counted for each of them only with the next samples, which are spread over ticks."""
 UNBOOKED_ROUTES_MAX: Final = 4
@@ -245,13 +245,13 @@ class NodeCounters:
         may_be_gone, self._checked_version = unbooked or version != self._checked_version, version
         uids = set(self.queues).union(*unbooked) if unbooked else self.queues
         unsampled: list[Traffic | int] = [*self.vhosts.values(), *self.exchanges.values(), *uids]
-        count = max(SAMPLES_PER_TICK_MIN, -(-len(unsampled) // SAMPLING_TICKS))
-        for first in range(0, len(unsampled), count):
+        for first in range(0, len(unsampled), SAMPLES_PER_TICK):
             if first:
                 yield from task.next_tick()
             now_ms, topology = self._now_ms(), task.requests.node.metadata.topology
+            self.due_ms = max(self.due_ms, now_ms + REST_MS_MIN)
             samples: dict[Counts, tuple[int, Counts]] = {}
-            for each in unsampled[first : first + count]:
+            for each in unsampled[first : first + SAMPLES_PER_TICK]:
                 if isinstance(each, Traffic):
                     each.sample(now_ms)
                 elif may_be_gone and topology.queue_by_uid(each) is None:
