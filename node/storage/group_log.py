@@ -75,6 +75,7 @@ class GroupLog:
         self._installing = 0  # the write that replaces all rows of the snapshot; 0: none is pending
         self._deleting = 0  # the same for the write that deletes all rows beside the log
         self._rows: dict[bytes, tuple[int, bytes | None]] = {}
+        self._rows_from = self._rows_until = 0  # bounds of their numbers: they can be too many to look at
         self._unflushed: Overlay = {}
         self._live: Overlay = {}  # the same for rows beside the log
         self._journal_bytes: int | None = 0  # None: locations have gone since they were counted
@@ -285,6 +286,8 @@ class GroupLog:
                 self._live.pop(entry.index, None)
         if write.hard_state is not None:
             self._hard = write.hard_state
+        if write.checkpoint_rows:
+            self._rows_from, self._rows_until = self._rows_from if self._rows else number, number
         for key, changed in write.checkpoint_rows:
             self._rows[key] = (number, changed)
         if write.compact_to is not None:
@@ -313,7 +316,10 @@ class GroupLog:
         self._journal_bytes = None
         self._unflushed = _later(self._unflushed, number)
         self._live = _later(self._live, number)
-        self._rows = _later(self._rows, number)
+        if number >= self._rows_until:
+            self._rows = {}
+        elif number >= self._rows_from:
+            self._rows = _later(self._rows, number)
         while self._hidden and self._hidden[0][0] <= number:
             self._hidden.popleft()
         if self._installing <= number:
@@ -347,6 +353,7 @@ class GroupLog:
         self._starts, self._terms, self._last = [meta.index], [meta.term], meta.index
         self._installing = number
         self._rows = {key: (number, value) for key, value in write.install_rows}
+        self._rows_from = self._rows_until = number
 
     def _truncate(self, number: int, start: int) -> None:
         self._journal_bytes = None
