@@ -396,6 +396,9 @@ class Engine:
             self.with_many_names,
         ):
             index.pop(queue.uid, None)
-        for counts in chain(self.published.values(), self.effects.delivered.values()):
-            counts.pop(queue.uid, None)
+        for by_node in (self.published, self.effects.delivered):
+            for node, counts in list(by_node.items()):
+                counts.pop(queue.uid, None)
+                if not counts:
+                    del by_node[node]
         self.dirty.drop(queue)
