@@ -29,7 +29,7 @@ BUSY_GROUPS_MIN: Final = 4
 """Fewer cause no backlog, because each pipeline waits for its own round."""
 GATHER_AFTER_S_MIN: Final = 0.001
 GATHER_AFTER_S_MAX: Final = 0.064
-"""The work between two waits for the envelopes of busy groups. It doubles after a wait that has brought none."""
+"""The work between two looks for busy groups. It doubles unless a look leads to a wait that brings an envelope."""
 
 Step = Callable[[], None]
 
@@ -90,8 +90,8 @@ class Pacer:
                 return
         if self._worked_s >= self._gather_after_s:
             worked_s, self._worked_s = self._worked_s, 0.0
+            self._gather_after_s = min(2 * self._gather_after_s, GATHER_AFTER_S_MAX)
             if self._busy_groups() >= BUSY_GROUPS_MIN:
-                self._gather_after_s = min(2 * self._gather_after_s, GATHER_AFTER_S_MAX)
                 self._catch_up(min(2 * worked_s, SLICE_S_MIN), quiet_polls=QUIET_POLLS)
 
     def _catch_up(self, time_s_max: float, *, quiet_polls: int) -> None:
