@@ -23,7 +23,7 @@ LOGGERS = {
         "node.runtime.default_user",
         "node.runtime.load_definitions",
     ],
-    "clients": ["node.net.listener", "node.net.remains"],
+    "clients": ["node.net.listener", "node.net.paced_input", "node.net.remains"],
     "cluster": [
         "cluster.driver",
         "cluster.transport.dialer",
