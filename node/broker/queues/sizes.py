@@ -88,9 +88,9 @@ def _shared_bytes(queue: Queue, sizes: Sizes) -> int:
     )
     saved_bytes = RUN_BYTES - _REFERENCE_BYTES
     is_repeated = queue.saved_blocks and not sizes.is_new(queue.saved_blocks)
-    tables_bytes = (
-        sum([PAIR_BYTES + getsizeof(each) for each in queue.saved_blocks.values()]) if is_repeated else 0
-    )
+    tables = queue.saved_blocks.values() if is_repeated else ()
+    blocks = {id(block): TEXT_BYTES + len(block) for each in tables for block in each.values()}
+    tables_bytes = sum([PAIR_BYTES + getsizeof(each) for each in tables]) + sum(blocks.values())
     return (
         tables_bytes + saved_bytes * sizes.repeats(runs) + (saved_bytes + PAIR_BYTES) * sizes.repeats(pairs)
     )
