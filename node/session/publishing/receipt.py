@@ -87,14 +87,16 @@ class Receipt:
             context.pressure.release(self.session, self.size_bytes)
             if not self.ranges:
                 self._finish()
-            elif context.node.lease.is_valid:
+            elif context.node.lease.is_valid and not context.metadata_sync.became_current.waits:
                 context.lag_control.confirm_in_time(self.publisher, self.only, self._count, self._finish)
             else:
                 context.requests.run(self._finish_when_leased, owner=self.session)
 
     def _finish_when_leased(self, task: Task) -> Script:
         """The cluster may have been retired, and its successor may lack these messages. Then the client is closed."""
-        yield from self.session.context.metadata_sync.await_current(task)
+        sync = self.session.context.metadata_sync
+        # A lease is valid again a moment before the earlier confirms are resumed, and this one must not overtake them.
+        yield from task.wait(sync.became_current) if sync.became_current.waits else sync.await_current(task)
         self._finish()
 
     def expired(self) -> None:

@@ -27,8 +27,16 @@ class MetadataSync:
     """Knows whether the metadata of this node is current and stays so. Clients wait here until it is."""
 
     __slots__ = (
-        "_became_current", "_is_current", "_needed_ms", "_next_passed", "_node", "_sessions", "_sharing", "_syncing",
-        "_timers", "timer_due_ms",
+        "_is_current",
+        "_needed_ms",
+        "_next_passed",
+        "_node",
+        "_sessions",
+        "_sharing",
+        "_syncing",
+        "_timers",
+        "became_current",
+        "timer_due_ms",
     )  # fmt: skip
 
     def __init__(self, requests: PendingRequests, sessions: Mapping[int, ClientConnection]) -> None:
@@ -37,12 +45,12 @@ class MetadataSync:
         self._sessions = sessions  # of all connected clients
         self.timer_due_ms = NEVER_MS
         self._needed_ms = 0
-        self._syncing, self._became_current = Worker(requests), Signal()
+        self._syncing, self.became_current = Worker(requests), Signal()
         self._sharing, self._next_passed = Worker(requests), Signal()  # the barriers of `await_latest`
 
     def await_current(self, script: Task) -> Script:
         if not self.need():
-            yield from script.wait(self._became_current)
+            yield from script.wait(self.became_current)
 
     def await_latest(self, script: Task) -> Script:
         """Wait until every change is applied that any node has answered, but only for a while.
@@ -75,11 +83,11 @@ class MetadataSync:
     def release(self) -> None:
         """Resume those who wait, if the lease is valid and the barrier has passed."""
         if self._is_current and self._node.lease.is_valid:
-            self._became_current.fire()
+            self.became_current.fire()
 
     def on_timer(self, now_ms: int) -> None:
         """Unsubscribe if nobody has needed the metadata for `LINGER_MS`. Connected clients need it all the time."""
-        if self._sessions or self._became_current.waits:
+        if self._sessions or self.became_current.waits:
             self._needed_ms = now_ms
         if now_ms - self._needed_ms < LINGER_MS:
             self._timers.at(self._needed_ms + LINGER_MS, self)
@@ -94,7 +102,7 @@ class MetadataSync:
     def restart(self) -> None:
         """Request a new barrier: the node was cut off for long, so an old one will never pass."""
         self._is_current = False
-        if self._became_current.waits:
+        if self.became_current.waits:
             self.need()
 
     def _become_current(self, task: Task) -> Script:
