@@ -18,7 +18,9 @@ Publishers resume only when acks come or with a tick, so many confirms leave tog
 cut the window of a publisher into ever smaller pieces, and each piece costs a round between the nodes.
 """
 
+from collections import deque
 from collections.abc import Callable, Collection, Mapping
+from functools import partial
 from heapq import heappop, heappush
 from typing import Final, NamedTuple, Protocol
 
@@ -114,9 +116,9 @@ class Lag:
     """
 
     __slots__ = (
-        "_capped", "_deferral_count", "_deferrals", "_has_helped", "_is_lagging", "_passed_ms", "_probes",
-        "_published", "_remainder", "_settled", "_target_delay_ms", "_waiting", "seen_ms", "target_depth",
-        "unreported", "wait_ms",
+        "_capped", "_confirms", "_deferral_count", "_deferrals", "_has_helped", "_is_lagging", "_passed_ms",
+        "_probes", "_published", "_remainder", "_settled", "_target_delay_ms", "_waiting", "seen_ms",
+        "target_depth", "unreported", "wait_ms",
     )  # fmt: skip
 
     def __init__(self, waiting: int, now_ms: int) -> None:
@@ -133,6 +135,7 @@ class Lag:
         self._probes = Backoff(PROBE_BACKOFF_MS_MIN, PROBE_BACKOFF_MS_MAX)  # a probe begins with each delay
         self._deferrals: list[Deferral] = []  # a heap
         self._deferral_count = 0
+        self._confirms: dict[PacedPublisher, deque[Callable[[], None]]] = {}  # each has a deferral
 
     def observe(self, flow: QueueFlow) -> None:
         """Lower the target depth, because consumers have settled messages. Resume publishers while there is credit."""
@@ -189,6 +192,21 @@ class Lag:
         bucket.per_s = free_per_s  # it changes when the publisher turns confirms on
         wait_ms = bucket.take(count, now_ms, DEFERRAL_MS_MAX)
         return now_ms + wait_ms if wait_ms else 0
+
+    def confirm_in_time(self, publisher: PacedPublisher, count: int, confirm: Callable[[], None]) -> None:
+        """A later wait may end first, so the end of each sends the publisher's oldest confirms."""
+        self._confirms.setdefault(publisher, deque()).append(confirm)
+        if due_ms := self.due_ms(publisher, count, FREE_PER_S):
+            publisher.session.slowed_until_ms = due_ms + FLOW_STATE_MS
+            self.defer(due_ms, count, partial(self._confirm_oldest, publisher))
+        else:
+            self._confirm_oldest(publisher)
+
+    def _confirm_oldest(self, publisher: PacedPublisher) -> None:
+        confirm = self._confirms[publisher].popleft()
+        if not self._confirms[publisher]:
+            del self._confirms[publisher]
+        confirm()
 
     def defer(self, due_ms: int, count: int, resume: Callable[[], None]) -> None:
         self._deferral_count += 1
@@ -297,9 +315,8 @@ class LagControl:
     ) -> None:
         """Call `confirm` for messages that a queue has taken: now, or when the queue is below its target depth."""
         lag = self._by_uid.get(uid)
-        if lag is not None and (due_ms := lag.due_ms(publisher, count, FREE_PER_S)):
-            publisher.session.slowed_until_ms = due_ms + FLOW_STATE_MS
-            lag.defer(due_ms, count, confirm)
+        if lag is not None:
+            lag.confirm_in_time(publisher, count, confirm)
         else:
             confirm()
 

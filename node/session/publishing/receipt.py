@@ -97,7 +97,7 @@ class Receipt:
         sync = self.session.context.metadata_sync
         # A lease is valid again a moment before the earlier confirms are resumed, and this one must not overtake them.
         yield from task.wait(sync.became_current) if sync.became_current.waits else sync.await_current(task)
-        self._finish()
+        self.session.context.lag_control.confirm_in_time(self.publisher, self.only, self._count, self._finish)
 
     def expired(self) -> None:
         """Messages have no deadline: a confirm comes late rather than wrongly."""
