@@ -155,6 +155,13 @@ class ProtocolConnection(ABC, Generic[Event]):
     def _say_farewell(self, error: AmqpError | None) -> int:
         """Write the last frames, in the words of the present state. Returns how long the socket stays open."""
 
+    def is_bare_handshake(self, _data: bytes, /) -> bool:
+        """Whether these first bytes are at most a login, which a busy node skips if the client has given up.
+
+        Only a protocol whose first step is the login needs it. Any other first step is cheap to answer.
+        """
+        return False
+
     def _write_gathered(self) -> None:
         """Write what `_gathered` holds, and empty it. Many answers of a turn may share a frame."""
 

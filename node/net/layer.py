@@ -27,6 +27,10 @@ class Layer(asyncio.Protocol, asyncio.Transport):
         self._has_ended = False  # True: the end of the stream is sent, what still comes is dropped
         self._is_paused = False  # by the client's protocol
 
+    def is_bare_handshake(self, _data: bytes, /) -> bool:
+        """See `paced_input.Handshaker`."""
+        return False
+
     def _serve(self) -> asyncio.Protocol:
         """The handshake is done."""
         self._client = client = self._factory()

@@ -235,6 +235,9 @@ class Listener:
         for client in list(self._behind.values()):
             self.unread(client, client.unread_bytes)
 
+    def is_bare_handshake(self, conn: int, data: bytes) -> bool:
+        return self._frontend.is_bare_handshake(conn, data)
+
     def hang_up(self, conn: int) -> bool:
         """See `Frontend.hang_up`. A client that stays keeps its place among the connections."""
         return self._frontend.hang_up(conn)

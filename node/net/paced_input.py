@@ -8,7 +8,7 @@ import logging
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from time import perf_counter
-from typing import Final, cast
+from typing import Final, Protocol, cast
 
 from cluster.pacer import Pacer
 from cluster.rate_limited_log import RateLimitedLog
@@ -23,11 +23,18 @@ KEPT_BYTES_MAX: Final = 64 << 10
 ALL_KEPT_BYTES_MAX: Final = 32 << 20
 """The same for all clients together: 20,000 hellos of TLS with post-quantum keys."""
 GIVEN_UP_S: Final = 1.0
-"""A client that closes after it has waited so long to be admitted has given up. An earlier one wanted no answer."""
+"""A client that closes behind a bare handshake, after it has waited so long to be admitted, has given up."""
 GIVEN_UP: Final = (
-    "clients have hung up while their logins waited for this busy node, and what they had sent is discarded: "
+    "clients have hung up while their logins waited for this busy node, and had sent nothing else: "
     "let them wait longer, or add nodes"
 )
+
+
+class Handshaker(Protocol):
+    """A layer, or the socket of a session."""
+
+    def is_bare_handshake(self, data: bytes, /) -> bool:
+        """Whether these first bytes of a client hold nothing behind the first step of its handshake."""
 
 
 @dataclass(slots=True)
@@ -64,8 +71,12 @@ class PacedInput(asyncio.Protocol):
     @property
     def has_unread(self) -> bool:
         """Whether the client has sent something that the node has not got round to."""
+        return bool(self._kept or self._has_eof) or self._has_bytes_in_kernel
+
+    @property
+    def _has_bytes_in_kernel(self) -> bool:
         own = self._socket.get_extra_info("socket")
-        return bool(self._kept or self._has_eof) or (own is not None and unread_bytes(own.fileno()) > 0)
+        return own is not None and unread_bytes(own.fileno()) > 0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         began_s = perf_counter()
@@ -138,7 +149,13 @@ class PacedInput(asyncio.Protocol):
 
     @property
     def _has_given_up(self) -> bool:
-        return self._arrived_s > 0 and perf_counter() - self._arrived_s >= GIVEN_UP_S
+        """A client that has sent more than its handshake may have wanted no answer, and its messages count."""
+        return (
+            self._arrived_s > 0
+            and perf_counter() - self._arrived_s >= GIVEN_UP_S
+            and cast("Handshaker", self._above).is_bare_handshake(self._kept)
+            and not self._has_bytes_in_kernel
+        )
 
     def _discard(self) -> None:
         self._take()

@@ -290,6 +290,10 @@ class Frontend:
         if (session := self._sessions.get(conn)) is not None:
             session.core.excuse(self._node.now_ms())
 
+    def is_bare_handshake(self, conn: int, data: bytes) -> bool:
+        session = self._sessions.get(conn)
+        return session is None or session.core.is_bare_handshake(data)
+
     def state_of(self, conn: int) -> State:
         session = self._sessions.get(conn)
         return CLOSED if session is None else session.core.state

@@ -12,6 +12,9 @@ from node.auth.failed_logins import RejectionLog
 from node.connection.lifecycle import OPEN
 from node.net import admission, paced_input, unfinished_handshakes
 from node.net.layer import Layer
+from node.net.websocket.transport import WebSocketTransport
+from node.protocols.mqtt.connection.connection import Connection as MqttConnection
+from node.protocols.stomp.connection.connection import Connection as StompConnection
 from tests.net.loops import run
 from tests.net.test_listener import Server
 
@@ -101,6 +104,38 @@ def test_client_that_closes_while_it_waits(
             assert crowd.pacing.kept_bytes == 0
 
     run(scenario())
+
+
+@pytest.mark.parametrize("is_reset", [False, True])
+def test_what_follows_a_handshake_counts_however_long_its_client_has_waited(
+    monkeypatch: pytest.MonkeyPatch, is_reset: bool
+) -> None:
+    monkeypatch.setattr(paced_input, "GIVEN_UP_S", 0)
+
+    async def scenario() -> None:
+        async with serving() as crowd:
+            await crowd.arrive(b"a", b"b", b"c")
+            await crowd.send(b"message")
+            crowd.end_last(is_reset=is_reset)
+            await crowd.until(lambda: ("disconnect", 3) in crowd.frontend.calls)
+            assert crowd.frontend.received == b"abcmessage"
+
+    run(scenario())
+
+
+@pytest.mark.parametrize(
+    ("kind", "handshake", "more"),
+    [
+        (MqttConnection, b"\x10\x80\x01" + bytes(128), b"\x30\x03\0\x01t"),
+        (StompConnection, b"\nCONNECT\nhost:/\n\n\0\r\n", b"SEND\ndestination:q\n\n\0"),
+        (WebSocketTransport, b"GET /mqtt HTTP/1.1\r\nHost: h\r\n\r\n", b"\x82\x80\0\0\0\0"),
+    ],
+    ids=["MQTT", "STOMP", "WebSocket"],
+)
+def test_handshake_is_bare_up_to_its_last_byte(kind: type, handshake: bytes, more: bytes) -> None:
+    reader, data = kind.__new__(kind), handshake + more
+    for size in range(1, len(data) + 1):
+        assert reader.is_bare_handshake(data[:size]) == (size <= len(handshake))
 
 
 def test_input_waits_in_order_and_within_its_bound(monkeypatch: pytest.MonkeyPatch) -> None:

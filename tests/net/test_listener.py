@@ -68,6 +68,9 @@ class Recorder:
         self.unread_bytes.append(size_bytes)
         self.pinned_bytes = pinned_bytes
 
+    def is_bare_handshake(self, _conn: int, data: bytes) -> bool:
+        return len(data) == 1
+
     def hang_up(self, _conn: int) -> bool:
         return False
 

@@ -109,6 +109,10 @@ class TlsTransport(Layer):
 
     # The handshake
 
+    def is_bare_handshake(self, _data: bytes, /) -> bool:
+        """The node takes no early data, so nothing can come before its answer to the hello."""
+        return True
+
     def is_abandoned(self) -> bool:
         """Only the first step counts, which is the dear one. Behind the last, a client may send a message and close."""
         raw = self._socket.get_extra_info("socket") if self._tls is None and not self.is_closing() else None

@@ -99,6 +99,9 @@ class WebSocketTransport(Layer):
 
     # The handshake
 
+    def is_bare_handshake(self, data: bytes) -> bool:
+        return not data.partition(_END_OF_REQUEST)[2]
+
     def _read_request(self, data: bytes) -> None:
         head, end, rest = (self._request + data).partition(_END_OF_REQUEST)
         reply = _check_start(head + end, self._endpoint)

@@ -230,6 +230,13 @@ class Connection(ProtocolConnection[Event]):
         text = f"the client has sent more than {MQTT_EARLY_BYTES_MAX} bytes without waiting for CONNACK"
         self._abort(PacketError(Reason.QUOTA_EXCEEDED, text), events)
 
+    def is_bare_handshake(self, data: bytes) -> bool:
+        try:
+            length, start = read_varint(data, 1, len(data))
+        except PacketError:
+            return False
+        return length < 0 or len(data) <= start + length
+
     def _shake_hands(self, data: bytes, offset: int, events: Events) -> int:
         if len(data) >= 2:
             handshake.check_start(data[:2])

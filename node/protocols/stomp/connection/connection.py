@@ -55,6 +55,9 @@ class Connection(ProtocolConnection[Event]):
 
     # Input
 
+    def is_bare_handshake(self, data: bytes) -> bool:
+        return not data.partition(b"\0")[2].strip(b"\r\n")
+
     def _shake_hands(self, data: bytes, offset: int, events: Events) -> int:
         frame = self._read_frame(data, skip_gap(data, offset), None, STOMP_HEAD_BYTES_MAX)
         if frame is None:
