@@ -61,7 +61,7 @@ def decode_table(data: bytes) -> Arguments:
     return _decode_cached(data) if len(data) <= CACHED_BYTES_MAX else _decode(data)
 
 
-def share_table(data: bytes) -> bytes:
+def intern_table(data: bytes) -> bytes:
     """An equal table, to be kept. Many queues and bindings have the same few, which are then in memory once."""
     return _recent(data) if len(data) <= CACHED_BYTES_MAX else data
 

@@ -8,10 +8,10 @@ T = TypeVar("T")
 SmallSet: TypeAlias = tuple[T, ...] | dict[T, None]
 """Distinct items in the order of their arrival. Most have one, and a tuple holds that in a fifth of a dict's memory."""
 TUPLE_SIZE_MAX: Final = 8
-SHARED_TEXTS_MAX: Final = 256
-SHARED_SIZE_MAX: Final = 255
+INTERNED_TEXTS_MAX: Final = 256
+INTERNED_SIZE_MAX: Final = 255
 
-_recent: Final = lru_cache(SHARED_TEXTS_MAX)(str)
+_recent: Final = lru_cache(INTERNED_TEXTS_MAX)(str)
 
 
 def with_item(items: SmallSet[T], item: T) -> SmallSet[T]:
@@ -33,6 +33,6 @@ def without_item(items: SmallSet[T], item: T) -> SmallSet[T]:
     return items if len(items) > TUPLE_SIZE_MAX else tuple(items)
 
 
-def share_text(text: str) -> str:
+def intern_text(text: str) -> str:
     """An equal text, to be kept. One that recurs often is then in memory once, and others cost nothing more."""
-    return _recent(text) if len(text) <= SHARED_SIZE_MAX else text
+    return _recent(text) if len(text) <= INTERNED_SIZE_MAX else text

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Collection, Hashable
 from typing import Any, Final, Generic, TypeVar
 
-from node.broker.compact import SmallSet, share_text, with_item, without_item
+from node.broker.compact import SmallSet, intern_text, with_item, without_item
 from node.sizes import CountedByOwner
 
 T = TypeVar("T")
@@ -43,7 +43,7 @@ class TopicTrie(Generic[T]):
             if child is None:
                 if node.children is _NO_CHILDREN:
                     node.children = {}
-                child = node.children[share_text(word)] = TrieNode(is_hash=word == "#")
+                child = node.children[intern_text(word)] = TrieNode(is_hash=word == "#")
             node = child
         node.bound = with_item(node.bound, bound)
         return node

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Sequence
 from sys import getsizeof
 
 from cluster.replication.steps import Steps
-from node.broker.argument_tables import EMPTY, share_table
+from node.broker.argument_tables import EMPTY, intern_table
 from node.broker.compact import with_item, without_item
 from node.broker.events import EXCHANGES_SINCE, is_event_exchange
 from node.broker.exchanges.exchange_type import KeyIndex
@@ -191,7 +191,7 @@ class Vhost:
         arguments: bytes,
     ) -> bool:
         """Add a binding. Returns False if it exists already."""
-        binding = Binding(uid, source, destination, key, share_table(arguments))
+        binding = Binding(uid, source, destination, key, intern_table(arguments))
         identity = (type(destination) is ExchangeNode, destination.record.name, key, binding.arguments)
         if source.outgoing.setdefault(identity, binding) is not binding:
             return False

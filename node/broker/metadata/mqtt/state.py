@@ -8,7 +8,7 @@ from typing import Any
 
 from cluster.replication.state_machine import Meta
 from cluster.replication.steps import Steps
-from node.broker.compact import TUPLE_SIZE_MAX, share_text
+from node.broker.compact import TUPLE_SIZE_MAX, intern_text
 from node.broker.metadata.records import QueueRecord
 from node.broker.metadata.rows import RowKind
 from node.broker.metadata.state.context import MetadataContext, MetadataPart
@@ -138,7 +138,7 @@ class Subscribers(MetadataPart):
         self, uid: int, queue: SubscriberQueue, topic_filter: str, subscription: Subscription
     ) -> str:
         """Returns the filter as it is matched."""
-        topic_filter = share_text(topic_filter)
+        topic_filter = intern_text(topic_filter)
         if matched := _as_matched(queue, topic_filter):
             if queue.vhost not in self._tries:
                 self._tries[queue.vhost] = FilterTrie()

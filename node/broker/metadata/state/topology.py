@@ -9,7 +9,7 @@ from itertools import chain, islice
 from typing import Any
 
 from cluster.replication.steps import Steps
-from node.broker.argument_tables import decode_table, share_table
+from node.broker.argument_tables import decode_table, intern_table
 from node.broker.events import EVENT_EXCHANGE, EVENT_VHOST, TRACE_EXCHANGE
 from node.broker.exchanges.exchange_type import KeyIndex
 from node.broker.exchanges.routable import RoutableMessage
@@ -253,7 +253,7 @@ class Topology(MetadataPart):
         table: bytes,
         owner: Owner | None,
     ) -> QueueRecord:
-        table = share_table(table)
+        table = intern_table(table)
         lookup = PolicyLookup(host.vhost_policies, settings_of(table).type, name)
         record = QueueRecord(uid, host.name, name, group, durable, auto_delete, table, owner, lookup)
         node = self._queues[uid] = host.add_queue(record)
