@@ -254,11 +254,11 @@ async def _call_handler(resource: Resource, request: ApiRequest) -> Result:
 
 async def _list_response(listing: Listing[Any], query: Mapping[str, str]) -> web.Response:
     if query.get("format") == "csv":
-        body = await gather(stream_csv(listing.batches(query), query.get("columns", "")))
-        return web.Response(body=body, content_type="text/csv", charset="utf-8")
-    return web.Response(
-        body=await gather(stream_batches(listing.batches(query))), content_type="application/json"
-    )
+        pieces, kind = stream_csv(listing.batches(query), query.get("columns", "")), "text/csv; charset=utf-8"
+    else:
+        pieces, kind = stream_batches(listing.batches(query)), "application/json"
+    body, size_bytes = await gather(pieces)
+    return web.Response(body=body, headers={"Content-Type": kind, "Content-Length": str(size_bytes)})
 
 
 async def _to_response(result: Result, query: Mapping[str, str]) -> web.Response:

@@ -5,7 +5,6 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
-from aiohttp import ClientPayloadError
 
 from node.management.api.resources.topology import queue_rows, queues
 from node.management.api.responses import json_writer, pagination, sorting
@@ -77,8 +76,10 @@ def test_shared_parts_batches_and_chunks_change_no_byte(
     monkeypatch.setattr(queue_rows, "PARTS_MAX", 0)
     monkeypatch.setattr(pagination, "LOADED_ROWS_MAX", 4)
     monkeypatch.setattr(json_writer, "LONG_BYTES", 100)
-    chunked = varied("GET", path)
-    assert (chunked.body, chunked.headers["Transfer-Encoding"]) == (whole.body, "chunked")
+    monkeypatch.setattr(json_writer, "CHUNK_BYTES", 100)
+    assert varied("GET", path).body == whole.body
+    plain = varied("GET", path, **{"Accept-Encoding": "identity"})
+    assert (plain.body, plain.headers["Content-Length"]) == (whole.body, str(len(whole.body)))
     assert "Content-Length" in whole.headers
     assert varied("HEAD", path).status == 200
 
@@ -151,14 +152,11 @@ def test_import_submits_each_batch_in_one_turn(monkeypatch: pytest.MonkeyPatch) 
     assert api.core.applied_index(0) - before < 10
 
 
-def test_list_that_fails_halfway_is_not_taken_for_whole(
-    varied: ApiDriver, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_list_that_fails_halfway_gets_its_status(varied: ApiDriver, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pagination, "LOADED_ROWS_MAX", 4)
     monkeypatch.setattr(json_writer, "LONG_BYTES", 100)
     monkeypatch.setattr(queues, "check_shards_reachable", Mock(side_effect=[None, UnansweredError("lost")]))
-    with pytest.raises(ClientPayloadError):
-        varied("GET", "queues")
+    assert varied("GET", "queues").status == 503
 
 
 def test_queues_without_a_leader_can_be_sorted_by_node(

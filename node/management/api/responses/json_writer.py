@@ -7,6 +7,7 @@ freed right after; keeping all of them alive would cause long GC pauses.
 import asyncio
 import json
 import math
+import zlib
 from collections.abc import AsyncIterator, Iterator, Sequence
 from itertools import islice
 from typing import Any, Final
@@ -19,7 +20,7 @@ BATCH_ROWS: Final = 5
 SHORT_MEMBERS_MAX: Final = 10
 """A list or an object with no more members is encoded in one step."""
 LONG_BYTES: Final = 1 << 20
-"""From this size on, parts are joined in a thread, and a list is sent in chunks."""
+"""From this size on, parts are joined in a thread, and a list is kept compressed until it is sent."""
 CHUNK_BYTES: Final = 256 << 10
 
 
@@ -45,8 +46,11 @@ async def stream_batches(batches: AsyncIterator[Iterator[Any]]) -> AsyncIterator
     yield b"]" if sign == b"," else b"[]"
 
 
-async def gather(pieces: AsyncIterator[bytes]) -> bytes | AsyncIterator[bytes]:
-    """A short body as a whole, so that it has a length. A long one in chunks, which are made as they are sent."""
+async def gather(pieces: AsyncIterator[bytes]) -> tuple[bytes | AsyncIterator[bytes], int]:
+    """A body and its length. It is complete before its first byte is sent, so that a failure still gets its status.
+
+    A long one waits in compressed chunks, which take little memory because rows are much alike.
+    """
 
     async def take(size_bytes: int) -> bytes:
         taken = bytearray()
@@ -54,13 +58,19 @@ async def gather(pieces: AsyncIterator[bytes]) -> bytes | AsyncIterator[bytes]:
             taken += piece
         return bytes(taken)
 
-    async def chunks(chunk: bytes) -> AsyncIterator[bytes]:
-        while chunk:
-            yield chunk
-            chunk = await take(CHUNK_BYTES)
+    async def chunks() -> AsyncIterator[bytes]:
+        yield first
+        for each in rest:
+            yield zlib.decompress(each)
+            await yield_if_due()
 
     first = await take(LONG_BYTES)
-    return first if len(first) < LONG_BYTES else chunks(first)
+    rest: list[bytes] = []
+    body_bytes = len(first)
+    while chunk := await take(CHUNK_BYTES):
+        rest.append(zlib.compress(chunk, zlib.Z_BEST_SPEED))
+        body_bytes += len(chunk)
+    return chunks() if rest else first, body_bytes
 
 
 async def stream_json(rows: Iterator[Any]) -> AsyncIterator[bytes]:
