@@ -208,8 +208,12 @@ class MemoryHolders:
 
     def alarm(self, shortage: str) -> str:
         """The text of the memory alarm, which begins with `shortage`."""
-        advice = GENERAL_ADVICE if self.last is None else self.last.advice()
-        return f"{shortage}; most is held by {self.recent()}; {advice}"
+        self.refresh()
+        if self.last is None:
+            return (
+                f"{shortage}; the node is still counting what holds it, see `warren status`; {GENERAL_ADVICE}"
+            )
+        return f"{shortage}; most is held by {self.last.holders_text()}; {self.last.advice()}"
 
     def recent(self) -> str:
         """What holds most, by the last survey."""
