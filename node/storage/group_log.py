@@ -9,7 +9,7 @@ import heapq
 import sys
 from bisect import bisect_right
 from collections import deque
-from collections.abc import Callable, Container, Iterator, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from functools import cached_property, partial
 from heapq import merge
 from io import BytesIO
@@ -37,6 +37,8 @@ PAGE_KEYS = 64
 """Keys that are listed at once. With small rows, every few of them are on another page of the disk."""
 
 _HOLLOW = int(EntryKind.HOLLOW)
+INDEXED_ROWS_MAX = 4096
+"""More rows of one write are indexed only when one is read. LMDB mostly has them by then."""
 
 RowKey = TypeVar("RowKey")
 Value = TypeVar("Value")
@@ -74,6 +76,7 @@ class GroupLog:
         self._hidden: deque[tuple[int, int]] = deque()
         self._installing = 0  # the write that replaces all rows of the snapshot; 0: none is pending
         self._deleting = 0  # the same for the write that deletes all rows beside the log
+        self._unindexed: list[tuple[int, Sequence[tuple[bytes, bytes | None]]]] = []  # by write
         self._rows: dict[bytes, tuple[int, bytes | None]] = {}
         self._rows_from = self._rows_until = 0  # bounds of their numbers: they can be too many to look at
         self._unflushed: Overlay = {}
@@ -236,9 +239,19 @@ class GroupLog:
 
     def rows(self) -> Iterator[tuple[bytes, bytes]]:
         """The snapshot rows in key order, read a page at a time. Take all before the next write. Raises CorruptRow."""
-        changed = self._rows
+        changed = self._changed_rows()
         newer = ((key, value) for key in sorted(changed) if (value := changed[key][1]) is not None)
         yield from merge(() if self._installing else self._stored_rows_but(changed), newer)
+
+    def _changed_rows(self) -> dict[bytes, tuple[int, bytes | None]]:
+        """The rows that LMDB lacks."""
+        while self._unindexed:
+            number, rows = self._unindexed.pop()
+            for key, value in reversed(rows):
+                if key not in self._rows or self._rows[key][0] < number:
+                    self._rows[key] = (number, value)
+            self._rows_from = min(self._rows_from, number)
+        return self._rows
 
     def _stored_rows_but(self, changed: Container[bytes]) -> Iterator[tuple[bytes, bytes]]:
         key = None
@@ -252,7 +265,7 @@ class GroupLog:
         """A page of `rows`, after `key` or from the first. It is empty only at the end. Raises CorruptRow."""
         while True:
             stored, last = ({}, None) if self._installing else self._read_rows(key, bytes_max)
-            for changed, (_, value) in self._rows.items():
+            for changed, (_, value) in self._changed_rows().items():
                 if (key is None or changed > key) and (last is None or changed <= last):
                     if value is None:
                         stored.pop(changed, None)
@@ -287,9 +300,7 @@ class GroupLog:
         if write.hard_state is not None:
             self._hard = write.hard_state
         if write.checkpoint_rows:
-            self._rows_from, self._rows_until = self._rows_from if self._rows else number, number
-        for key, changed in write.checkpoint_rows:
-            self._rows[key] = (number, changed)
+            self._note_rows(number, write.checkpoint_rows)
         if write.compact_to is not None:
             self._compact(write.compact_to, write.compact_term)
         for index in (*write.trims, *write.replaced):
@@ -316,6 +327,7 @@ class GroupLog:
         self._journal_bytes = None
         self._unflushed = _later(self._unflushed, number)
         self._live = _later(self._live, number)
+        self._unindexed = [each for each in self._unindexed if each[0] > number]
         if number >= self._rows_until:
             self._rows = {}
         elif number >= self._rows_from:
@@ -352,8 +364,16 @@ class GroupLog:
         self._truncate(number, min(write.install_applied, meta.index) + 1)
         self._starts, self._terms, self._last = [meta.index], [meta.term], meta.index
         self._installing = number
-        self._rows = {key: (number, value) for key, value in write.install_rows}
+        self._rows, self._unindexed = {}, [(number, write.install_rows)]
         self._rows_from = self._rows_until = number
+
+    def _note_rows(self, number: int, rows: Sequence[tuple[bytes, bytes | None]]) -> None:
+        self._rows_from, self._rows_until = self._rows_from if self._rows else number, number
+        if len(rows) > INDEXED_ROWS_MAX:
+            self._unindexed.append((number, rows))
+        else:
+            for key, value in rows:
+                self._rows[key] = (number, value)
 
     def _truncate(self, number: int, start: int) -> None:
         self._journal_bytes = None

@@ -9,8 +9,10 @@ from cluster.interfaces import Compacted, GroupWrite, Unavailable
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
 from node.storage.environment import Environment
 from node.storage.errors import CorruptRow, DamagedStore
+from node.storage.group_log import INDEXED_ROWS_MAX
 from node.storage.lmdb import schema
 from node.storage.log_store import LmdbStore
+from tests.counting import counted
 from tests.storage.conftest import FIRST, MAP_BYTES, Harness, entries, entry
 
 BIG = 1 << 40
@@ -245,6 +247,26 @@ def test_install_replaces_the_state_and_keeps_applied_rows(harness: Harness, set
         assert harness.store.view(1).last_index() == 22
         assert list(harness.store.stored_below(1, 20)) == [2, 3, 4, 5]
     harness.close()
+
+
+def test_an_install_takes_no_step_for_each_row_and_lies_below_later_checkpoints(harness: Harness) -> None:
+    rows = [(b"%04d" % number, b"old") for number in range(1_000)]
+    with counted() as work:
+        harness.note(GroupWrite(1, install=snapshot(20), install_rows=rows))
+    assert work.lines < 200
+    harness.note(GroupWrite(1, checkpoint=snapshot(20), checkpoint_rows=[(b"0000", None), (b"0001", b"new")]))
+    assert (
+        harness.store.rows_after(1, b"", BIG) == list(harness.store.rows(1)) == [(b"0001", b"new"), *rows[2:]]
+    )
+
+
+def test_a_large_checkpoint_takes_no_step_for_each_row_and_keeps_its_place(harness: Harness) -> None:
+    rows = [(b"%05d" % number, b"large") for number in range(INDEXED_ROWS_MAX + 1)]
+    with counted() as work:
+        for changed in ([(b"00001", b"earlier")], [(b"00002", None), *rows], [(b"00000", None)]):
+            harness.note(GroupWrite(1, checkpoint=snapshot(0), checkpoint_rows=changed))
+    assert work.lines < 400
+    assert list(harness.store.rows(1)) == rows[1:]
 
 
 def test_cache_gives_fresh_entries_and_stays_bounded(harness: Harness) -> None:

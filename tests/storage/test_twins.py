@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from cluster.interfaces import GroupWrite
+from node.storage import group_log
 from tests.storage.conftest import FIRST, Harness
 from tests.storage.group_life import GROUP, GroupLife, assert_alike, new_disk
 from tests.sweeps import sweep
@@ -59,11 +60,14 @@ class Twins:
 
 
 @pytest.mark.parametrize("seed", sweep(range(12), sample=range(3)))
-def test_store_and_simulated_disk_do_the_same(tmp_path: Path, seed: int) -> None:
+def test_store_and_simulated_disk_do_the_same(
+    tmp_path: Path, seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Reads of both agree after each write, before and after it is durable, and after a restart.
 
     The journal is flushed all the time, and a restart finds all of it, some of it or nothing of it in LMDB.
     """
+    monkeypatch.setattr(group_log, "INDEXED_ROWS_MAX", seed % 3 * 2)
     twins = Twins(tmp_path / "data", seed)
     for _ in range(80):
         twins.step()

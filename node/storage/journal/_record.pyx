@@ -1,11 +1,13 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
 """Encodes a record of the journal, and locates its rows. The functions of the same names in record.py specify it.
 
-Nearly all writes have only entries and a hard state. Any other is left to `record.encode_write`.
+Nearly all writes have only entries and a hard state. Any other is left to `record.encode_write`, but for the rows of
+its snapshot, which may be hundreds of thousands.
 """
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport uint8_t, uint32_t, uint64_t
+from libc.string cimport memcpy
 
 from xxhash import xxh3_64_intdigest
 
@@ -18,9 +20,19 @@ cdef object Journaled = record.Journaled
 cdef object RowLocation = record.RowLocation
 cdef object new_object = object.__new__
 cdef object new_tuple = tuple.__new__
-cdef uint32_t MAGIC = int.from_bytes(record.MAGIC)
+cdef uint32_t MAGIC = int.from_bytes(record.MAGIC), NO_VALUE = record.NO_VALUE
 cdef uint8_t ENTRIES = record.ENTRIES, HARD = record.HARD, HARD_KIND = schema.HARD
 cdef Py_ssize_t HEADER_BYTES = record.HEADER_BYTES, ENTRY_HEAD_BYTES = schema.ENTRY_HEAD_BYTES
+
+
+cdef enum:
+    SHORT_BYTES_MAX = 512
+    JOINED_BYTES_MAX = 16384
+
+
+cdef struct Joined:
+    uint8_t content[JOINED_BYTES_MAX]
+    Py_ssize_t size
 
 
 cdef struct Packed:  # a few numbers, big-endian
@@ -52,11 +64,54 @@ def encode(writes):
         if is_plain(write):
             rows_bytes += encode_plain(write, meta, rows)
         else:
-            rows_bytes += record.encode_write(write, meta, rows)
+            rows_bytes += record.encode_write(write, meta, rows, _encode_rows)
     cdef bytes joined = b"".join(meta)
     body = new_object(Body)
     body.meta, body.rows, body.length = joined, rows, HEADER_BYTES + len(joined) + rows_bytes
     return body
+
+
+def _encode_rows(rows, list meta):
+    """Short rows are joined here. A long value stays a part of its own, so that it is not copied twice."""
+    cdef Joined joined
+    joined.size = 0
+    add_length(&joined, <object>len(rows), meta)
+    for key, value in rows:
+        add_blob(&joined, key, meta)
+        if value is None:
+            add_length(&joined, NO_VALUE, meta)
+        else:
+            add_blob(&joined, value, meta)
+    end_part(&joined, meta)
+
+
+cdef int add_blob(Joined* joined, data, list meta) except -1:
+    cdef Py_ssize_t size = len(data)
+    add_length(joined, <object>size, meta)  # the conversion checks the range
+    if type(data) is bytes and size <= SHORT_BYTES_MAX:
+        memcpy(joined.content + joined.size, <char*>data, size)
+        joined.size += size
+    else:
+        end_part(joined, meta)
+        meta.append(data)
+    return 0
+
+
+cdef int add_length(Joined* joined, uint32_t length, list meta) except -1:
+    """It leaves room for `SHORT_BYTES_MAX`."""
+    cdef int at
+    if joined.size + 4 + SHORT_BYTES_MAX > JOINED_BYTES_MAX:
+        end_part(joined, meta)
+    for at in range(4):
+        joined.content[joined.size + at] = length >> 8 * (3 - at) & 0xFF
+    joined.size += 4
+    return 0
+
+
+cdef int end_part(Joined* joined, list meta) except -1:
+    meta.append(PyBytes_FromStringAndSize(<char*>joined.content, joined.size))
+    joined.size = 0
+    return 0
 
 
 cdef bint is_plain(write) except -1:

@@ -10,7 +10,7 @@ has in the log table, too. So each byte is checksummed only once, and each row c
 """
 
 import struct
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
@@ -41,6 +41,7 @@ _LIVE_ROW = struct.Struct(">QI")  # index, length
 _LENGTH = struct.Struct(">I")
 
 SnapshotRow = tuple[bytes, bytes | None]
+EncodeRows = Callable[[Sequence[SnapshotRow], list[bytes]], None]
 _new = tuple.__new__  # a NamedTuple's own constructor is a call in Python
 
 
@@ -151,7 +152,19 @@ def decode(data: memoryview, at: int, meta_bytes: int, segment: int) -> list[Jou
 # -- one write -----------------------------------------------------------------------------------------
 
 
-def encode_write(write: GroupWrite, meta: list[bytes], rows: list[bytes]) -> int:
+def _encode_rows(rows: Sequence[SnapshotRow], meta: list[bytes]) -> None:
+    meta.append(_LENGTH.pack(len(rows)))
+    for key, value in rows:
+        meta += (
+            (_blob(key), _LENGTH.pack(NO_VALUE))
+            if value is None
+            else (_blob(key), _LENGTH.pack(len(value)), value)
+        )
+
+
+def encode_write(
+    write: GroupWrite, meta: list[bytes], rows: list[bytes], encode_rows: EncodeRows = _encode_rows
+) -> int:
     """Add a write to the parts of a record. Returns the length of the rows that it has added."""
     group, fields, rows_bytes = write.group, 0, 0
     begin = len(meta)
@@ -159,7 +172,7 @@ def encode_write(write: GroupWrite, meta: list[bytes], rows: list[bytes]) -> int
     if write.install is not None:
         fields |= INSTALL
         meta += (_blob(schema.encode_snapshot(group, write.install)), _INDEX.pack(write.install_applied))
-        _encode_rows(write.install_rows, meta)
+        encode_rows(write.install_rows, meta)
     if write.truncate_from is not None:
         fields |= TRUNCATE
         meta.append(_INDEX.pack(write.truncate_from))
@@ -176,7 +189,7 @@ def encode_write(write: GroupWrite, meta: list[bytes], rows: list[bytes]) -> int
     if write.checkpoint is not None:
         fields |= CHECKPOINT
         meta.append(_blob(schema.encode_snapshot(group, write.checkpoint)))
-        _encode_rows(write.checkpoint_rows, meta)
+        encode_rows(write.checkpoint_rows, meta)
     if write.compact_to is not None:
         fields |= COMPACT
         meta.append(_TWO.pack(write.compact_to, write.compact_term))
@@ -194,17 +207,6 @@ def encode_write(write: GroupWrite, meta: list[bytes], rows: list[bytes]) -> int
             meta.append(_LIVE_ROW.pack(entry.index, length))
     meta[begin] = _WRITE.pack(group, fields)
     return rows_bytes
-
-
-def _encode_rows(rows: Iterable[SnapshotRow], meta: list[bytes]) -> None:
-    rows = list(rows)
-    meta.append(_LENGTH.pack(len(rows)))
-    for key, value in rows:
-        meta += (
-            (_blob(key), _LENGTH.pack(NO_VALUE))
-            if value is None
-            else (_blob(key), _LENGTH.pack(len(value)), value)
-        )
 
 
 def _blob(data: bytes) -> bytes:

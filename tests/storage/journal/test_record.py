@@ -104,6 +104,12 @@ def test_the_compiled_codec_agrees_with_its_reference(group_writes: list[GroupWr
     assert codec.locate(group_writes, 3, 77) == record.locate(group_writes, 3, 77)
 
 
+def test_the_compiled_codec_agrees_on_many_rows_of_all_lengths() -> None:
+    rows = [(b"%d" % n, bytes([n % 251]) * (n % 520) if n % 7 else None) for n in range(5_000)]
+    write = GroupWrite(1, checkpoint=SnapshotMeta(1, 2, 3, Configuration((1,)), 4), checkpoint_rows=rows)
+    assert codec.encode([write]) == record.encode([write])
+
+
 def test_the_compiled_codec_overlooks_no_field() -> None:
     """Each alone; a field that is added to a write must be added here."""
     position, rows = SnapshotMeta(1, 2, 3, Configuration((1,)), 4), [Entry(5, 1, 1, 9, b"data")]
