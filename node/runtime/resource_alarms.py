@@ -1,8 +1,9 @@
 """The disk and memory alarms of a node, and how it frees disk space and memory during them."""
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 from cluster.driver import Driver
 from cluster.replication.envelope import Health
@@ -111,11 +112,12 @@ class ResourceAlarms:
         self._thread.shutdown()
 
     def reclaim(self) -> None:
-        """Free the space of deleted replicas, and all that can be freed while a low disk blocks publishers.
+        """Free deleted replicas and needless cached entries, and all possible space while a low disk blocks publishers.
 
         A full peer may wait for a snapshot of this node that omits the removed messages.
         """
         self._writer.flush_deletions()
+        self._store.sift_cache(partial(is_entry_needed, self._host.groups))
         if self._shortage is not None:
             reclaim_memory(self._store, self._writer)
         blocking = blocking_shortages(self._host.health, self._host.membership).values()
@@ -137,6 +139,16 @@ def disk_alarm(environment: Environment, free_bytes_min: int) -> str | None:
     text += "".join(f"; {directory} takes space, too" for directory in quarantined(environment.path))
     return (
         f"{text}; consume or purge the longest queues, truncate streams, delete other files, or grow the disk"
+    )
+
+
+def is_entry_needed(groups: Mapping[int, Group], gid: int, index: int) -> bool:
+    """Whether an entry has yet to be applied, delivered or sent to a follower."""
+    group = groups.get(gid)
+    return group is not None and (
+        index > group.applied
+        or index in group.machine.live()
+        or any(peer.match_index < index for peer in group.raft.progress.values())
     )
 
 

@@ -1,15 +1,19 @@
 """A FIFO cache of log entries, bounded in bytes. Invariant: no entry is evicted before its write is durable.
 
-A message that is consumed soon after it was published is read from here, and never from the disk.
+A message that is consumed soon after it was published is read from here, and never from the disk. Entries that
+nobody will read leave early, so that a storm of logins or acks does not fill the cache.
 """
 
 from collections import deque
+from collections.abc import Callable
 
 from cluster.types import Entry
 from node.sizes import Counted, Holder, Sizes
 
 ENTRY_OVERHEAD_BYTES = 300
 """What an entry costs beside its data: tuples, keys and places in the containers (measured, rounded up)."""
+SIFTED_MAX = 4096
+"""Entries that one call of `sift` looks at."""
 
 EntryKey = tuple[int, int]
 
@@ -22,7 +26,8 @@ class EntryCache(Counted):
         self.bytes = 0
         self._entries: dict[EntryKey, tuple[int, Entry]] = {}
         self._order: deque[tuple[int, EntryKey]] = deque()
-        self._durable = 0
+        self._sifted: deque[tuple[int, EntryKey]] = deque()  # they come before `_order`
+        self._durable = self._siftable = 0
 
     def put(self, group: int, entry: Entry, write: int) -> None:
         """Keep an entry at least until `settle(write)`. The numbers of writes rise from call to call."""
@@ -55,6 +60,20 @@ class EntryCache(Counted):
         if self.bytes > self.bytes_max:
             self._evict(self.bytes_max)
 
+    def sift(self, is_needed: Callable[[int, int], bool]) -> None:
+        """Drop the entries that were durable at the last call, unless they are needed. Each is asked about once."""
+        order, siftable, self._siftable = self._order, self._siftable, self._durable
+        for _ in range(SIFTED_MAX):
+            if not order or order[0][0] > siftable:
+                return
+            write, key = place = order.popleft()
+            if key in self._entries and self._entries[key][0] == write:
+                if is_needed(*key):
+                    self._sifted.append(place)
+                    continue
+                self.drop(*key)
+            self.bytes -= ENTRY_OVERHEAD_BYTES
+
     def drop_durable(self) -> None:
         self._evict(0)
 
@@ -62,9 +81,8 @@ class EntryCache(Counted):
         sizes.add(Holder.LOG, self.bytes)
 
     def _evict(self, bytes_max: int) -> None:
-        order = self._order
         entries = self._entries
-        while order and self.bytes > bytes_max:
+        while self.bytes > bytes_max and (order := self._sifted or self._order):
             write, key = order[0]
             if write > self._durable:
                 return

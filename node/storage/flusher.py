@@ -12,12 +12,14 @@ from node.storage.delta import Delta, UnflushedDeltas
 from node.storage.delta_writer import DeltaWriter
 from node.storage.environment import Environment
 from node.storage.errors import described, lacks_space
-from node.storage.journal.journal import SEGMENT_BYTES, SEGMENTS
+from node.storage.journal.journal import SEGMENT_BYTES, SEGMENT_ENTRIES_MAX, SEGMENTS
 from node.storage.journal.record import Journaled
 
 UNFLUSHED_MAX = SEGMENTS - 2
 """Segments that may wait, with the one being written. Of the two others, one is being flushed or released, and one is
 free. So the writer waits for the flusher only if LMDB is slower than the input."""
+UNFLUSHED_ROWS_MAX = UNFLUSHED_MAX * SEGMENT_ENTRIES_MAX
+"""Rows of checkpoints wait in memory. A large checkpoint is one record, so it exceeds the bound of its segment."""
 RETRY_S = 1.0
 """Retry interval of a write for which the disk had no space."""
 
@@ -81,6 +83,7 @@ class Flusher:
         self._on_flushed = on_flushed
         self._on_failure = on_failure
         self._unflushed = UnflushedDeltas()
+        self._segment = 0  # of the last record
         self._due_until = 0  # sequence of the last record that must not wait
         self._lock = threading.Lock()  # to enter `_wake` is a call in Python
         self._wake = threading.Condition(self._lock)
@@ -91,7 +94,8 @@ class Flusher:
 
     def add(self, segment: int, sequence: int, writes: Iterable[Journaled]) -> None:
         with self._lock:
-            if self._unflushed.add(segment, sequence, writes) > UNFLUSHED_MAX:
+            if self._unflushed.add(segment, sequence, writes) > UNFLUSHED_MAX or segment != self._segment:
+                self._segment = segment
                 self._wake.notify()
 
     def flush_until(self, sequence: int) -> None:
@@ -170,6 +174,8 @@ class Flusher:
             return self._unflushed.take() if self._is_due() and not self._is_aborted else None
 
     def _is_due(self) -> bool:
-        return len(self._unflushed) > (0 if self._is_closing else UNFLUSHED_MAX) or self._unflushed.has_until(
-            self._due_until
+        return (
+            len(self._unflushed) > (0 if self._is_closing else UNFLUSHED_MAX)
+            or self._unflushed.has_until(self._due_until)
+            or self._unflushed.count_closed_rows() > UNFLUSHED_ROWS_MAX
         )

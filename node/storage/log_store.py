@@ -5,7 +5,7 @@ Only the loop's thread may use it. `writer.py` does the writing. In each turn `n
 and `flushed` when they are in LMDB.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 
 from cluster.interfaces import GroupWrite
@@ -123,6 +123,10 @@ class LmdbStore:
         """Keep fewer recent entries than usual while memory is short."""
         self._cache.bytes_max = min(bytes_max, self._cache_bytes_max)
         self._cache.settle(self._settled)
+
+    def sift_cache(self, is_needed: Callable[[int, int], bool]) -> None:
+        """See `EntryCache.sift`. `is_needed` takes a group and an index. Call this about once a second."""
+        self._cache.sift(is_needed)
 
     def drop_caches(self) -> None:
         """Free what can be read from the disk again."""

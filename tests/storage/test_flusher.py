@@ -1,5 +1,6 @@
 """What reaches LMDB, and what a start makes of any state in which power loss may leave a directory."""
 
+import queue
 import random
 import shutil
 import threading
@@ -10,7 +11,7 @@ import pytest
 
 from cluster.interfaces import GroupWrite
 from cluster.types import HardState, SnapshotMeta
-from node.storage import delta_writer
+from node.storage import delta_writer, flusher
 from node.storage.delta import UnflushedDeltas
 from node.storage.delta_writer import DeltaWriter
 from node.storage.environment import Environment
@@ -58,6 +59,23 @@ def test_trimmed_entries_never_reach_lmdb(harness: Harness) -> None:
     assert list(again.store.stored_below(1, last)) == [5, last]
     assert (again.store.view(1).first_index(), again.store.view(1).last_index()) == (last, last)
     again.close()
+
+
+def test_many_rows_are_flushed_once_their_segment_is_closed(
+    harness: Harness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(flusher, "UNFLUSHED_ROWS_MAX", 3)
+    flushed = queue.SimpleQueue()
+    own, first = (
+        flusher.Flusher(harness.environment, flushed.put, flushed.put),
+        harness.environment.journal.sequence + 1,
+    )
+    for segment in range(3):
+        write = GroupWrite(1, checkpoint=snapshot(0), checkpoint_rows=[(b"a", b"1"), (b"b", b"2")])
+        own.add(segment, first + segment, record.locate([write], segment, 0))
+    assert flushed.get(timeout=30).segment == 0
+    assert len(own._unflushed) == 2 and not own._is_due()
+    own.close()
 
 
 def test_entries_are_read_from_the_journal_and_not_kept_in_memory(tmp_path: Path) -> None:
