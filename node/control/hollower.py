@@ -47,7 +47,7 @@ STEP_RUNS_MAX = 16_384
 
 @dataclass(slots=True)
 class _Round:
-    """`uses` and `census` are of the state after the entry `as_of`. `made` waits for a checkpoint from then on."""
+    """`census` has what was live after the entry `as_of`. `made` waits for a checkpoint from then on."""
 
     as_of: int
     uses: dict[int, int]
@@ -141,13 +141,15 @@ class Hollower:
         uses = replica.candidates.choose(replica.machine.live())
         if not uses:
             return None
-        census = replica.machine.census(uses)
-        replica.rests_until_ms = self._clock.now_ms + REST_MS_PER_QUEUE * census.cost - ROUND_MS
-        return _Round(replica.group.applied, uses, census, deque(uses))
+        return _Round(replica.group.applied, uses, Census(replica.machine.stored_queues(), uses), deque(uses))
 
     def _step(self, replica: _Replica, work: _Round) -> bool:
         """Returns whether the round goes on."""
-        if not work.census.scan(STEP_RUNS_MAX):
+        if work.census.unvisited:
+            work.census.visit(replica.machine.stored_queues(), STEP_RUNS_MAX)
+            work.as_of = replica.group.applied
+            replica.rests_until_ms = self._clock.now_ms + REST_MS_PER_QUEUE * work.census.cost - ROUND_MS
+        if work.census.unvisited or not work.census.scan(STEP_RUNS_MAX):
             return True
         if work.made:
             if not replica.group.compactor.may_hollow(work.as_of):

@@ -37,7 +37,6 @@ from node.broker.queues.engine import STEP_TIMERS_MAX, Engine
 from node.broker.queues.handlers import admin, gets, reconfigure
 from node.broker.queues.handlers.reconfigure import Backfill
 from node.broker.queues.handlers.transactions import ConditionFailed
-from node.broker.queues.hollowing.census import Census
 from node.broker.queues.moves.marks import MoveMarks
 from node.broker.queues.ordering.kind import order_of
 from node.broker.queues.ordering.summary import BusyKey, OrderSummary, busy_keys, summarize_order
@@ -290,8 +289,9 @@ class QueueMachine:
         audit_pages = sum([self.counts(uid)[0] for uid in AUDIT_UIDS if uid in self._queues])
         return LiveSnapshot(self._engine.refcounts, being_read + audit_pages)
 
-    def census(self, uses: Mapping[int, int]) -> Census:
-        return Census(self._engine.stored.values(), uses)
+    def stored_queues(self) -> Mapping[int, Queue]:
+        """By uid, all that may refer to entries. Do not change them, or keep them."""
+        return self._engine.stored
 
     def count_more(self) -> None:
         refcounts = self._engine.refcounts

@@ -95,8 +95,23 @@ def test_a_census_shows_its_own_moment_and_only_what_adds_up():
     for index in range(1, 2_001):
         queue.put((index, FIRST, 3, 2, 0, 0, PLAIN))
     queue.pack_backlog()
-    census = Census([queue], {5: 2, 900: 3, 2_000: 2})
+    census = Census([1], {5: 2, 900: 3, 2_000: 2})
+    census.visit({1: queue}, 1)
     queue.drop_ready()
     assert not census.scan(1)
     assert census.scan(10_000)
     assert [census.spans(index) for index in (5, 900, 2_000)] == [[(FIRST, 3, 2)], None, [(FIRST, 3, 2)]]
+
+
+def test_a_census_visits_few_queues_at_a_time_and_omits_entries_that_change_meanwhile():
+    queues = {uid: Queue(uid, QueueConfig()) for uid in range(1, 101)}
+    for uid, queue in queues.items():
+        queue.put((min(uid, 3), FIRST, uid, 1, 0, 0, PLAIN))
+    census = Census(queues, {1: 1, 2: 1, 3: 98})
+    census.visit(queues, 100)
+    assert 90 < len(census.unvisited) < 100
+    queues[1].drop_ready()
+    del queues[2]
+    census.visit(queues, 10_000)
+    assert census.spans(1) is census.spans(2) is None
+    assert sorted(census.spans(3)) == [(FIRST, uid, 1) for uid in range(3, 101)]

@@ -1,6 +1,6 @@
-"""Finds which messages of some entries were live at one moment. The reference counts only say how many."""
+"""Finds which messages of some entries are live. The reference counts only say how many."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Iterable, Mapping
 
 from node.broker.queues.commands.hollow import Span
 from node.broker.queues.state import columns, packed
@@ -9,33 +9,47 @@ from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET
 
 BOUNDS_RUNS = 8
 """To pass over a block by its bounds costs as much as to scan so many runs."""
+QUEUE_RUNS = 16
+"""To take the runs of a queue costs as much as to scan so many, beside those runs."""
 EMPTY_PER_QUEUE = 16
 """To pass over so many empty queues costs as much as to take the runs of one."""
 
 
 class Census:
-    """Takes the runs of all queues at once. Blocks never change, so they are scanned later, a few at a time.
+    """Visits the queues a few at a time. Blocks never change, so they are scanned later, also a few at a time.
+
+    Entries may be applied between two visits. A reference never passes to another queue, and a dead message never
+    revives. So the census has every message that is live at the last visit.
 
     Args:
         uses: the reference counts of the wanted entries, at this moment.
 
     Attributes:
+        unvisited: the uids of queues.
         cost: in queues with messages.
     """
 
-    def __init__(self, queues: Collection[Queue], uses: Mapping[int, int]) -> None:
+    def __init__(self, uids: Iterable[int], uses: Mapping[int, int]) -> None:
         self._uses = uses
         self._indexes = sorted(uses)
         self._spans: dict[int, list[Span]] = {index: [] for index in uses}
         self._blocks: list[bytes] = []
-        self.cost = len(queues) // EMPTY_PER_QUEUE
-        for queue in queues:
-            if not queue.is_drained():
-                self.cost += 1
-                self._blocks += queue.blocks()
-                for run in queue.loose_runs():
-                    if run[LOG_INDEX] in uses:
-                        self._spans[run[LOG_INDEX]].append((run[OFFSET], run[FIRST], run[COUNT]))
+        self.unvisited = list(uids)
+        self.cost = len(self.unvisited) // EMPTY_PER_QUEUE
+
+    def visit(self, queues: Mapping[int, Queue], runs_max: int) -> None:
+        """Take about so many runs from the next queues. Not while an entry is applied."""
+        while self.unvisited and runs_max > 0:
+            queue = queues.get(self.unvisited.pop())
+            runs_max -= 1
+            if queue is None or queue.is_drained():
+                continue
+            self.cost += 1
+            self._blocks += (blocks := list(queue.blocks()))
+            for run in (runs := queue.loose_runs()):
+                if run[LOG_INDEX] in self._spans:
+                    self._spans[run[LOG_INDEX]].append((run[OFFSET], run[FIRST], run[COUNT]))
+            runs_max -= QUEUE_RUNS + len(blocks) + len(runs)
 
     def scan(self, runs_max: int) -> bool:
         """Go on for about so many runs. Returns whether all are scanned."""
@@ -51,6 +65,6 @@ class Census:
         return not self._blocks
 
     def spans(self, index: int) -> list[Span] | None:
-        """The live messages of an entry. None: they do not add up to its count, so something else refers to it too."""
+        """The live messages of an entry. None: its count differs, so some have died, or something else refers to it."""
         spans = self._spans[index]
         return spans if sum([count for _, _, count in spans]) == self._uses[index] else None
