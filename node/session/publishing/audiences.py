@@ -26,7 +26,7 @@ class Audiences:
         prepare: gets queues before they join a plan, and may refuse them by an exception.
     """
 
-    __slots__ = ("_attempts", "_is_used", "_node", "_plans", "_prepare", "_version")
+    __slots__ = ("_attempts", "_is_used", "_node", "_paused_ms", "_plans", "_prepare", "_version")
 
     def __init__(self, node: NodeInterface, prepare: Callable[[Sequence[QueueRecord]], None]) -> None:
         self._node = node
@@ -34,10 +34,13 @@ class Audiences:
         self._plans: list[RoutePlan] = []  # the one used last comes first
         self._version = -1
         self._attempts = 0
+        self._paused_ms = -1  # when an attempt last fell short
         self._is_used = False
 
     def plan_for(self, uids: set[int]) -> RoutePlan | None:
         """The plan for these queues of the metadata. None: it is not complete yet, so ask again in a later turn."""
+        if len(uids) > STEP_QUEUES and self._paused_ms == self._node.clock.now_ms:
+            return None  # else publishers that wait together would take all steps in one turn
         metadata, self._is_used = self._node.metadata, True
         if self._version != metadata.queues_version:
             self._version, self._plans = metadata.queues_version, []
@@ -50,8 +53,11 @@ class Audiences:
             self._prepare(queues)
             plan = plan.joined(new_plan(queues)) if plan.uids else new_plan(queues)
         self._plans = [plan, *[each for each in self._plans if each is not earlier]][:AUDIENCES_MAX]
-        self._attempts = self._attempts + 1 if len(missing) > step else 0
-        return None if self._attempts else plan
+        if len(missing) > step:
+            self._attempts, self._paused_ms = self._attempts + 1, self._node.clock.now_ms
+            return None
+        self._attempts = 0
+        return plan
 
     def _closest(self, uids: set[int]) -> tuple[RoutePlan, frozenset[int]]:
         """The largest plan that is of use, and its queues that are not wanted."""

@@ -146,7 +146,7 @@ class Router:
         if plan is not None:
             return plan
         if (audience := self._audiences.plan_for(uids)) is None:
-            self.moves.retry_soon()
+            self.moves.retry_soon(ticks=2)  # after a long attempt, the first is overdue and follows at once
             raise QueuesComing
         return plans.add_wide(audience, inboxes)
 

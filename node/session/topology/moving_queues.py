@@ -72,15 +72,16 @@ class MovingQueues:
     def is_any_moving(self, uids: Iterable[int]) -> bool:
         return bool(self._local or self._node.metadata.moves.active) and any(map(self.is_moving, uids))
 
-    def retry_soon(self) -> None:
-        """Fire `ended` with the next tick, for a message that waits for no move. Its attempts take long turns."""
+    def retry_soon(self, ticks: int = 1) -> None:
+        """Fire `ended` after so many ticks, for a message that waits for no move. Its attempts take long turns."""
         if not self._is_retry_due:
             self._is_retry_due = True
-            self._requests.run(self._fire_next_tick)
+            self._requests.run(self._fire_after, ticks)
 
-    def _fire_next_tick(self, task: Task) -> Script:
+    def _fire_after(self, task: Task, ticks: int) -> Script:
         try:
-            yield from task.next_tick()
+            for _ in range(ticks):
+                yield from task.next_tick()
         finally:
             self._is_retry_due = False
         self.ended.fire()

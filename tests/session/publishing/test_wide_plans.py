@@ -106,11 +106,23 @@ def test_a_new_plan_takes_several_turns_and_always_ends(
     monkeypatch.setattr(audiences, "STEP_QUEUES", COUNT // 4)
     scene = Scene()
     for _ in range(attempts - 1):
-        with pytest.raises(QueuesComing):
-            scene.plan()
+        for _publisher in range(5):
+            with pytest.raises(QueuesComing):
+                scene.plan()
+        scene.broker.tick(TICK_MS)
         if is_disturbed:
             scene.router.evict_all()
     assert _meaning(scene.plan()) == _meaning(new_plan(list(scene.broker.metadata.topology.queues())))
+
+
+def test_a_whole_tick_lies_between_two_steps_of_a_plan(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(audiences, "STEP_QUEUES", COUNT // 2)
+    scene = Scene()
+    client = publisher(scene.broker, queues=())
+    client.publish("all", b"x", exchange="amq.topic")
+    for answers in ([], [m.BasicAck]):
+        scene.broker.tick(TICK_MS)
+        assert [type(each) for each in client.take_methods()] == answers
 
 
 def test_outdated_plans_do_not_pile_up(monkeypatch: pytest.MonkeyPatch) -> None:
