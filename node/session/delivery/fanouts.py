@@ -21,10 +21,12 @@ WRITE_MESSAGES: Final = 16
 WRITE_BYTES: Final = 16 << 10
 """So many further consumers, messages or bytes of a connection count as a further write."""
 RESTING_MIN = 256
-"""Consumers rest when so many have been served within a tick."""
+"""Consumers rest when so many have been served in one wave: within a tick, or while others waited for their turn."""
 WRITES_PER_MS: Final = 10
 REST_MS_MAX: Final = 250
-"""The rest counts from the first of these writes, and ends with a tick."""
+"""The rest counts from the end of the wave, and ends with a tick."""
+WAVE_MS_MAX: Final = 2_000
+"""A wave ends then, even if ever new consumers become due."""
 SLICES_MAX = 256
 """A consumer for which so many wait is served at once. So deliveries cannot fall behind without bound."""
 
@@ -32,7 +34,7 @@ SLICES_MAX = 256
 class Fanouts:
     """One for each node. It serves `Consumers.due` in order."""
 
-    __slots__ = ("_consumers", "_extended", "_latest", "_served", "_since_ms")
+    __slots__ = ("_consumers", "_extended", "_latest", "_served", "_since_ms", "_until_ms")
 
     def __init__(self, consumers: Consumers) -> None:
         self._consumers = consumers
@@ -40,6 +42,7 @@ class Fanouts:
         self._extended: dict[SharedSlices, SharedSlices] = {}  # earlier ones, with the latest behind them
         self._served: set[int] = set()  # the ids of consumers
         self._since_ms = 0  # when the first of them was served
+        self._until_ms = 0  # when their wave last left some due
 
     def assign(self, group: int, effect: DeliverMany) -> None:
         """Put the messages into the buffers of their consumers."""
@@ -76,14 +79,17 @@ class Fanouts:
 
     def tick(self) -> None:
         """End a rest that is over."""
-        if self._served and not self._is_rest():
+        if self._served and not (self._is_amid_wave() or self._is_rest()):
             consumers = self._consumers
             consumers.due.update(consumers.resting)
             consumers.resting.clear()
             self._served.clear()
 
+    def _is_amid_wave(self) -> bool:
+        return bool(self._consumers.due) and self._consumers.node.clock.now_ms - self._since_ms < WAVE_MS_MAX
+
     def _is_rest(self) -> bool:
-        count, passed_ms = len(self._served), self._consumers.node.clock.now_ms - self._since_ms
+        count, passed_ms = len(self._served), self._consumers.node.clock.now_ms - self._until_ms
         return count >= RESTING_MIN and passed_ms < min(count // WRITES_PER_MS, REST_MS_MAX)
 
     def step(self) -> None:
@@ -91,13 +97,15 @@ class Fanouts:
         self._serve(
             list(islice(self._consumers.due, WRITE_CONSUMERS * TURN_WRITES_MAX)), writes_max=TURN_WRITES_MAX
         )
+        if self._is_amid_wave():
+            self._until_ms = self._consumers.node.clock.now_ms
 
     def _serve(self, served: list[ClientConsumer], *, writes_max: int | None) -> None:
         consumers, writes, conns = self._consumers, 0.0, set[int]()
         locator, due, now_ms = consumers.locator, consumers.due, consumers.stopwatch.now_ms()
         read: dict[SharedSlices, SharedRecords | None] = {}
         if not self._served:
-            self._since_ms = consumers.node.clock.now_ms
+            self._since_ms = self._until_ms = consumers.node.clock.now_ms
         for consumer in served:
             due.pop(consumer, None)
             if consumer.writer is None:

@@ -91,6 +91,26 @@ def test_messages_gather_until_the_tick_only_right_after_many_writes(monkeypatch
         scene.broker.tick(50)
 
 
+@pytest.mark.parametrize(("wave_ms_max", "has_rested"), [(2_000, True), (100, False)])
+def test_a_wave_of_many_ticks_is_followed_by_a_rest(
+    monkeypatch: pytest.MonkeyPatch, wave_ms_max: int, has_rested: bool
+) -> None:
+    monkeypatch.setattr(fanouts, "RESTING_MIN", COUNT // 2)
+    monkeypatch.setattr(fanouts, "TURN_WRITES_MAX", COUNT // 8)
+    monkeypatch.setattr(fanouts, "WAVE_MS_MAX", wave_ms_max)
+    scene = Scene()
+    scene.assign(BODIES[:1])
+    for _ in range(6):
+        scene.broker.frontend.take_output()
+        scene.broker.clock.now_ms = scene.broker._now_ms = scene.broker._now_ms + 50  # without further turns
+        scene.broker.frontend.tick()
+    scene.bodies()
+    scene.assign(BODIES)
+    at_once = scene.bodies()
+    scene.broker.tick(50)
+    assert (scene.bodies() if has_rested else at_once) == [BODIES] * COUNT
+
+
 def test_further_messages_cost_a_waiting_consumer_nothing() -> None:
     lines = []
     for bodies in (BODIES[:1], BODIES):
