@@ -247,7 +247,8 @@ class Compactor:
         return self._store.view(self._group).first_index()
 
     def _count_more(self) -> None:
-        self._machine.count_more()
+        if self._budget.try_count():
+            self._machine.count_more()
         if self._machine.is_counting:
             self._touch()
 

@@ -20,6 +20,8 @@ EFFECT_NS = 20_000
 STEP_EFFECTS_MAX = 64
 SAVE_NS = TURN_NS // 2
 """The budget of a turn for checkpoints. It comes on top, so that no backlog of entries can starve them."""
+COUNTS_MAX = 8
+"""So many groups may call `count_more` in a turn. After a start, all want to."""
 
 
 def finish(steps: Steps[T]) -> T:
@@ -46,6 +48,7 @@ class TurnBudget:
         self.is_behind = False
         self.waiting: set[int] = set()
         self._save_left_ns = SAVE_NS
+        self._counts_left = COUNTS_MAX
         self._saver: int | None = None  # the group whose checkpoint has paused in the last turn
         self._next_saver: int | None = None
         self._clock_ns = clock_ns
@@ -75,6 +78,10 @@ class TurnBudget:
         self.left_ns, self._next_saver = left_ns, None if has_ended else group
         return has_ended
 
+    def try_count(self) -> bool:
+        self._counts_left -= 1
+        return self._counts_left >= 0
+
     def hand_out(self, effects: list[T], publish: Callable[[list[T]], None]) -> Steps[list[T]]:
         """Within `run`: publish many effects a few at a time. Returns the last few, which go with the entry's end."""
         start = 0
@@ -89,6 +96,7 @@ class TurnBudget:
         """The next turn begins."""
         self.left_ns = self.share_ns = TURN_NS
         self._save_left_ns, self._saver, self._next_saver = SAVE_NS, self._next_saver, None
+        self._counts_left = COUNTS_MAX
         self.is_behind = bool(self.waiting)
         if self.waiting:
             self.share_ns //= min(len(self.waiting), SHARES_MAX)

@@ -80,3 +80,13 @@ def test_entries_far_apart_take_a_few_bytes_each() -> None:
     counts.pack()
     pages = counts.recent.pages
     assert sum(map(sys.getsizeof, [counts.recent, pages, *pages, *pages.values()])) < 15 * len(counts)
+
+
+def test_equal_blocks_are_counted_together() -> None:
+    counts, indexes = EntryRefCounts(), list(range(1, 101))
+    counts.recent.update(dict.fromkeys(indexes, 100))
+    for block in [packed.pack([(index, 0, 0, 1, 0, 0, PLAIN) for index in indexes])] * 100:
+        counts.release_block(block)
+    counts.count_more()
+    assert not counts.is_counting
+    assert counts.take_dead() == indexes

@@ -6,6 +6,7 @@ import pytest
 
 from cluster.replication import compactor
 from cluster.replication.group import Group
+from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import refcounts
 from tests.amqp_client import Received
 from tests.broker.queues.test_blocks import use_tiny_blocks
@@ -72,6 +73,19 @@ def consumed(cluster: SimCluster, node: int, within_ms: int) -> list[bytes]:
     client.amqp.consume(1, "kept")
     step(cluster, client, within_ms)
     return [event.body for event in client.events if isinstance(event, Received)]
+
+
+def test_counting_waits_for_its_share_of_a_turn(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cluster.replication.steps.COUNTS_MAX", 1)
+    cluster, turns = filled(), []
+    group, count_more = shard(cluster), QueueMachine.count_more
+    monkeypatch.setattr(
+        QueueMachine, "count_more", lambda each: (turns.append(group._turn), count_more(each))
+    )
+    begin_deletion(cluster)
+    wait(cluster, 300)
+    assert len(set(turns)) == len(turns) > 1
+    assert stored(cluster) == COUNT
 
 
 def test_deletion_frees_all_rows_without_further_entries() -> None:

@@ -180,9 +180,13 @@ class EntryRefCounts(Mapping[int, int]):
         recent, left = self.recent, COUNTED_RUNS_MAX
         while left > 0 and (blocks := self._uncounted or self._unreleased):
             sign, block = 1 if self._uncounted else -1, blocks.popleft()
-            left -= columns.length(block)
+            copies = 1  # the queues of a fanout have equal blocks
+            while copies < COUNTED_RUNS_MAX and blocks and blocks[0] == block:
+                blocks.popleft()
+                copies += 1
+            left -= columns.length(block) + copies - 1
             for index, count in packed.references(block):
-                recent[index] += sign * count
+                recent[index] += sign * copies * count
                 if not recent[index]:
                     del recent[index]
                     self.dead.append(index)
