@@ -14,11 +14,11 @@ from node.broker.effects import DeliverMany
 from node.session.delivery.consumer import ClientConsumer, Consumers
 from node.session.delivery.shared_slices import SharedRecords, SharedSlices
 
-TURN_WRITES_MAX = 64
+TURN_WRITES_MAX = 24
 """Connections that are served in one turn, if each gets a small message. A confirm takes several turns."""
-WRITE_CONSUMERS: Final = 4
-WRITE_MESSAGES: Final = 16
-WRITE_BYTES: Final = 16 << 10
+WRITE_CONSUMERS: Final = 10
+WRITE_MESSAGES: Final = 40
+WRITE_BYTES: Final = 40 << 10
 """So many further consumers, messages or bytes of a connection count as a further write."""
 RESTING_MIN = 256
 """Consumers rest when so many have been served in one wave: within a tick, or while others waited for their turn."""
