@@ -101,7 +101,12 @@ class Availability:
             return Readiness.NO_LEADER if is_over else self.readiness
         self._behind_ms = {}
         may_be_electing = self._leases.lapsed and now_ms - self._minority_ms <= grace_ms
-        return self.readiness if may_be_electing else Readiness.SERVING
+        return self.readiness if may_be_electing or self._awaits_first_leases() else Readiness.SERVING
+
+    def _awaits_first_leases(self) -> bool:
+        """Each group has a leader, and this node is still catching up. Clients would only hold it up."""
+        is_starting = self.readiness is Readiness.STARTING and bool(self._leases.lapsed)
+        return is_starting and self._overload.is_busy and self._leases.are_on_their_way()
 
     def _is_held_up_by_load(self, now_ms: int) -> bool:
         """Whether the leases only wait for work to be done, or the cluster is so slow that no node has its own."""
