@@ -160,15 +160,16 @@ class Stamps:
         self._seed = seed
         self._last = BLANK, _check(seed, BLANK)  # the sequence that was read last, and its checksum
 
-    def written(self, blocks: bytearray, above: int) -> list[Written]:
-        """What records with a sequence above `above` have written into these blocks, in the order of the blocks.
+    def written(self, pieces: Iterable[Buffer], above: int) -> list[Written]:
+        """What records with a sequence above `above` have written into these pieces of whole blocks, in their order.
 
         Raises:
             ValueError: a sector has no valid stamp, so no record of this directory wrote it.
         """
         runs: dict[int, list[_Run]] = {}  # by sequence
         at = 0
-        for stamp, equal in groupby(memoryview(blocks).cast("Q")[_WORDS - 1 :: _WORDS].tolist()):
+        stamps = (memoryview(piece).cast("Q")[_WORDS - 1 :: _WORDS].tolist() for piece in pieces)
+        for stamp, equal in groupby(chain.from_iterable(stamps)):
             count = len(list(equal))
             sequence, place = self._read(stamp, above)
             if place is None:

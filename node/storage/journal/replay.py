@@ -6,6 +6,7 @@ damage.
 """
 
 import os
+from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -13,6 +14,8 @@ from node.storage.errors import damaged, unknown_version
 from node.storage.journal import record
 from node.storage.journal.blocks import BLOCK_BYTES, DATA_BYTES, Stamps, Written, read
 from node.storage.journal.record import Journaled
+
+PIECE_BYTES = 256 * BLOCK_BYTES
 
 
 class ReplayedRecord(NamedTuple):
@@ -42,14 +45,10 @@ class Scan:
     def add(self, segment: int, fd: int, size: int) -> None:
         """Find the records in a segment. Raises OSError, too."""
         name = f"journal.{segment}"
-        content = bytearray(size)
-        if (count := os.preadv(fd, [content], 0)) < size:
-            raise damaged(self._directory, f"{name} has {count} bytes and had {size}")
         try:
-            written = self._stamps.written(content, self._flushed)
+            written = self._stamps.written(self._pieces(name, fd, size), self._flushed)
         except ValueError as error:
             raise damaged(self._directory, f"{name}: {error}") from error
-        del content  # a segment is as large as its largest record
         data = read(fd, 0, size // BLOCK_BYTES) if written else memoryview(b"")
         for part in written:
             self._begun = max(self._begun, part.sequence)
@@ -62,6 +61,15 @@ class Scan:
                         self._directory, f"record {part.sequence} in {name} does not match its checksum"
                     )
                 self._records.append(ReplayedRecord(part.sequence, segment, writes))
+
+    def _pieces(self, name: str, fd: int, size: int) -> Iterator[memoryview]:
+        """They share one buffer: fresh memory for a whole segment would cost more than reading it."""
+        buffer = memoryview(bytearray(PIECE_BYTES))
+        for start in range(0, size, PIECE_BYTES):
+            piece = buffer[: size - start]
+            if (count := os.preadv(fd, [piece], start)) < len(piece):
+                raise damaged(self._directory, f"{name} has {start + count} bytes and had {size}")
+            yield piece
 
     def records(self, promised: int) -> list[ReplayedRecord]:
         """Return all records in order, after all segments were added. Record `promised` was durable."""

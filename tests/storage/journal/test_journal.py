@@ -11,7 +11,7 @@ import pytest
 from cluster.interfaces import GroupWrite
 from cluster.types import Configuration, SnapshotMeta
 from node.storage.errors import DamagedStore
-from node.storage.journal import record
+from node.storage.journal import record, replay
 from node.storage.journal.aio import AsyncWrite, PageMemory
 from node.storage.journal.blocks import BLOCK_BYTES, DATA_BYTES, SECTOR_BYTES
 from node.storage.journal.journal import BUFFER_BYTES, SEGMENT_ENTRIES_MAX, SEGMENTS, Journal
@@ -73,6 +73,16 @@ def test_records_are_found_in_order_over_all_segments(journal: Journal, tmp_path
     assert replayed(tmp_path) == list(range(1, 21))
     assert replayed(tmp_path, 8) == list(range(9, 21))
     assert replayed(tmp_path, 20) == []
+
+
+@pytest.mark.parametrize("blocks", [1, 3])
+def test_records_are_found_across_the_pieces_of_a_scan(
+    journal: Journal, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, blocks: int
+) -> None:
+    monkeypatch.setattr(replay, "PIECE_BYTES", blocks * BLOCK_BYTES)
+    for number in range(1, 6):
+        append(journal, write_of(number, number))
+    assert replayed(tmp_path) == [1, 2, 3, 4, 5]
 
 
 def test_row_is_read_back_by_its_place(journal: Journal) -> None:
