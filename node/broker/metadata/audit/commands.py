@@ -71,6 +71,7 @@ def read_actor(joined: str) -> Actor:
     return Actor(*joined.split(_SEPARATOR)[: len(Actor._fields)])
 
 
+@lru_cache(1)  # all commands of an import have the same
 def read_detail(joined: str, messages: int) -> Detail:
     kind, action, vhost, name, text, cause, *_ = (joined + _SEPARATOR * 5).split(_SEPARATOR)
     return Detail(kind, action, vhost, name, text, cause, messages)
