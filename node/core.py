@@ -238,6 +238,11 @@ class NodeCore:
             forwarded = self._forwarded.setdefault(group, deque())
             forwarded.append((self.host.directory[group].pipeline.submitted, request_ids))
 
+    def submit_held(self, group: int, parts: tuple[bytes, ...]) -> None:
+        self.submit(group, parts, is_deferred=True)
+        if handle := self.host.handles.get(group):
+            handle.pipeline.hold_last()
+
     def hurry(self, group: int) -> None:
         if (handle := self.host.handles[group]).pipeline.has_gathered:
             handle.pipeline.hurry()

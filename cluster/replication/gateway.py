@@ -82,7 +82,7 @@ class Gateway:
         if now_ms - self._heard_ms > silent_ms_max:
             self.leader = 0
         if self.pipeline.has_gathered:
-            self.pipeline.hurry()
+            self.pipeline.tick()
             self.touch()
 
     def collect(self, turn: int, now_ms: int, output: GroupOutput) -> None:

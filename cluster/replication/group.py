@@ -320,7 +320,7 @@ class Group:
         messages = raft.take_messages() if raft.messages else []
         pipeline, intake = self.pipeline, self.intake
         if has_gathered := pipeline.has_gathered and self.state is SERVING:
-            pipeline.hurry()
+            pipeline.tick()
         is_waiting = (
             self.state is MUTE or self._barriers.waiting or intake.queued or intake.refused or intake.deferred
         )

@@ -36,6 +36,8 @@ _ROW = struct.Struct(">QQ")
 BATCH_BYTES_MAX = 256 * 1024
 """A batch closes before it exceeds this. A whole row is read for any of its messages, so rows must stay small.
 A single command may be larger, and then gets a batch of its own."""
+HELD_TICKS_MAX = 4
+"""A held command leaves after so many ticks, even if nobody hurries it."""
 TURNS_IN_FLIGHT_MAX = 3
 """Turns with batches that are not applied yet. More turns at once would only make batches smaller."""
 BATCH_BESIDE_BYTES_MIN = 16 * 1024
@@ -118,6 +120,8 @@ class CommandPipeline:
     _parts: list[bytes] = field(default_factory=list)
     _ends: list[tuple[int, int]] = field(default_factory=list)  # (parts, bytes) after each gathered command
     _bytes: int = 0
+    _held: int = 0  # number of gathered commands that may outlast a tick
+    _held_ticks: int = 0
     _turns_in_flight: int = 0  # number of turns from which the pending batches come, but for background ones
     _linger_turn: int = -1  # no batch is formed in this turn
     _is_due: bool = False  # what was gathered leaves now, even if nobody waits for it
@@ -143,6 +147,16 @@ class CommandPipeline:
             return self.is_awaited or self._is_due
         is_worth_it = self.is_awaited and self._bytes >= BATCH_BESIDE_BYTES_MIN
         return is_worth_it and self._turns_in_flight < TURNS_IN_FLIGHT_MAX
+
+    def hold_last(self) -> None:
+        """Let the last command, which is deferred, wait for `hurry` beyond the next tick."""
+        self._held += self.has_gathered
+
+    def tick(self) -> None:
+        """Call this while commands are gathered. They leave now, unless all of them are held."""
+        self._held_ticks += 1
+        if self._held < len(self._ends) or self._held_ticks > HELD_TICKS_MAX:
+            self.hurry()
 
     def hurry(self) -> None:
         """Take deferred commands in the next `form`, too: they have waited long enough, or somebody needs them now."""
@@ -204,6 +218,7 @@ class CommandPipeline:
         if formed and self.is_awaited and not (self._turns_in_flight and self.pending[-1].turn == turn):
             self._turns_in_flight += 1
         self.pending.extend(formed)
+        self._held = self._held_ticks = 0
         if first_command + done == self.submitted:
             self._parts, self._ends, self._bytes = [], [], 0
             self.has_gathered = self.is_awaited = self._is_due = False
@@ -286,7 +301,7 @@ class CommandPipeline:
         self.pending.clear()
         self._costly.clear()
         self._turns_in_flight = 0
-        self._parts, self._ends = [], []
+        self._parts, self._ends, self._held = [], [], 0
         self.has_gathered = self.is_awaited = self._is_due = False
 
 

@@ -69,6 +69,9 @@ class NodeInterface(Protocol):
             is_deferred: nobody waits for the command. It may leave with a later one, or after the next tick.
         """
 
+    def submit_held(self, group: int, parts: tuple[bytes, ...]) -> None:
+        """Like a deferred `submit`, but the command waits for up to `HELD_TICKS_MAX` ticks."""
+
     def hurry(self, group: int) -> None:
         """Somebody waits for the deferred commands of a group now, unless they have left."""
 

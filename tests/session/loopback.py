@@ -93,6 +93,9 @@ class Loopback:
     def submit_background(self, group: int, parts: tuple[bytes, ...]) -> None:
         self.submit(group, parts)
 
+    def submit_held(self, group: int, parts: tuple[bytes, ...]) -> None:
+        self.submit(group, parts, is_deferred=True)
+
     def hurry(self, group: int) -> None:
         """Nothing is deferred here."""
 

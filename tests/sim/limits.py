@@ -46,7 +46,7 @@ import node.session.publishing.route_cache
 import node.session.publishing.router
 from cluster.raft.core import RaftOptions
 from node.protocols.mqtt.options import MqttOptions
-from node.protocols.mqtt.session import rounds
+from node.session.topology import cohorts
 
 CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (cluster.replication.compactor, "CHECKPOINT_ENTRIES", (1, 3, 10, 40, 20_000)),
@@ -219,8 +219,8 @@ class Limits:
         limits.constants += [(owner, name, apart.choice(values)) for owner, name, values in BUDGETS]
         crowds = random.Random(str(rng.getstate()[1][:5]))
         limits.constants += [
-            (rounds, "CROWDED_SHARDS", crowds.choice((1, 2, rounds.CROWDED_SHARDS))),
-            (rounds, "COHORT_MAX", crowds.choice((2, rounds.COHORT_MAX))),
+            (cohorts, "CROWD_MIN", crowds.choice((1, 2, cohorts.CROWD_MIN))),
+            (cohorts, "COHORT_MAX", crowds.choice((2, cohorts.COHORT_MAX))),
         ]
         limits.constants += [(owner, name, apart.choice(values)) for owner, name, values in FANOUTS]
         limits.fault_ms = rng.choice((10, 30, 80))

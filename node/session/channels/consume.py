@@ -253,7 +253,9 @@ def _attach_in_turn(
             request_id = channel.request(group)
             parts = command(request_id, uid=consumer.uid, in_turn=in_turn)
             channel.attaching = consumer
-            value = yield from channel.session.context.cohorts.ask(group, request_id, parts)
+            value = yield from channel.session.context.cohorts.submit(
+                group, request_id, parts, will_return=True
+            )
             channel.attaching = None
             if value is not Rejection.PRECEDED:
                 return value

@@ -1,69 +1,112 @@
-"""Lets clients that declare, bind and consume at the same time share their rounds of consensus.
+"""Lets clients that connect, subscribe, declare, bind or consume at the same time share their rounds of consensus.
 
-Such a client waits for each answer, and then sends its next request at once. Left alone, many of them drift apart, and
-nearly each request costs an entry, envelopes and a flush of its own. So while several are at work, their commands are
-deferred until the last cohort is answered and has had a moment to return. Then they leave together, for all groups.
+A pipeline gathers commands only while its own batch is in flight. But such clients are spread over many groups, and
+drift apart, so nearly each request would cost an entry, envelopes and a flush of its own. While several are at work,
+their commands are therefore held until the last cohort is answered. Then they leave together, for all groups.
 
-This only chooses when batches leave. The commands keep their order, and the next tick sends them in any case.
+This only chooses when batches leave. The commands keep their order, and a message or an ack takes them along.
 """
 
-from collections.abc import Generator
-from typing import Any, Final
+from collections.abc import Callable, Generator
+from typing import Any, Concatenate, Final, ParamSpec
 
+from cluster.cluster_time import TICK_MS
+from cluster.replication.origin import HELD_TICKS_MAX
 from cluster.types import owner_of
+from node.broker.queues.commands import Parts
 from node.session.interfaces import NodeInterface
+from node.session.pending_requests import Task
 
 CROWD_MIN: Final = 4
-"""Fewer clients never wait."""
-COHORT_MAX: Final = 64
+"""Fewer requests never wait."""
+COHORT_MAX: Final = 256
 """So many requests are worth a round of their own."""
-ROUND_MS_MAX: Final = 200
-"""Nobody waits for a cohort that takes longer: one of its groups may have no leader."""
+ROUND_MS_MAX: Final = HELD_TICKS_MAX * TICK_MS
+"""A group that takes longer may have no leader. Nobody waits for it until it has answered."""
 RETURN_MS_MIN: Final = 2
-"""Clients that were answered are awaited for half the time of their round, and at least so long."""
+"""Clients that were answered are awaited for half the time of their round: at least so long, and at most a tick."""
+
+Fields = ParamSpec("Fields")
 
 
 class Cohorts:
-    """Attributes: is_crowded: call `send_if_due` every few milliseconds."""
+    """Attributes: is_crowded: call `send_if_due` before each turn, and every few milliseconds."""
 
     def __init__(self, node: NodeInterface) -> None:
         self._node = node
         self.is_crowded = False
-        self._in_flight: set[int] = set()  # request ids
-        self._deferred: dict[int, int] = {}  # the group of each request
+        self._in_flight: dict[int, int] = {}  # the group of each request of the last cohort
+        self._next: dict[int, int] = {}  # and of the next one
+        self._late_groups: set[int] = set()
         self._returning = 0  # clients that were answered, and have not asked again
         self._sent_ms = self._due_ms = 0
 
-    def ask(self, group: int, request_id: int, command: tuple[bytes, ...]) -> Generator[None, Any, Any]:
-        """Submit the command of an open request, and return its reply."""
+    def ask(
+        self,
+        script: Task,
+        group: int,
+        command: Callable[Concatenate[int, Fields], Parts],
+        /,
+        *args: Fields.args,
+        **kwargs: Fields.kwargs,
+    ) -> Generator[None, Any, Any]:
+        """Like `Task.ask`."""
+        request_id = script.request(group)
+        return (yield from self.submit(group, request_id, command(request_id, *args, **kwargs)))
+
+    def submit(
+        self, group: int, request_id: int, command: Parts, *, will_return: bool = False
+    ) -> Generator[None, Any, Any]:
+        """Submit the command of an open request, and return its reply.
+
+        Args:
+            will_return: the client is likely to send its next request at once, so the next cohort waits a moment.
+        """
         if owner_of(group):  # a transient group takes no round
             self._node.submit(group, command)
             return (yield)
-        self._node.submit(group, command, is_deferred=True)
-        self._deferred[request_id] = group
+        self._node.submit_held(group, command)
+        self._next[request_id] = group
         self._returning = max(self._returning - 1, 0)
-        self.send_if_due()
-        value = yield
-        self._deferred.pop(request_id, None)  # it has left with another batch
-        self._in_flight.discard(request_id)
-        self._returning += 1
-        if not self._in_flight:
-            now_ms = self._node.now_ms()
-            self._due_ms = now_ms + max(min(now_ms - self._sent_ms, ROUND_MS_MAX) // 2, RETURN_MS_MIN)
+        if not self.is_crowded:
+            self.send_if_due()
+        elif not (self._in_flight or self._returning):
+            self._node.hurry(group)  # the cohort stays open until the turn that this causes
+        try:
+            value = yield
+        finally:  # nobody waits for a client that has gone
+            self._next.pop(request_id, None)
+            was_awaited = self._in_flight.pop(request_id, None) is not None
+        self._late_groups.discard(group)
+        self._returning += will_return
+        if not self._in_flight and (was_awaited or will_return):
+            self._end_round()
         return value
 
     def send_if_due(self) -> None:
-        now_ms, count = self._node.now_ms(), len(self._deferred)
+        now_ms, count = self._node.now_ms(), len(self._next)
         if now_ms >= self._due_ms:
+            self._late_groups.update(self._in_flight.values())
             self._in_flight.clear()
             self._returning = 0
         awaited = len(self._in_flight) + self._returning
         self.is_crowded = count + awaited >= CROWD_MIN
         if not count or (self.is_crowded and awaited and count < COHORT_MAX):
             return
-        for group in dict.fromkeys(self._deferred.values()):
-            self._node.hurry(group)
+        self._hurry()
         if not self._in_flight:
             self._sent_ms, self._due_ms = now_ms, now_ms + ROUND_MS_MAX
-        self._in_flight.update(self._deferred)
-        self._deferred.clear()
+        self._in_flight |= {
+            each: group for each, group in self._next.items() if group not in self._late_groups
+        }
+        self._next.clear()
+
+    def _end_round(self) -> None:
+        now_ms = self._node.now_ms()
+        self._due_ms = now_ms + max(min((now_ms - self._sent_ms) // 2, TICK_MS), RETURN_MS_MIN)
+        if not self._returning:
+            self._hurry()
+
+    def _hurry(self) -> None:
+        for group in dict.fromkeys(self._next.values()):
+            self._node.hurry(group)

@@ -44,7 +44,8 @@ class QueueCreator:
     def create(self, record: QueueRecord, *, is_deferred: bool = False) -> None:
         """Create the queue in its group. If the group has it already, this counts as use of the queue (x-expires)."""
         self.created[record.uid] = None
-        self._node.submit(record.group, create_command(self._node.metadata, record), is_deferred=is_deferred)
+        submit = self._node.submit_held if is_deferred else self._node.submit
+        submit(record.group, create_command(self._node.metadata, record))
 
 
 def create_command(metadata: MetadataMachine, record: QueueRecord) -> commands.Parts:

@@ -11,7 +11,7 @@ from node.broker.metadata import changes
 from node.broker.version import NEWEST, Behaviour
 from node.config.settings import Config, load
 from node.core import NodeCore
-from node.protocols.mqtt.session import rounds, service
+from node.protocols.mqtt.session import service
 from node.protocols.mqtt.session.publishing import batch
 from node.protocols.stream.connection import unpacking
 from node.runtime.protocols import services_of
@@ -20,6 +20,7 @@ from node.session.access.token_scopes import ACTIONS, Grant, Identity, TokenScop
 from node.session.context import SessionOptions
 from node.session.interfaces import BAD_CREDENTIALS, Abort, CheckAccess, CheckLogin, Fault
 from node.session.service import Service
+from node.session.topology import cohorts
 from tests.sim.cluster import SimCluster
 from tests.sim.limits import Limits
 from tests.sim.world import SimNode
@@ -55,7 +56,7 @@ def draw_limits(rng: Random) -> Limits:
         (service, "READS_MAX", 1),
         (batch, "BATCH_RUNS_MAX", 2),
         (unpacking, "STEP_BYTES", 1_000),
-        (rounds, "CROWDED_SHARDS", 1),
+        (cohorts, "CROWD_MIN", 1),
     )
     return Limits(
         constants=[bound for bound in bounds if rng.random() < 0.25],

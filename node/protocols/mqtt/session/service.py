@@ -15,7 +15,6 @@ from node.protocols.mqtt.options import MqttOptions
 from node.protocols.mqtt.session.counters import MqttCounters
 from node.protocols.mqtt.session.delivery.fan_out import FanOut
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
-from node.protocols.mqtt.session.rounds import SharedRounds
 from node.protocols.mqtt.session.routing_barrier import PAYLOAD_PREFIX, RoutingBarrier
 from node.protocols.mqtt.session.subscribing.interest import Interest
 from node.protocols.mqtt.session.system_metrics import SystemMetrics
@@ -24,6 +23,7 @@ from node.session.context import SessionContext
 from node.session.frontend import Frontend
 from node.session.pending_requests import Script, Signal, Task
 from node.session.service import Service
+from node.session.topology.cohorts import Cohorts
 from node.session.worker import Worker
 
 SESSION_DELETED: Final = "an operator has deleted the session"
@@ -56,13 +56,12 @@ class SessionOwner(Protocol):
 class RetainedReads:
     """Lets the reads of retained messages take turns, when very many clients subscribe at once."""
 
-    def __init__(self, rounds: SharedRounds) -> None:
-        self._rounds = rounds
+    def __init__(self, cohorts: Cohorts) -> None:
+        self._cohorts = cohorts
         self._in_flight = 0
         self._answered = Signal()
 
     def read(self, script: Task, shard: int, command: Callable[[int], Parts]) -> Generator[None, Any, object]:
-        yield from self._rounds.join(script)
         if self._in_flight >= READS_MAX:
             yield from script.wait(self._answered)
         return (yield from script.shield(self._read, shard, command))
@@ -71,7 +70,7 @@ class RetainedReads:
         """A read counts until its reply, also if its client has gone."""
         self._in_flight += 1
         try:
-            page = yield from self._rounds.ask(task, shard, command)
+            page = yield from self._cohorts.ask(task, shard, command)
         except Exception:
             self._end_read()
             raise
@@ -134,8 +133,7 @@ class MqttService(Service):
         self.subscription_count = 0
         self.interest = Interest(context)
         self.fan_out = FanOut(context, self.counters)
-        self.rounds = SharedRounds(context.requests)
-        self.retained_reads = RetainedReads(self.rounds)
+        self.retained_reads = RetainedReads(context.cohorts)
         self.queue_expiry = QueueExpiry(context)
         self.system_metrics = SystemMetrics(context, self.sessions.values())
         self.queue_arguments = {"x-max-length": options.session_messages_max}
@@ -175,8 +173,7 @@ class MqttService(Service):
 
     def has_pending_work(self) -> bool:
         may_fan_out = self.fan_out.pending and self.node.lease.is_valid
-        is_round_due = self.rounds.next_round.waits and self.rounds.is_due
-        return bool(may_fan_out or is_round_due or self.interest.has_changes or self.next_turn.waits)
+        return bool(may_fan_out or self.interest.has_changes or self.next_turn.waits)
 
     def step(self) -> None:
         if self._unready:  # a group gets a new version only in a turn
@@ -188,8 +185,6 @@ class MqttService(Service):
             self.fan_out.step()
         if self.interest.has_changes:
             self.interest.send()
-        if self.rounds.in_flight or self.rounds.next_round.waits:
-            self.rounds.step()
 
     def on_metadata(self) -> None:
         self.interest.follow_metadata()

@@ -299,7 +299,6 @@ class MqttSession(MqttClient):
         if opened.next_number > 1:
             self.publishing.resume(opened.next_number, dict(opened.received))
         yield from self.script.barrier()
-        yield from self.service.rounds.join(self.script)
         yield from self._kept.resume(opened)
 
     def _accept(self, packet: Connect, opened: SessionOpened) -> Script:

@@ -58,7 +58,6 @@ def _repeat(session: MqttClient, attempt: Attempt) -> Generator[None, Any, objec
     successions, attempts = session.context.successions, 0
     with successions.arriving(session.id) as newcomer:
         while True:
-            yield from session.service.rounds.join(session.script)
             if newcomer.is_vouched_for and session.has_hung_up:
                 return Rejection.PRECEDED
             reply = yield from attempt(successions.must_wait(newcomer, session.home))

@@ -5,9 +5,12 @@ from collections.abc import Iterable
 
 import pytest
 
+from cluster.cluster_time import TICK_MS
+from cluster.replication.origin import HELD_TICKS_MAX
 from cluster.types import METADATA_GROUP
+from node.broker.queues.commands import sync_point
 from node.broker.version import Behaviour
-from node.protocols.mqtt.session import rounds
+from node.session.topology import cohorts
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
 from tests.protocols.mqtt.session.test_succession import holding_back, home_of
@@ -64,32 +67,47 @@ def test_first_suback_waits_for_the_attach(fleet: Fleet) -> None:
 
 
 def test_devices_that_trickle_in_during_a_round_share_the_next(wide: Fleet) -> None:
-    slow, group = range(1, rounds.CROWDED_SHARDS + 1), wide.cores[1].host.groups[SHARDS]
+    slow, group = range(1, cohorts.CROWD_MIN), wide.cores[1].host.groups[SHARDS]
     before = group.pipeline.next_seq
     with holding_back(wide, 1, *slow):
         devices = arrive(wide, names_at(wide, slow))
         for name in names_at(wide, [SHARDS], 10):
-            wide.wait(20)
+            wide.wait(15)
             devices += arrive(wide, [name])
         wide.wait(20)
     assert all(kinds(each.take()) == [("CONNACK", 0)] for each in devices)
     assert group.pipeline.next_seq - before == 1
 
 
-@pytest.mark.parametrize(
-    ("stuck", "wait_ms"), [(rounds.CROWDED_SHARDS - 1, 0), (rounds.CROWDED_SHARDS, rounds.WAIT_MS_MAX)]
-)
-def test_shards_that_do_not_answer_keep_nobody_from_the_others(wide: Fleet, stuck: int, wait_ms: int) -> None:
+@pytest.mark.parametrize("stuck", [1, SHARDS - 1])
+def test_shards_that_do_not_answer_are_awaited_only_once(wide: Fleet, stuck: int) -> None:
+    names = names_at(wide, range(1, stuck + 1), 15)
     with holding_back(wide, 1, *range(1, stuck + 1)):
-        arrive(wide, names_at(wide, range(1, stuck + 1), 5))
-        wide.wait()
-        (device,) = arrive(wide, names_at(wide, [SHARDS]))
-        wide.wait(wait_ms)
-        assert kinds(device.send()) == [("CONNACK", 0)]
+        arrive(wide, names[::3])
+        wide.wait(2 * (cohorts.ROUND_MS_MAX + TICK_MS))  # the first few were a cohort of their own
+        for number, name in enumerate(names_at(wide, [SHARDS], 2), 1):
+            arrive(wide, names[number::3])
+            wide.wait(10)
+            (device,) = arrive(wide, [name])
+            wide.wait(TICK_MS)
+            assert kinds(device.take()) == [("CONNACK", 0)]
+
+
+@pytest.mark.parametrize(("has_ack", "ticks"), [(True, 1), (False, HELD_TICKS_MAX + 1)])
+def test_held_command_leaves_by_itself_and_delays_no_other(wide: Fleet, has_ack: bool, ticks: int) -> None:
+    core = wide.cores[1]
+    pipeline = core.host.groups[SHARDS].pipeline
+    if has_ack:
+        core.submit(SHARDS, sync_point(0), is_deferred=True)
+    core.submit_held(SHARDS, sync_point(0))
+    for _ in range(ticks):
+        assert pipeline.has_gathered
+        wide.wait(TICK_MS)
+    assert not pipeline.has_gathered
 
 
 def test_crowd_of_many_cohorts_subscribes_and_returns(wide: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rounds, "COHORT_MAX", 7)
+    monkeypatch.setattr(cohorts, "COHORT_MAX", 7)
     publisher, names = wide.connect(node=2), names_at(wide, range(1, SHARDS + 1), 5)
     publisher.publish("t", b"retained", qos=1, retain=True)
     devices = arrive(wide, names)

@@ -7,9 +7,9 @@ import pytest
 
 from cluster.types import METADATA_GROUP
 from node.limits import RELEASE_TIMEOUT_MS
-from node.protocols.mqtt.session.rounds import WAIT_MS_MAX, SharedRounds
 from node.protocols.mqtt.session.service import MqttService
 from node.session.pending_requests import Signal
+from node.session.topology.cohorts import ROUND_MS_MAX
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.client import Will
 from tests.protocols.mqtt.session.fleet import KEPT, Device, Fleet, kinds
@@ -167,10 +167,10 @@ def test_client_that_has_hung_up_leaves_its_next_connection_alone(
             fleet.wait()
         new = fleet.kept("a", node=3)
         if is_crowded:  # the owner vouches while the second attempt waits for its round
-            monkeypatch.setattr(SharedRounds, "join", lambda _, script: script.sleep(WAIT_MS_MAX))
+            monkeypatch.setattr(fleet.cores[2], "hurry", lambda _: None)
         fleet.cluster._login(*logins[0])
     if is_crowded:
-        fleet.wait(4 * WAIT_MS_MAX)
+        fleet.wait(10 * ROUND_MS_MAX)
     assert (new.socket.is_open, watcher.messages()) == (True, [("state", b"21")] * count)
 
 

@@ -161,7 +161,6 @@ class KeptSubscriptions(Subscriptions):
         """The reply is held until all nodes route by the filters. Then the attach and the read share a round."""
         session, attached = self.session, Signal()
         record = yield from self._commit(added, ())
-        yield from session.service.rounds.join(session.script)
         attaching = session.requests.run(self._attach_aside, record, attached, session=session)
         if session.has_crashed:
             return
@@ -276,8 +275,8 @@ class KeptSubscriptions(Subscriptions):
         consumer = self._consumer = SessionConsumer(self.outbound, record, self._on_cancel)
         if self._stale_ids is not None:
             consumer.stale_ids = StaleIdRelease(self.outbound, self._stale_ids)
-        session.context.queue_creator.ensure(record)
-        reply = yield from session.service.rounds.ask(
+        session.context.queue_creator.ensure(record, is_deferred=True)
+        reply = yield from session.context.cohorts.ask(
             script, session.home, mqtt_commands.attach_session, session.id, session.uid, record.uid, consumer.id,
             window=consumer.capped_window,
         )  # fmt: skip
@@ -299,8 +298,7 @@ class KeptSubscriptions(Subscriptions):
         session = self.session
         assert self._consumer is not None, "there is a filter"
         if self._may_have_old_values:
-            yield from session.service.rounds.join(session.script)
-            yield from session.service.rounds.ask(session.script, session.home, commands.sync_point)
+            yield from session.context.cohorts.ask(session.script, session.home, commands.sync_point)
         read_after = session.node.applied_index(session.home)
         while not scan.is_done:
             # During an alarm, the client must take one page before the next is stored.
@@ -321,8 +319,7 @@ class KeptSubscriptions(Subscriptions):
             if count:
                 self._consumer.expect_copies(count, read_after)
                 targets = commands.targets([self.queue_uid])
-                yield from session.service.rounds.join(session.script)
-                yield from session.service.rounds.ask(
+                yield from session.context.cohorts.ask(
                     session.script, session.home, commands.enqueue, targets, count, packed
                 )
 
