@@ -246,7 +246,8 @@ class KeptSubscriptions(Subscriptions):
             error = yield from session.decided(partial(queue_error, session, other.name, "configure"))
             if error:
                 raise refusal_of(session, error)
-        record = yield from session.script.ask(
+        record = yield from session.context.cohorts.ask(
+            session.script,
             METADATA_GROUP,
             mqtt_changes.subscribe,
             session.vhost,
