@@ -22,7 +22,6 @@ from node.broker.metadata.records import (
 )
 from node.broker.queue_arguments import NEVER_REACHED_BYTES
 from node.broker.queues import commands
-from node.broker.queues.checkpoint.export import export_queue
 from node.broker.queues.clock import note_retirement
 from node.broker.queues.commands import (
     EntryTraits,
@@ -36,6 +35,7 @@ from node.broker.queues.commands import (
 )
 from node.broker.queues.commands.internal import query_pending
 from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
+from node.broker.queues.legacy.empty_moves import export_queue
 from node.broker.queues.moves import commands as moving
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.consumer import Consumer

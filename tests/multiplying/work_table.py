@@ -12,7 +12,6 @@ from node.broker.metadata.changes import ChangeKind
 from node.broker.metadata.mqtt import changes as mqtt_changes
 from node.broker.metadata.records import LinkAction, LinkProgress, LinkRecord, Scope, VhostMetadata
 from node.broker.queues import commands
-from node.broker.queues.checkpoint.export import export_queue
 from node.broker.queues.clock import note_retirement
 from node.broker.queues.commands import (
     ALL_IDS,
@@ -29,6 +28,7 @@ from node.broker.queues.commands.forgetting import Remembered, forget
 from node.broker.queues.commands.internal import query_pending
 from node.broker.queues.commands.publishing import PublishingIds
 from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
+from node.broker.queues.legacy.empty_moves import export_queue
 from node.broker.queues.moves import commands as moves
 from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.replay import commands as replay

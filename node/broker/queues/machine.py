@@ -26,7 +26,6 @@ from node.broker.queues.browse import (
     browse,
     first_waiting,
 )
-from node.broker.queues.checkpoint.export import import_queue
 from node.broker.queues.clock import ShardClock, is_restarted_by
 from node.broker.queues.commands import CommandKind, MalformedCommand, Marks, framing
 from node.broker.queues.commands.forgetting import Remembered
@@ -37,6 +36,7 @@ from node.broker.queues.engine import STEP_TIMERS_MAX, Engine
 from node.broker.queues.handlers import admin, gets, reconfigure
 from node.broker.queues.handlers.reconfigure import Backfill
 from node.broker.queues.handlers.transactions import ConditionFailed
+from node.broker.queues.legacy.empty_moves import import_queue
 from node.broker.queues.moves.marks import MoveMarks
 from node.broker.queues.ordering.kind import order_of
 from node.broker.queues.ordering.summary import BusyKey, OrderSummary, busy_keys, summarize_order

@@ -6,9 +6,9 @@ import pytest
 
 from node.broker.argument_tables import encode_table
 from node.broker.queues import commands
-from node.broker.queues.checkpoint.export import export_queue, import_queue
 from node.broker.queues.commands import MessageAction, MessageRange
 from node.broker.queues.commands.consuming import ALL_IDS
+from node.broker.queues.legacy.empty_moves import export_queue, import_queue
 from node.broker.queues.state import columns
 from node.broker.queues.state.books import (
     FROM_OUTBOX,

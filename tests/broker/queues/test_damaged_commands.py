@@ -9,7 +9,6 @@ from hypothesis import example, given, settings
 from node.broker.argument_tables import encode_table
 from node.broker.errors import UnknownCommand
 from node.broker.queues import commands
-from node.broker.queues.checkpoint.export import export_queue
 from node.broker.queues.clock import note_retirement
 from node.broker.queues.commands import (
     CommandKind,
@@ -24,6 +23,7 @@ from node.broker.queues.commands.forgetting import Remembered, forget
 from node.broker.queues.commands.internal import announce
 from node.broker.queues.commands.publishing import PublishingIds
 from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
+from node.broker.queues.legacy.empty_moves import export_queue
 from node.broker.queues.moves import commands as moving
 from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.replay import commands as replay

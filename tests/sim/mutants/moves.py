@@ -2,8 +2,8 @@
 
 import pytest
 
-from node.broker.queues.checkpoint import export
 from node.broker.queues.engine import Engine
+from node.broker.queues.legacy import empty_moves as export
 from node.broker.queues.state.queue import Queue
 from node.session.delivery.consumer import ClientConsumer
 from node.session.topology.moving_queues import MovingQueues

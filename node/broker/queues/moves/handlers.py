@@ -3,10 +3,10 @@
 from collections.abc import Callable, Container
 
 from node.broker.effects import Cancelled
-from node.broker.queues.checkpoint import export
 from node.broker.queues.commands import UNLIMITED_WINDOW, CommandKind
 from node.broker.queues.commands.framing import decode_one
 from node.broker.queues.engine import Engine
+from node.broker.queues.legacy import empty_moves
 from node.broker.queues.moves.commands import decode_windows
 from node.broker.queues.moves.marks import MoveMark, MoveMarks, Stage
 from node.broker.queues.state.queue import Queue
@@ -39,7 +39,7 @@ def seal(marks: MoveMarks, _origin: int, uid: int, move: int, rest: bytes) -> No
         consumer.purged = 0
         queue.consumers.drop_read_ahead(consumer)
         queue.consumers.resize(consumer, 0)
-    marks.put(uid, MoveMark(move, Stage.SEALED, (), target, export.export_queue(queue)))
+    marks.put(uid, MoveMark(move, Stage.SEALED, (), target, empty_moves.export_queue(queue)))
     for consumer in consumers:
         engine.consumers.remove(consumer, queue)  # so that `drop` does not cancel it
     engine.drop(queue)
@@ -69,7 +69,7 @@ def import_queue(marks: MoveMarks, _origin: int, uid: int, move: int, rest: byte
     if not rest:  # after a recovery: the state is lost, and the reconciler creates the queue
         marks.put(uid, MoveMark(move, Stage.STAYING))
         return
-    queue = export.import_queue(uid, rest)
+    queue = empty_moves.import_queue(uid, rest)
     if uid in engine.stored:  # after a recovery: a copy that the metadata had ceased to name
         engine.drop(engine.stored[uid])
     if uid in engine.expired:

@@ -6,8 +6,8 @@ import pytest
 
 from node.broker.queues import commands
 from node.broker.queues.browse import MessageState
-from node.broker.queues.checkpoint.export import export_queue, import_queue
 from node.broker.queues.commands import MessageAction
+from node.broker.queues.legacy.empty_moves import export_queue, import_queue
 from node.broker.queues.ordering import dispatch
 from tests.broker.queues.ordering.scene import UID, Scene
 

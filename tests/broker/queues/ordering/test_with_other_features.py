@@ -6,9 +6,9 @@ import pytest
 
 from node.broker.queues import commands
 from node.broker.queues.browse import MessageState
-from node.broker.queues.checkpoint.export import export_queue
 from node.broker.queues.commands import MessageAction
 from node.broker.queues.commands.links import attach_link, release_link
+from node.broker.queues.legacy.empty_moves import export_queue
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves.commands import import_queue
 from node.broker.queues.mqtt import commands as mqtt

@@ -7,11 +7,11 @@ from uuid import UUID
 import pytest
 
 from node.broker.queues import commands
-from node.broker.queues.checkpoint.export import export_queue
 from node.broker.queues.checkpoint.layout import DEDUP
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.commands.forgetting import Remembered, forget
 from node.broker.queues.commands.special_ids import LINKED
+from node.broker.queues.legacy.empty_moves import export_queue
 from node.broker.queues.moves import commands as moves
 from node.broker.queues.state.dedup import IDS_MAX, DedupWindow, digests_of
 from node.broker.queues.state.queue import Queue

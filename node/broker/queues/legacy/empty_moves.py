@@ -1,4 +1,4 @@
-"""An empty queue as bytes, on its way to another shard: its checkpoint rows, behind a checksum."""
+"""Up to release 1.0, only an empty queue moves. It travels in its tombstone, as its rows behind a checksum."""
 
 import zlib
 
