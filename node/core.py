@@ -43,6 +43,7 @@ from node.control.memory_reports import MemoryReports
 from node.control.name_eviction import NameEviction
 from node.control.queue_moves.coordinator import MoveCoordinator
 from node.control.queue_moves.policy import MovePolicy
+from node.control.queue_moves.transfers import Transfers
 from node.control.queue_placement import QueuePlacement
 from node.control.quotas import StorageQuotas
 from node.control.reconciler import Reconciler
@@ -183,7 +184,8 @@ class NodeCore:
             active=host.open.active,
             changed=self._changed,
         )
-        self.mover = MoveCoordinator(directory, membership, metadata, shards, frontend)
+        self.mover = MoveCoordinator(directory, metadata, shards, frontend)
+        self.transfers = Transfers(host, metadata, shards, self.mover, frontend.context.requests)
         self.move_policy = MovePolicy(
             host.handles,
             membership,
@@ -390,6 +392,7 @@ class NodeCore:
         """Resume all that may have got `ReadPending`. Snapshots go on in the next turn, backups after a tick."""
         self.frontend.on_records()
         self.relay.serve_waiting()
+        self.transfers.has_more = bool(self.transfers.running)
         self.leader_tasks.tick()
 
     def peer_up(self, node: int, boot: int, version: int) -> None:
@@ -454,6 +457,9 @@ class NodeCore:
         has_tasks |= self._reconciler.sync_queues()
         if self.metadata.moves.active:
             self.mover.step()  # a deadline may have passed
+        if self.metadata.moves.plans:
+            self.transfers.step()
+            has_tasks = True
         if has_tasks or self.metadata.moves.active or self._flows.is_urgent or self.frontend.is_draining:
             self.host.rest.note_activity()
 
@@ -484,7 +490,7 @@ class NodeCore:
         for service in self._services:
             if service.is_active and service.has_pending_work():
                 return True
-        return self._flows.is_urgent and bool(self._flows.arrived)
+        return self.transfers.has_more or (self._flows.is_urgent and bool(self._flows.arrived))
 
     def revoke_stale(self, outputs: list[Output], now_ms: int) -> list[Output]:
         """Return outputs without the deliveries that a long pause may have made stale. Call this just before sending.
@@ -520,6 +526,8 @@ class NodeCore:
                 self.move_policy.watch()
                 frontend.moves.step()
                 self.mover.step()
+            if self.metadata.moves.plans or self.transfers.running or self.transfers.has_more:
+                self.transfers.step()
             if self._flows.is_urgent:
                 self._flows.report()
         except Exception as error:  # noqa: BLE001 - the boundary
@@ -536,7 +544,7 @@ class NodeCore:
         host.close_turn()
         turn.resets, turn.outputs = resets, outputs
         turn.awaits_commit |= self._cohorts.is_crowded
-        turn.more = turn.more or self._answers.is_due or any(frontend.left_over)
+        turn.more = turn.more or self._answers.is_due or self.transfers.has_more or any(frontend.left_over)
         for service in self._services:
             turn.more = turn.more or (service.is_active and service.has_pending_work())
         return turn

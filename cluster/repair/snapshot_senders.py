@@ -52,7 +52,7 @@ class SnapshotSenders:
         self._groups = groups
         self._store = store
         self._clock = clock
-        self._limit = rate_limit(bytes_per_s_max)
+        self.limit = rate_limit(bytes_per_s_max)
         self.sent_bytes = 0  # of all snapshots, since this process began
         self._entry = entry
         self._messenger = messenger
@@ -88,7 +88,7 @@ class SnapshotSenders:
 
     def send(self) -> None:
         now_ms = self._clock.now_ms
-        is_exceeded = not self._limit.has_refilled(0, now_ms)
+        is_exceeded = not self.limit.has_refilled(0, now_ms)
         for sender in self.transfers.values():
             if sender.unread is not None:
                 group = self._groups[sender.group]
@@ -106,7 +106,7 @@ class SnapshotSenders:
             for part in sender.next_parts():
                 self.sent_bytes += (size_bytes := part_bytes(part))
                 if not sender.is_follow_up:
-                    self._limit.take(size_bytes, now_ms)
+                    self.limit.take(size_bytes, now_ms)
                 self._messenger.send(sender.peer, part)
             if sender.lacks_entry:
                 damaged_entries.on_snapshot_unavailable(self._groups[sender.group].raft)

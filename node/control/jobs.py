@@ -151,6 +151,12 @@ class Job(Task):
         self.owed = 0.0
         return self.wait(self._jobs.stepped)
 
+    def spend(self, share: float) -> Script:
+        """Pay for work that is done, and pause if that uses up the budget."""
+        self._jobs.budget -= share
+        if self._jobs.budget <= 0:
+            yield from self.pause()
+
     def read(self, index: int) -> Generator[None, Any, Entry]:
         """An entry of the group. It waits for the budget, the disk or a repair. Raises KeyError if it is gone."""
         jobs = self._jobs

@@ -17,6 +17,7 @@ from node.broker.metadata.records import (
     LinkProgress,
     LinkRecord,
     LinkRights,
+    MoveReason,
     Scope,
     VhostMetadata,
 )
@@ -34,9 +35,11 @@ from node.broker.queues.commands import (
     pause_queue,
 )
 from node.broker.queues.commands.internal import query_pending
+from node.broker.queues.commands.publishing import enqueue_copied
 from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
 from node.broker.queues.legacy.empty_moves import export_queue
 from node.broker.queues.moves import commands as moving
+from node.broker.queues.moves.copy_commands import drop_copy
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.dedup import digests_of
@@ -46,6 +49,7 @@ from node.broker.topics.subscriptions import Subscription
 from node.message.field_types import Table
 from node.message.ids import MessageIds
 from tests.broker.golden_mqtt import make_mqtt_command
+from tests.broker.queues.copying import seal_queue, small_copy
 
 QUEUES: dict[int, Table] = {
     1: {},
@@ -195,7 +199,10 @@ def _move_out(rng: random.Random) -> Parts:
     made = commands.create_queue(1, uid, QueueConfig().encode())
     made += commands.attach(1, 1, uid, uid, prefetch=1, no_ack=False, exclusive=False, priority=0)
     made += moving.stop_publishing(1, uid, 1) + moving.keep_queue(1, uid, rng.randint(0, 1))
-    made += moving.seal_queue(1, uid, 1, 2) + moving.trim_mark(1, uid, rng.randint(0, 2))
+    if rng.random() < 0.5:
+        made += commands.enqueue(1, commands.targets([uid]), 2, [_records(rng, 2)])
+    made += seal_queue(1, uid, 1, 2) + moving.seal_backlog(1, uid, 1, 2)
+    made += moving.trim_mark(1, uid, rng.randint(0, 2))
     return made + commands.enqueue(1, commands.targets([uid]), 1, [_records(rng, 1)])
 
 
@@ -204,7 +211,11 @@ def _move_in(rng: random.Random) -> Parts:
     queue, consumer = Queue(uid, QueueConfig()), Consumer((1, uid), (1, 1), 0, attached=True)
     queue.consumers.attach(consumer)
     queue.own_dedup_window().add(digests_of([b"id"]), [b"id"] if rng.random() < 0.5 else ())
-    made = moving.import_queue(1, uid, 1, export_queue(queue)) + moving.claim_consumers(1, uid, 1, [(uid, 2)])
+    made = sum(small_copy(uid + 10_000)[: rng.randint(2, 5)], ()) + drop_copy(1, uid + 10_000, 2)
+    made += enqueue_copied(1, 1, _records(rng, 1), None)
+    made += moving.import_queue(1, uid, 1, export_queue(queue)) + moving.claim_consumers(
+        1, uid, 1, [(uid, 2)]
+    )
     return made + moving.drop_unclaimed(1, uid, 1, rng.randint(1, 2))
 
 
@@ -420,6 +431,10 @@ def _move_queues(rng: random.Random) -> Parts:
     """Many uids, because nobody knows here which are queues."""
     first, made = rng.randint(1, 130), list[bytes]()
     for uid in range(first << 16, first + 20 << 16, 1 << 16):
+        made += changes.plan_move(
+            1, uid, source=1, target=rng.choice((2, 2, 3)), reason=rng.choice(list(MoveReason))
+        )
+        made += changes.cancel_plan(1, uid, rng.randint(1, 200) << 16)
         made += changes.begin_move(1, uid, source=1, target=2)
         if rng.random() < 0.5:
             made += changes.switch_move(1, uid, (1 << 40) + uid, source=1, target=2)

@@ -30,7 +30,14 @@ BOUNDED_BYTES_MAX = 8 << 20
 
 WITHOUT_A_ROW = {
     "a node has one, or one for each shard or peer": {
-        *(RowKind.HEADER, RowKind.UID_GAP, RowKind.MOVE, RowKind.HOME_SHARDS, RowKind.SUBSCRIBER_NODE),
+        *(
+            RowKind.HEADER,
+            RowKind.UID_GAP,
+            RowKind.MOVE,
+            RowKind.MOVE_PLAN,
+            RowKind.HOME_SHARDS,
+            RowKind.SUBSCRIBER_NODE,
+        ),
         *(RowKind.RETIREMENT, RowKind.CLEARED_RETIREMENT, RowKind.PREDECESSOR),
         *("local_transient", "node", "options", "moves", "stopwatch", "faults"),
     },

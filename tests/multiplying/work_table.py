@@ -10,7 +10,14 @@ from node.broker.metadata import changes
 from node.broker.metadata.audit import commands as audit
 from node.broker.metadata.changes import ChangeKind
 from node.broker.metadata.mqtt import changes as mqtt_changes
-from node.broker.metadata.records import LinkAction, LinkProgress, LinkRecord, Scope, VhostMetadata
+from node.broker.metadata.records import (
+    LinkAction,
+    LinkProgress,
+    LinkRecord,
+    MoveReason,
+    Scope,
+    VhostMetadata,
+)
 from node.broker.queues import commands
 from node.broker.queues.clock import note_retirement
 from node.broker.queues.commands import (
@@ -26,10 +33,11 @@ from node.broker.queues.commands import (
 )
 from node.broker.queues.commands.forgetting import Remembered, forget
 from node.broker.queues.commands.internal import query_pending
-from node.broker.queues.commands.publishing import PublishingIds
+from node.broker.queues.commands.publishing import PublishingIds, enqueue_copied
 from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
 from node.broker.queues.legacy.empty_moves import export_queue
 from node.broker.queues.moves import commands as moves
+from node.broker.queues.moves.copy_commands import drop_copy
 from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.replay import commands as replay
 from node.broker.queues.state.queue import Queue
@@ -37,6 +45,7 @@ from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams.commands import Seek, Whence
 from node.broker.queues.streams.merging import next_window
 from node.message.ids import MessageIds
+from tests.broker.queues.copying import seal_queue, small_copy
 from tests.broker.queues.driver import config, enqueue, enqueue_with, packed
 from tests.multiplying import work_scenes as scenes
 from tests.multiplying.work_scenes import (
@@ -152,6 +161,7 @@ _REPLAY = replay.start_replay(1, Q, replay.Period())
 _ENDING: Any = {"has_will": True, "expiry_s": 0, "first_unsent": 0}
 _DECLARE = streams.declare_publisher(1, Q, b"new")
 _JOIN = streams.attach_reader(attach(NEW), Seek(), b"new", is_dated=True, partition=1)
+_COPY = small_copy(9)
 _IMPORT = moves.import_queue(1, 9, 1, export_queue(Queue(9, QueueConfig())))
 
 _PUBLISH = dict.fromkeys(("readers", "named readers", "standbys"), SCAN)  # it wakes those that wait
@@ -162,6 +172,7 @@ _DROP = {"backlog": BLOCKS, "deliveries": SCAN}
 _DISCARD = {"backlog": BLOCKS, "returned": EACH}
 _SEARCH = {"backlog": BLOCKS, "returned": SCAN}
 _BACKFILL = {"backlog": BLOCKS, "deliveries": SCAN, "consumers": SCAN}
+_SEAL = {"consumers": EACH}
 _ENDS_ALL = dict.fromkeys(("consumers", "queues", "sessions", "unacked"), EACH)
 
 SHARD_ROWS = (
@@ -256,12 +267,19 @@ SHARD_ROWS = (
     Row(K.CANCEL_REPLAY, lambda _: _REPLAY + replay.cancel_replay(1, Q)),
     Row(K.DROP_HISTORY, lambda _: replay.drop_history(1, Q, replay.Period()), {"retaining": BLOCKS}),
     Row(K.STOP_PUBLISHING, lambda _: moves.stop_publishing(1, Q, 1)),
-    Row(K.SEAL_QUEUE, lambda _: moves.stop_publishing(1, Q, 1) + moves.seal_queue(1, Q, 1, 2)),
+    Row(K.SEAL_QUEUE, lambda _: moves.stop_publishing(1, Q, 1) + seal_queue(1, Q, 1, 2)),
+    Row(K.SEAL_BACKLOG, lambda _: moves.stop_publishing(1, Q, 1) + moves.seal_backlog(1, Q, 1, 2), _SEAL),
+    Row(K.BEGIN_COPY, lambda _: _COPY[0]),
+    Row(K.COPY_MESSAGES, lambda _: sum(_COPY[:2], ())),
+    Row(K.ENQUEUE_COPIED, lambda _: _COPY[0] + enqueue_copied(1, 1, records(1), None)),
+    Row(K.COPY_ROWS, lambda _: sum(_COPY[:3], ())),
+    Row(K.IMPORT_COPY, lambda _: sum(_COPY, ())),
+    Row(K.DROP_COPY, lambda _: _COPY[0] + drop_copy(1, 9, 1)),
     Row(K.KEEP_QUEUE, lambda _: moves.keep_queue(1, MOVING, 1)),
     Row(K.IMPORT_QUEUE, lambda _: _IMPORT),
     Row(K.CLAIM_CONSUMERS, lambda _: moves.claim_consumers(1, Q, 1, [(FIRST, 2)])),
     Row(K.DROP_UNCLAIMED, lambda _: _IMPORT + moves.drop_unclaimed(1, 9, 1, 1)),
-    Row(K.TRIM_MARK, lambda _: moves.seal_queue(1, MOVING, 1, 2) + moves.trim_mark(1, MOVING, 1)),
+    Row(K.TRIM_MARK, lambda _: seal_queue(1, MOVING, 1, 2) + moves.trim_mark(1, MOVING, 1)),
     Row(K.OPEN_SESSION, lambda _: scenes.open_session(NEW, "device")),
     Row(K.ATTACH_SESSION, lambda shard: mqtt.attach_session(1, *shard.device, Q, NEW, window=2)),
     Row(K.END_CONNECTION, lambda shard: mqtt.end_connection(1, *shard.device, **_ENDING)),
@@ -303,13 +321,14 @@ def _uid(replica: Replica) -> int:
 
 def _move(replica: Replica, steps: int) -> Parts:
     uid, places = _uid(replica), {"source": 1, "target": 2}
-    move = len(replica.log) + 1 << 16
+    move = (len(replica.log) + 1 << 16) + 1
     made = (
+        changes.plan_move(1, uid, **places, reason=MoveReason.DISK),
         changes.begin_move(1, uid, **places),
         changes.switch_move(1, uid, move, **places),
         changes.end_move(1, uid, move),
     )
-    return sum(made[:steps], ())
+    return sum(made[: steps + 1], ())
 
 
 C = ChangeKind
@@ -357,6 +376,11 @@ METADATA_ROWS = (
         C.ADOPT_QUEUE,
         lambda replica: changes.skip_uids() + changes.adopt_queue(len(replica.log) + 2 << 16, 1, b""),
         {"records": SCAN, "policies": SCAN},
+    ),
+    Row(C.PLAN_MOVE, lambda replica: _move(replica, 0)),
+    Row(
+        C.CANCEL_PLAN,
+        lambda each: _move(each, 0) + changes.cancel_plan(1, _uid(each), len(each.log) + 1 << 16),
     ),
     Row(C.BEGIN_MOVE, lambda replica: _move(replica, 1)),
     Row(C.SWITCH_MOVE, lambda replica: _move(replica, 2)),

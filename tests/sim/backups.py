@@ -19,6 +19,7 @@ from cluster.types import METADATA_GROUP, Entry, HardState
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues.commands.special_ids import AUDIT_STREAMS
 from node.broker.queues.machine import QueueMachine
+from node.broker.queues.moves.marks import MoveMarks
 from node.message.field_types import Table
 from node.runtime.restore import Change, founding_rows
 from tests.amqp_client import Received
@@ -364,9 +365,11 @@ def _no_messages(machine: QueueMachine | MetadataMachine) -> int:
     """The references that a backup does not count: what readers of streams hold, and the pages of the audit trail."""
     if not isinstance(machine, QueueMachine):
         return 0
-    queues = machine._queues.values()
+    queues = machine._engine.stored.values()
     readers = [
         each for queue in queues if queue.settings.is_stream for each in queue.consumers.by_key.values()
     ]
     held = sum(run[3] for each in readers for chunk in each.chunks.values() for _, run in chunk if run[0])
+    incoming = machine.state_of(MoveMarks).incoming
+    held += sum(pin[3] for uid in incoming.by_uid for pin in incoming.pins(uid))
     return held + sum(machine.counts(uid)[0] for uid in AUDIT_STREAMS if machine.has_queue(uid))

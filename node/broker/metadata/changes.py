@@ -28,6 +28,7 @@ from node.broker.metadata.records import (
     LinkCreator,
     LinkProgress,
     LinkRecord,
+    MoveReason,
     Scope,
     VhostMetadata,
 )
@@ -68,6 +69,8 @@ class ChangeKind(IntEnum):
     END_MOVE = 26
     DROP_TOMBSTONES = 27
     SET_TRACING = 28
+    PLAN_MOVE = 29
+    CANCEL_PLAN = 30
     SET_POLICY = 32
     CLEAR_POLICY = 33
     SET_PARAMETER = 34
@@ -121,6 +124,8 @@ FIELDS: dict[int, str] = {
     ChangeKind.BEGIN_MOVE: "QQQQ",
     ChangeKind.SWITCH_MOVE: "QQQQQ",
     ChangeKind.END_MOVE: "QQQ",
+    ChangeKind.PLAN_MOVE: "QQQQQ",
+    ChangeKind.CANCEL_PLAN: "QQQ",
     ChangeKind.DROP_TOMBSTONES: "Qx",
     ChangeKind.SET_TRACING: "QsB",
     ChangeKind.SET_POLICY: "QBsssxsQx",
@@ -479,8 +484,18 @@ def adopt_queue(uid: int, group: int, arguments: bytes) -> Parts:
     return command(ChangeKind.ADOPT_QUEUE, 0, uid, group, arguments)
 
 
+def plan_move(request_id: int, uid: int, *, source: int, target: int, reason: MoveReason) -> Parts:
+    """Have a queue moved (`Behaviour.RELEASE_1_1`). Reply: whether it has a plan with this target now."""
+    return command(ChangeKind.PLAN_MOVE, request_id, uid, source, target, int(reason))
+
+
+def cancel_plan(request_id: int, uid: int, plan: int) -> Parts:
+    """Reply: whether this command has ended the plan. It cannot during a cutover."""
+    return command(ChangeKind.CANCEL_PLAN, request_id, uid, plan)
+
+
 def begin_move(request_id: int, uid: int, *, source: int, target: int) -> Parts:
-    """Begin a queue move (`Behaviour.RELEASE_0_4`). Reply: False if the queues of another shard are moving."""
+    """Begin a cutover (`Behaviour.RELEASE_0_4`). Reply: False if the queues of another shard are moving."""
     return command(ChangeKind.BEGIN_MOVE, request_id, uid, source, target)
 
 

@@ -41,6 +41,8 @@ _BINDS = (ChangeKind.BIND_QUEUE, ChangeKind.BIND_EXCHANGE)
 """These may create the first binding of the event exchange, which is itself an event."""
 _UNAWAITED = (
     ChangeKind.COUNT_CONNECTION,
+    ChangeKind.PLAN_MOVE,
+    ChangeKind.CANCEL_PLAN,
     ChangeKind.BEGIN_MOVE,
     ChangeKind.SWITCH_MOVE,
     ChangeKind.END_MOVE,

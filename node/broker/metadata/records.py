@@ -111,7 +111,7 @@ class Phase(IntEnum):
 
 
 class Move(NamedTuple):
-    """The move of a queue between shards. `id` is higher than that of every earlier move."""
+    """One cutover of a queue to another shard. `id` is higher than that of every earlier one."""
 
     id: int
     source: int
@@ -120,6 +120,29 @@ class Move(NamedTuple):
 
 
 NO_MOVE = Move(0, 0, 0, Phase.ENDED)
+
+
+class MoveReason(IntEnum):
+    """The numbers are stored."""
+
+    OPERATOR = 1
+    LOAD = 2  # the numbers of queues, their traffic or their clients
+    DISK = 3
+    COLOCATION = 4
+
+
+class MovePlan(NamedTuple):
+    """A queue is being copied to another shard. The plan ends with the switch, or when it is cancelled."""
+
+    id: int
+    source: int
+    target: int
+    reason: MoveReason
+    since_ms: int
+
+    @property
+    def is_automatic(self) -> bool:
+        return self.reason is not MoveReason.OPERATOR
 
 
 def _table(policy: Policy | None) -> bytes:

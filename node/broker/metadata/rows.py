@@ -60,6 +60,7 @@ class RowKind(IntEnum):
     MOVE = 14
     TOMBSTONE = 15
     TRACING = 16
+    MOVE_PLAN = 17
     POLICY = 32
     PARAMETER = 33
     AUTHOR = 34
@@ -87,6 +88,7 @@ BOOKKEEPING = frozenset(
         RowKind.CONNECTION,
         RowKind.UID_GAP,
         RowKind.MOVE,
+        RowKind.MOVE_PLAN,
         RowKind.TOMBSTONE,
         RowKind.LINK_PROGRESS,
         RowKind.AUDIT_SECTION,
@@ -201,6 +203,7 @@ FIELDS: dict[int, str] = {
     RowKind.CONNECTION: "QQss",
     RowKind.UID_GAP: "Q",
     RowKind.MOVE: "QQQQ",
+    RowKind.MOVE_PLAN: "QQQQQ",
     RowKind.TOMBSTONE: "QssQxx",
     RowKind.TRACING: "s",
     RowKind.POLICY: "BsssxsQx",
@@ -289,6 +292,7 @@ _VALUES: dict[int, Callable[[Any], tuple[Any, ...]]] = {
 _SIZES: dict[int, tuple[Holder, int]] = {
     RowKind.ONLINE: (Holder.QUEUES, 300),
     RowKind.MOVE: (Holder.QUEUES, 500),
+    RowKind.MOVE_PLAN: (Holder.QUEUES, 500),
     RowKind.TOMBSTONE: (Holder.QUEUES, 900),
     RowKind.EXCHANGE: (Holder.BINDINGS, 1_400),
     RowKind.CONNECTION: (Holder.CONNECTIONS, 500),

@@ -47,6 +47,8 @@ class Engine:
         expired: uids of queues that ended by themselves, and are still in the metadata. The values are not
             replicated: see `QueueMachine.messages_at_expiry`.
         ended: the outboxes of queues that have ended, each in an otherwise empty `Queue`. No client reaches them.
+        sealed: queues that are leaving for another shard. They keep their messages until that has them, but neither
+            commands nor time change them, and their consumers are in no index.
         departed: uids of queues that have moved to another shard.
         timers: by uid. Between entries, a queue whose `next_due()` is not 0 has `0 < due_ts <= next_due()`. In a busy
             queue the next deadline moves later all the time, and the queue keeps its old timer, which then fires early.
@@ -85,7 +87,10 @@ class Engine:
 
     def load(self, stored: Mapping[int, Queue], expired: Iterable[int]) -> Steps[None]:
         """Replace the queues, and build their indexes."""
-        queues = self.queues = {uid: queue for uid, queue in stored.items() if not queue.has_ended}
+        queues = self.queues = {
+            uid: queue for uid, queue in stored.items() if not (queue.has_ended or queue.is_sealed)
+        }
+        self.sealed = {uid: queue for uid, queue in stored.items() if queue.is_sealed}
         self.ended = {uid: queue for uid, queue in stored.items() if queue.has_ended}
         self.expired: dict[int, int | None] = dict.fromkeys(expired)
         self.witness.clear()
@@ -101,7 +106,9 @@ class Engine:
         self.unfinished = {uid: None for uid, queue in queues.items() if queue.kind.is_unfinished(queue)}
         self.to_merge = {uid: None for uid, queue in queues.items() if queue.kind.is_merge_due}
         self.with_many_names = {uid: None for uid, queue in queues.items() if queue.kind.has_many_names}
-        self.with_dead_letters = {uid: None for uid, queue in stored.items() if queue.outbox.run_count}
+        self.with_dead_letters = {
+            uid: None for uid, queue in stored.items() if queue.outbox.run_count and not queue.is_sealed
+        }
         self.backfill_pending = {
             uid: queue.backfill_pending for uid, queue in queues.items() if queue.backfill_pending[1]
         }
@@ -131,7 +138,7 @@ class Engine:
     @property
     def stored(self) -> Mapping[int, Queue]:
         """All that has rows, and may refer to entries."""
-        return ChainMap(self.queues, self.ended) if self.ended else self.queues
+        return ChainMap(self.queues, self.ended, self.sealed) if self.ended or self.sealed else self.queues
 
     def begin(self, now: int, version: int, incarnation: int) -> bool:
         """Start an entry. Returns whether `catch_up` must follow."""
@@ -375,15 +382,31 @@ class Engine:
 
     def drop(self, queue: Queue) -> None:
         """Remove a queue with its messages and consumers."""
-        self.queue_changes += 1
-        queue.book_deletion()
+        if queue.is_sealed:  # they go on in another shard
+            del self.sealed[queue.uid]
+        else:
+            queue.book_deletion()
         self.refcounts.release(queue, queue.gone + queue.loose_runs())
         self._release_blocks(chain(queue.gone_blocks, queue.blocks()))
-        for _, consumer in sorted(queue.consumers.by_key.items()):
-            consumer.release(1, consumer.next_id)
-            if consumer.attached:
-                self.effects.cancel(consumer)
-            self.consumers.remove(consumer, queue)
+        if not queue.is_sealed:
+            for _, consumer in sorted(queue.consumers.by_key.items()):
+                consumer.release(1, consumer.next_id)
+                if consumer.attached:
+                    self.effects.cancel(consumer)
+                self.consumers.remove(consumer, queue)
+            self._unlist(queue)
+        self.dirty.drop(queue)
+
+    def seal(self, queue: Queue) -> None:
+        for consumer in queue.consumers.by_key.values():
+            self.consumers.forget(consumer)
+        self._unlist(queue)
+        self.witness.give_up(queue.uid)
+        queue.is_sealed, self.sealed[queue.uid] = True, queue
+        self.dirty.touch(queue.uid)
+
+    def _unlist(self, queue: Queue) -> None:
+        self.queue_changes += 1
         for uid in queue.sources:
             self.remove_target(queue, uid)
         del (self.ended if queue.has_ended else self.queues)[queue.uid]
@@ -401,4 +424,3 @@ class Engine:
                 counts.pop(queue.uid, None)
                 if not counts:
                     del by_node[node]
-        self.dirty.drop(queue)

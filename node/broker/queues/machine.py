@@ -38,6 +38,7 @@ from node.broker.queues.handlers.reconfigure import Backfill
 from node.broker.queues.handlers.transactions import ConditionFailed
 from node.broker.queues.legacy.empty_moves import import_queue
 from node.broker.queues.moves.marks import MoveMarks
+from node.broker.queues.moves.rows import export_rows
 from node.broker.queues.ordering.kind import order_of
 from node.broker.queues.ordering.summary import BusyKey, OrderSummary, busy_keys, summarize_order
 from node.broker.queues.part import Handler, ShardPart, StoredRows
@@ -284,10 +285,11 @@ class QueueMachine:
     def live_snapshot(self, after: int = 0) -> LiveSnapshot:
         if after:  # the sum of its uses means nothing, so no queue is looked at
             return LiveSnapshot(self._engine.refcounts, after=after)
-        with_history = [each for each in self._queues.values() if each.kind.history is not None]
+        with_history = [each for each in self._engine.stored.values() if each.kind.history is not None]
         being_read = sum([reference_count(each) for each in with_history if stream_of(each)])
         audit_pages = sum([self.counts(uid)[0] for uid in AUDIT_UIDS if uid in self._queues])
-        return LiveSnapshot(self._engine.refcounts, being_read + audit_pages)
+        pinned = self.state_of(MoveMarks).incoming.pinned_count
+        return LiveSnapshot(self._engine.refcounts, being_read + audit_pages + pinned)
 
     def stored_queues(self) -> Mapping[int, Queue]:
         """By uid, all that may refer to entries. Do not change them, or keep them."""
@@ -320,7 +322,16 @@ class QueueMachine:
     def _sealed(self, uid: int) -> Queue | None:
         """A queue as it has left for another shard. Readers ask here until the metadata names that one."""
         exported = uid in self._engine.departed and self.state_of(MoveMarks).get(uid).exported
-        return import_queue(uid, exported) if exported else None
+        return import_queue(uid, exported) if exported else self._engine.sealed.get(uid)
+
+    def is_sealed(self, uid: int) -> bool:
+        """See `Engine.sealed`."""
+        return uid in self._engine.sealed
+
+    def export_rows(self, uid: int) -> dict[bytes, bytes]:
+        """See `moves.rows.export_rows`. Empty: the queue is not here."""
+        queue = self._queues.get(uid) or self._engine.sealed.get(uid)
+        return export_rows(queue, self.version) if queue is not None else {}
 
     def is_empty(self, uid: int) -> bool:
         """Whether the queue is here, and a basic.get would find nothing and change nothing, whatever the time is."""
@@ -533,7 +544,7 @@ class QueueMachine:
         return (queue.config.arguments, queue.revision) if queue is not None else None
 
     def is_drained(self, uid: int) -> bool:
-        """Whether the queue is here, and could leave for another shard now."""
+        """Whether the queue is here, and has no messages."""
         return uid in self._queues and self._queues[uid].is_drained()
 
     def take_traffic(self) -> tuple[MessageCounts, MessageCounts]:

@@ -37,6 +37,7 @@ HANDLERS: Mapping[int, Callable[[Engine, Meta, bytes, int, int], Steps[None] | N
     CommandKind.ENQUEUE_WITH: publishing.enqueue,
     CommandKind.ENQUEUE_COLUMNS: publishing.enqueue,
     CommandKind.ENQUEUE_NAMED: publishing.enqueue,
+    CommandKind.ENQUEUE_COPIED: internal.tick,  # it stands only within another command
     CommandKind.TRACE: publishing.trace,
     CommandKind.ATTACH: consuming.attach,
     CommandKind.ATTACH_LINK: link_consumers.attach_link,
@@ -136,7 +137,7 @@ class QueuePart(ShardPart):
         engine.effects.unreported_overflows.discard(node)
 
     def rolled_back(self, now: int) -> None:
-        for uid, queue in self._engine.queues.items():
+        for uid, queue in self._engine.stored.items():
             if uid not in AUDIT_UIDS and (stream := stream_of(queue)) is not None:
                 stream.skip_lost_offsets(now)
                 self._engine.dirty.touch(uid)
@@ -146,5 +147,6 @@ class QueuePart(ShardPart):
 
     def count_memory(self, sizes: Sizes) -> None:
         sizes.count_each(self._engine.queues.values(), count_queue)
+        sizes.count_each(self._engine.sealed.values(), count_queue)
         sizes.count_each(self._engine.ended.values(), count_queue)
         sizes.measure(Holder.QUEUES, self._engine, self._saved_overflows)

@@ -7,9 +7,11 @@ from cluster.replication.hollow import MARK
 from node.broker.errors import UnknownCommand
 from node.broker.queues.commands import MalformedCommand, framing, hollow
 from node.broker.queues.commands.publishing import ENQUEUE_KINDS, enqueue_layout
+from node.broker.queues.moves.copy_commands import decode_messages
 from node.broker.queues.parts import PARTS
 from node.message import codec
 
+_COPY_MESSAGES: Final = int(framing.CommandKind.COPY_MESSAGES)
 _RECORD_FINDERS: Final = {kind: finder for part in PARTS for kind, finder in part.RECORD_FINDERS.items()}
 
 
@@ -27,6 +29,10 @@ def are_valid(data: bytes, offset: int) -> bool:
                 records, count = enqueue_layout(data, command_offset)
                 if not codec.are_records(data, records, count, end):
                     return False
+            elif kind == _COPY_MESSAGES:
+                for start, stop in decode_messages(data, body, end).commands:
+                    if not codec.are_records(data, *enqueue_layout(data, start), stop):
+                        return False
             elif kind in _RECORD_FINDERS and not all(
                 codec.are_records(record, 0, 1, len(record))
                 for record in _RECORD_FINDERS[kind](data, body, end)

@@ -181,9 +181,13 @@ class Witness:
     def clear(self) -> None:
         """The state is replaced, so any step may have been missed."""
         self.streams.drop_group(self.group)
-        for by_index in list(self.followed.values()):
-            for message in [each for same in by_index.values() for each in same.values()]:
-                self._give_up(message)
+        for uid in list(self.followed):
+            self.give_up(uid)
+
+    def give_up(self, uid: int) -> None:
+        """Follow the messages of a queue no further."""
+        for message in [each for same in self.followed.get(uid, {}).values() for each in same.values()]:
+            self._give_up(message)
 
     def marks_in(self, uid: int, run: Run) -> Marks:
         """For the next hop of dead letters."""

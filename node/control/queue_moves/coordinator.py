@@ -1,4 +1,4 @@
-"""The leaders' part in the move of a queue between shards.
+"""The leaders' part in a cutover: the end of a move, when the target has nearly all of the queue (transfers.py).
 
 Each step follows from the shard's mark and the metadata alone, so a new leader goes on where the old one stopped.
 Either may be stale here, and a command may be applied long after it was submitted: each names its move, and is void
@@ -8,9 +8,9 @@ The steps, each with the group whose log has it:
 1. Begin (metadata): the source's leader gives the move an id. Only one source has moves at a time.
 2. Stop publishing (source): each member says that it defers all that would name the queue. Acks go on. It first waits
    for a sync point of the target, because the target ends the consumers of any node that has no epoch in it.
-3. Seal (source): once all have stopped and the queue is empty, a tombstone with its checkpoint rows replaces it.
-4. Import (target): the queue exists again. Its consumers keep their order and delivery ids, but have no credit.
-5. Switch (metadata): the queue's record names the target.
+3. Seal (source): once all have stopped, the queue freezes, and the last round of its copy begins.
+4. Import (target): the copy becomes the queue. Its consumers keep their order and delivery ids, but have no credit.
+5. Switch (metadata): the queue's record names the target. Only now the source drops the sealed queue.
 6. Claim (target): after the source's last effects, each member points its consumers at the target.
 7. End (metadata): the target's leader ends the move, and the members release what they have deferred.
 
@@ -23,19 +23,21 @@ deleted. So does a target, with its messages, if the metadata has lost the begin
 """
 
 from collections.abc import Callable, Generator, Mapping
+from functools import partial
 from typing import Any
 
-from cluster.membership.manager import MembershipManager
 from cluster.multiraft.directory import GroupDirectory
 from cluster.timeouts import SESSION_GRACE_MS
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.records import Move, Phase, QueueRecord
+from node.broker.metadata.records import Move, MoveReason, Phase, QueueRecord
 from node.broker.queues.commands import Parts
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves import commands as moving
+from node.broker.queues.moves.copy_commands import drop_copy
 from node.broker.queues.moves.marks import MoveMark, MoveMarks, Stage
+from node.broker.version import Behaviour
 from node.limits import REQUEST_TIMEOUT_MS
 from node.session.frontend import Frontend
 from node.session.interfaces import QueueMoved
@@ -43,7 +45,7 @@ from node.session.pending_requests import Script, Task
 from node.session.worker import Worker
 
 DRAIN_MS_MAX = 1000
-"""A move is aborted if its queue is not empty, or a node still publishes to it, after so long."""
+"""A move is aborted if a node still uses the queue after so long."""
 CLAIM_MS_MAX = REQUEST_TIMEOUT_MS - 2 * DRAIN_MS_MAX
 """The consumers of a node that has not claimed them after so long are cancelled, so that the queue goes on
 before the requests that wait for it time out."""
@@ -64,13 +66,11 @@ class MoveCoordinator:
     def __init__(
         self,
         directory: GroupDirectory,
-        membership: MembershipManager,
         metadata: MetadataMachine,
         shards: Mapping[int, QueueMachine],
         frontend: Frontend,
     ) -> None:
         self._directory = directory
-        self._membership = membership
         self._metadata = metadata
         self._shards = shards
         self._frontend = frontend
@@ -78,9 +78,12 @@ class MoveCoordinator:
         self._seen_ms: dict[Move, int] = {}  # when its present phase was first seen
         self.moved = self.aborted = 0
 
-    def begin(self, uid: int, *, source: int, target: int) -> None:
-        """The metadata and both shards must have reached `Behaviour.RELEASE_0_4`."""
-        self._directory[METADATA_GROUP].submit(changes.begin_move(0, uid, source=source, target=target))
+    def begin(self, uid: int, *, source: int, target: int, reason: MoveReason = MoveReason.LOAD) -> None:
+        """Plan a move. Nothing happens during an upgrade from release 1.0."""
+        if self._directory.handles[METADATA_GROUP].version >= Behaviour.RELEASE_1_1:
+            self._directory[METADATA_GROUP].submit(
+                changes.plan_move(0, uid, source=source, target=target, reason=reason)
+            )
 
     def step(self) -> None:
         """Advance the active moves. Call this in every turn while there are any."""
@@ -98,6 +101,16 @@ class MoveCoordinator:
             for uid in machine.state_of(MoveMarks).by_uid if self._leads(group) else ():
                 if len(self._workers) < SWEPT_MAX:
                     self._advance(group, uid)
+            if self._leads(group):
+                self._drop_unplanned(group, machine)
+
+    def _drop_unplanned(self, group: int, machine: QueueMachine) -> None:
+        """No copy is the only one: its source keeps the queue until the import."""
+        plans = self._metadata.moves.plans
+        for uid, copy in machine.state_of(MoveMarks).incoming.by_uid.items():
+            plan, token = copy.head[:2]
+            if plan <= self._metadata.revision and not (uid in plans and plans[uid].id == plan):
+                self._submit(uid, group, partial(drop_copy, uid=uid, token=token))
 
     def _leads(self, group: int) -> bool:
         return group in self._shards and self._directory.handles[group].leads
@@ -111,12 +124,13 @@ class MoveCoordinator:
             if uid <= self._metadata.revision:
                 self._submit(uid, group, lambda number: moving.trim_mark(number, uid, 0))
         elif record.group != group:
-            if mark.exported and move.id >= mark.move:
+            if (mark.exported or self._shards[group].is_sealed(uid)) and move.id >= mark.move:
                 self._submit(uid, group, lambda number: moving.trim_mark(number, uid, mark.move))
         elif mark.stage is Stage.SEALED and mark.move >= move.id:
             self._worker(uid).run(self._hand_over, record, mark)
         elif move.phase is Phase.DRAINING and (mark.move < move.id or mark[:2] == (move.id, Stage.STOPPING)):
-            self._drain(record, move, mark)
+            if self._is_overdue(move, DRAIN_MS_MAX):
+                self._submit(uid, group, lambda number: moving.keep_queue(number, uid, move.id))
         elif mark.move < move.id:  # only a recovery takes an import or an abort out of a shard
             self._submit(uid, group, lambda number: moving.keep_queue(number, uid, move.id))
         elif move.phase is Phase.DRAINING and self._metadata.uid_gaps.is_before_loss(move.id):
@@ -124,24 +138,26 @@ class MoveCoordinator:
         elif move.phase is not Phase.ENDED:
             self._worker(uid).run(self._end, record, move, mark)
 
-    def _drain(self, record: QueueRecord, move: Move, mark: MoveMark) -> None:
-        """Only the source's log decides between seal and abort, since two leaders may submit one each."""
-        uid, group = record.uid, record.group
-        have_all_stopped = mark.move == move.id and self._membership.roster.members.keys() <= set(mark.nodes)
-        if self._is_overdue(move, DRAIN_MS_MAX):
-            self._submit(uid, group, lambda number: moving.keep_queue(number, uid, move.id))
-        elif have_all_stopped and self._shards[group].is_drained(uid):
-            self._submit(uid, group, lambda number: moving.seal_queue(number, uid, move.id, move.target))
-
     def _hand_over(self, task: Task, record: QueueRecord, mark: MoveMark) -> Script:
-        uid = record.uid
-        if mark.target in self._directory.handles:
+        """A `Transfer` does this for a queue that the source still has, unless a recovery has lost its plan."""
+        uid, plans = record.uid, self._metadata.moves.plans
+        if self._shards[record.group].is_sealed(uid):
+            if uid not in plans or plans[uid].target != mark.target:
+                plan = partial(
+                    changes.plan_move,
+                    uid=uid,
+                    source=record.group,
+                    target=mark.target,
+                    reason=MoveReason.OPERATOR,
+                )
+                yield from self._ask(task, METADATA_GROUP, plan)
+        elif mark.target in self._directory.handles:
             yield from self._ask(
                 task,
                 mark.target,
                 lambda number: moving.import_queue(number, uid, mark.move, mark.exported),
             )
-            yield from self._switch(task, record, mark.move, mark.target)
+            yield from self.switch(task, record, mark.move, mark.target)
 
     def _settle_with_target(self, task: Task, record: QueueRecord, move: Move, mark: MoveMark) -> Script:
         """A recovery may have lost the seal and the switch of an aborted move. Then the target has the newer queue."""
@@ -149,11 +165,11 @@ class MoveCoordinator:
         if move.target in self._directory.handles:
             last_move = yield from self._ask(task, move.target, lambda number: moving.query_mark(number, uid))
         if isinstance(last_move, int) and last_move >= move.id:
-            yield from self._switch(task, record, move.id, move.target)
+            yield from self.switch(task, record, move.id, move.target)
         else:
             yield from self._end(task, record, move, mark)
 
-    def _switch(self, task: Task, record: QueueRecord, move: int, target: int) -> Script:
+    def switch(self, task: Task, record: QueueRecord, move: int, target: int) -> Script:
         is_done = yield from self._ask(
             task,
             METADATA_GROUP,

@@ -116,7 +116,7 @@ class MovePolicy:
         self._meters = {gid: self._meters.get(gid) or TrafficMeter(each, now_ms) for gid, each in led.items()}
         for gid, machine in led.items():
             self._meters[gid].update(machine, now_ms)
-        if self._metadata.moves.active or now_ms < self._paused_until_ms:
+        if self._metadata.moves.active or self._metadata.moves.plans or now_ms < self._paused_until_ms:
             return
         sources = sorted(led, key=lambda gid: -counts[gid])
         choices = self._packing(sources, counts) if is_packing else self._spreading(sources, counts, now_ms)

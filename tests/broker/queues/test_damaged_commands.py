@@ -21,15 +21,17 @@ from node.broker.queues.commands import (
 )
 from node.broker.queues.commands.forgetting import Remembered, forget
 from node.broker.queues.commands.internal import announce
-from node.broker.queues.commands.publishing import PublishingIds
+from node.broker.queues.commands.publishing import PublishingIds, enqueue_copied
 from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
 from node.broker.queues.legacy.empty_moves import export_queue
 from node.broker.queues.moves import commands as moving
+from node.broker.queues.moves.copy_commands import drop_copy
 from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.replay import commands as replay
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.streams import commands as streams
 from node.message.ids import MessageIds
+from tests.broker.queues.copying import seal_queue, small_copy
 from tests.broker.queues.driver import (
     HEADER_BYTES,
     NODES,
@@ -82,7 +84,11 @@ VALID = [
     pause_queue(REQUEST_ID, 7, is_paused=True, by="ann"),
     commands.drop_all_sources(),
     moving.stop_publishing(REQUEST_ID, 7, 5),
-    moving.seal_queue(REQUEST_ID, 7, 5, 2),
+    seal_queue(REQUEST_ID, 7, 5, 2),
+    moving.seal_backlog(REQUEST_ID, 7, 5, 2),
+    *small_copy(9),
+    drop_copy(REQUEST_ID, 9, 1),
+    enqueue_copied(5, 1, packed(1), None),
     moving.keep_queue(REQUEST_ID, 7, 5),
     moving.import_queue(REQUEST_ID, 9, 5, export_queue(Queue(9, commands.QueueConfig()))),
     moving.claim_consumers(REQUEST_ID, 7, 5, [(1, 4)]),

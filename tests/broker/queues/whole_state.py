@@ -12,6 +12,7 @@ from node.broker.queues.state.books import SENT, Exit
 def state_bytes(machine: QueueMachine) -> bytes:
     """They are equal on all replicas that applied the same log."""
     marks = repr(sorted(machine.state_of(MoveMarks).by_uid.items())).encode()
+    marks += b"".join(map(b"".join, machine.state_of(MoveMarks).incoming.all_rows()))
     if (clock := machine.state_of(ShardClock)).retirement_id:
         marks += repr(clock).encode()
     mqtt = b"".join([key + value for key, value in rows.all_rows(machine.state_of(MqttState))])

@@ -10,6 +10,7 @@ from cluster.replication.group import Group
 from cluster.types import Entry
 from node.broker.queues import read_ahead
 from node.broker.queues.machine import QueueMachine
+from node.broker.queues.moves.marks import MoveMarks
 from node.broker.queues.ordering.kind import order_of
 from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.queues.state.queue import Queue
@@ -191,9 +192,13 @@ def audit(who: str, machine: QueueMachine) -> None:
             )
         _rules(f"{who} queue {uid}", queue)
         _keys(f"{who} queue {uid}", machine, queue)
-        _service(f"{who} queue {uid}", queue)
-        _timer(f"{who} queue {uid}", machine, queue)
+        if not queue.is_sealed:
+            _service(f"{who} queue {uid}", queue)
+            _timer(f"{who} queue {uid}", machine, queue)
         references.update([index for index, _, _ in seen])
+    incoming = machine.state_of(MoveMarks).incoming
+    for pin in [pin for uid in incoming.by_uid for pin in incoming.pins(uid)]:
+        references[pin[LOG_INDEX]] += pin[COUNT]
     if dict(references) != machine.live():
         raise Violation("live", f"{who}: {references}, not {dict(machine.live())}")
 

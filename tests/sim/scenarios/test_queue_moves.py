@@ -94,7 +94,10 @@ def holders(cluster: SimCluster) -> set[int]:
 
 def is_at_rest(cluster: SimCluster) -> bool:
     cores = [cluster.cores[node] for node in cluster.running()]
-    return not any(core.metadata.moves.active or core.frontend.moves.has_work for core in cores)
+    return not any(
+        core.metadata.moves.plans or core.metadata.moves.active or core.frontend.moves.has_work
+        for core in cores
+    )
 
 
 def with_queue(nodes: int = 3, shards: int = 2) -> tuple[SimCluster, SimClient]:

@@ -26,8 +26,8 @@ SHARED_BYTES_MAX = 1024
 """After a fanout, many queues have the same one block. So many recent ones of this size share their tables."""
 
 
-def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
-    for section, values in queue.saved_blocks.items():
+def all_rows(queue: Queue, blocks: Blocks) -> Iterator[tuple[bytes, bytes]]:
+    for section, values in blocks.items():
         for number, value in values.items():
             yield LANE_KEY.pack(b"Q", queue.uid, *section, number), value
 
@@ -45,7 +45,7 @@ def add_changes(queue: Queue, rows: Rows, version: int) -> None:
 
 
 def saved_keys(queue: Queue) -> list[bytes]:
-    return [key for key, _ in all_rows(queue)]
+    return [key for key, _ in all_rows(queue, queue.saved_blocks)]
 
 
 def pack(queue: Queue, version: int) -> Blocks:

@@ -41,7 +41,7 @@ def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
     for key, consumer in queue.consumers.by_key.items():
         yield CONSUMER_KEY.pack(b"Q", queue.uid, CONSUMER, *key), _consumer_value(consumer)
         for number, chunk in consumer.chunks.items():
-            yield HELD_KEY.pack(b"Q", queue.uid, HELD, *key, number), _held_value(chunk)
+            yield HELD_KEY.pack(b"Q", queue.uid, HELD, *key, number), encode_held(chunk)
     if queue.consumers.pause is not None:
         yield QUEUE_KEY.pack(b"Q", queue.uid, PAUSE), _pause_value(queue.consumers.pause)
 
@@ -67,7 +67,7 @@ def _consumer_changes(queue: Queue, key: ConsumerKey, rows: Rows) -> None:
         rows[CONSUMER_KEY.pack(b"Q", queue.uid, CONSUMER, *key)] = _consumer_value(consumer)
         for number in consumer.dirty_chunks:
             if number in chunks:
-                rows[HELD_KEY.pack(b"Q", queue.uid, HELD, *key, number)] = _held_value(chunks[number])
+                rows[HELD_KEY.pack(b"Q", queue.uid, HELD, *key, number)] = encode_held(chunks[number])
         consumer.mark_saved()
     elif saved is not None:
         rows[CONSUMER_KEY.pack(b"Q", queue.uid, CONSUMER, *key)] = None
@@ -160,7 +160,7 @@ def read_consumer(queue: Queue, key: bytes, value: bytes) -> None:
         queue.is_timed = queue.has_timeouts = True
 
 
-def _held_value(chunk: list[Held]) -> bytes:
+def encode_held(chunk: list[Held]) -> bytes:
     pack_one = HELD_VALUE.pack
     return b"".join(
         [
@@ -172,10 +172,14 @@ def _held_value(chunk: list[Held]) -> bytes:
     )
 
 
+def decode_held(value: bytes, decoder: RunDecoder) -> list[Held]:
+    return [(fields[0], decoder.decode(fields[1:])) for fields in decode_records(HELD_VALUE, value, 1)]
+
+
 def read_held(queue: Queue, key: bytes, value: bytes, decoder: RunDecoder) -> None:
     _, _, _, origin, number, chunk = HELD_KEY.unpack(key)
     consumer = queue.consumers.by_key[origin, number]
-    held = [(fields[0], decoder.decode(fields[1:])) for fields in decode_records(HELD_VALUE, value, 1)]
+    held = decode_held(value, decoder)
     consumer.chunks[chunk] = held
     for _, run in held:
         consumer.unacked += run[COUNT]

@@ -25,6 +25,7 @@ Keys, all big-endian:
     Q uid 20 part u8 number u64              its order by key: the head, times of keys, parked runs, their slots,
                                              and since version 20 their index: spans of keys, segments
     Q uid 30                                 it has ended, and only its outbox is left
+    Q uid 31                                 it is sealed, on its way to another shard
     Z origin u16                             the next reply to this node must report rejected messages
 
 Version 18 has sections 10 to 13 in place of 1, 5 and 6 (legacy/unpacked.py). A queue converts at its first
@@ -60,7 +61,7 @@ HEADER, READY, RETURNED, CONSUMER, HELD, DELAYED, DEAD_LETTER, DEDUP, SOURCE, PA
 READY_BLOCK, DELAYED_BLOCK, DELAYED_TAKEN, DEAD_LETTER_BLOCK = range(10, 14)
 HISTORY, HISTORY_BLOCK, STORED_OFFSET, PUBLISHER = range(14, 18)
 ORDER = 20
-ENDED = 30
+ENDED, SEALED = 30, 31
 EXPIRED_KEY = struct.Struct(">cQ")
 OVERFLOW_KEY = struct.Struct(">cH")
 QUEUE_KEY = struct.Struct(">cQB")

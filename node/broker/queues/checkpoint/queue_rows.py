@@ -10,25 +10,31 @@ from node.broker.queues.checkpoint.layout import (
     Rows,
     RunDecoder,
 )
+from node.broker.queues.kind import Blocks
 from node.broker.queues.legacy import unpacked
 from node.broker.queues.state.dedup import NO_IDS
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.unused import EMPTY_DICT
 
 
-def all_rows(queue: Queue, *, in_blocks: bool) -> list[tuple[bytes, bytes]]:
-    """In no order. With `in_blocks`, call `save_whole` first."""
+def all_rows(queue: Queue, packed: Blocks | None) -> list[tuple[bytes, bytes]]:
+    """In no order. `packed` is the result of `blocks.pack`. None: the rows are in the layout without blocks."""
     rows = [(QUEUE_KEY.pack(b"Q", queue.uid, HEADER), header.encode(queue))]
-    if queue.has_ended:
-        rows.append((QUEUE_KEY.pack(b"Q", queue.uid, layout.ENDED), b""))
+    if queue.has_ended or queue.is_sealed:
+        rows.append((_closed_key(queue), b""))
     if queue.consumers.by_key or queue.consumers.pause is not None:
         rows += consumers.all_rows(queue)
     if queue.sources or queue.dedup_window is not NO_IDS:
         rows += duplicates.all_rows(queue)
     if not queue.is_bare:
-        for part in (returned, blocks if in_blocks else unpacked, histories):
-            rows += part.all_rows(queue)
+        rows += returned.all_rows(queue)
+        rows += unpacked.all_rows(queue) if packed is None else blocks.all_rows(queue, packed)
+        rows += histories.all_rows(queue)
     return rows
+
+
+def _closed_key(queue: Queue) -> bytes:
+    return QUEUE_KEY.pack(b"Q", queue.uid, layout.ENDED if queue.has_ended else layout.SEALED)
 
 
 def save_whole(queue: Queue, version: int) -> None:
@@ -46,8 +52,8 @@ def add_changes(queue: Queue, rows: Rows, version: int) -> None:
         rows.update(dict.fromkeys(unpacked.saved_keys(queue)))
         queue.is_in_blocks = True
     rows[QUEUE_KEY.pack(b"Q", queue.uid, HEADER)] = header.encode(queue)
-    if queue.has_ended:
-        rows[QUEUE_KEY.pack(b"Q", queue.uid, layout.ENDED)] = b""
+    if queue.has_ended or queue.is_sealed:
+        rows[_closed_key(queue)] = b""
     if queue.base.returned or queue.base.returned_saved or queue.by_priority:
         returned.add_changes(queue, rows)
     if not queue.is_in_blocks:
@@ -70,8 +76,8 @@ def _has_blocks(queue: Queue) -> bool:
 def saved_keys(queue: Queue) -> Iterator[bytes]:
     """Yield the keys of all rows that the store may have of a queue, but for those of `Kind.saved_keys`."""
     yield QUEUE_KEY.pack(b"Q", queue.uid, HEADER)
-    if queue.has_ended:
-        yield QUEUE_KEY.pack(b"Q", queue.uid, layout.ENDED)
+    if queue.has_ended or queue.is_sealed:
+        yield _closed_key(queue)
     for part in (returned, blocks if queue.is_in_blocks else unpacked, consumers, duplicates, histories):
         yield from part.saved_keys(queue)
 
@@ -98,6 +104,8 @@ def read(queue: Queue, section: int, key: bytes, value: bytes, decoder: RunDecod
             consumers.read_pause(queue, value)
         case layout.ENDED:
             queue.has_ended = True
+        case layout.SEALED:
+            queue.is_sealed = True
         case layout.DEDUP:
             duplicates.read_dedup(queue, key, value)
         case layout.SOURCE:

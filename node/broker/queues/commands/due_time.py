@@ -7,10 +7,13 @@ from node.broker.queues.commands.fields import U32
 from node.broker.queues.commands.publishing import (
     ENQUEUE,
     KIND_ENQUEUE,
+    KIND_ENQUEUE_COPIED,
     KIND_ENQUEUE_WITH,
     OPTIONS,
     OPTIONS_LENGTH,
     UID_BYTES,
+    arrival_ms,
+    has_options,
 )
 
 _TIME: Final = struct.Struct(">q")
@@ -24,6 +27,10 @@ def due_ms(data: bytes, command_offset: int, record: int, ts: int) -> int:
     kind = data[command_offset]
     if kind == KIND_ENQUEUE:
         return ts
+    if kind == KIND_ENQUEUE_COPIED:
+        ts = arrival_ms(data, command_offset, ts)
+        if not has_options(data, command_offset):
+            return ts
     at = command_offset + ENQUEUE.size + UID_BYTES * ENQUEUE.unpack_from(data, command_offset)[-1]
     at += OPTIONS_LENGTH.size
     _, *times, _, _, _, dedup_ids = OPTIONS.unpack_from(data, at)

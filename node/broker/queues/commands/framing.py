@@ -106,6 +106,13 @@ class CommandKind(IntEnum):
     UNLESS_REFUSED = 77
     NOTE_RETIREMENT = 78
     SETTLE_MANY = 79
+    BEGIN_COPY = 80
+    DROP_COPY = 81
+    COPY_MESSAGES = 82
+    COPY_ROWS = 83
+    ENQUEUE_COPIED = 84
+    SEAL_BACKLOG = 85
+    IMPORT_COPY = 86
 
 
 # Read for each command. A constant is faster than an attribute of an enum.
@@ -138,6 +145,7 @@ _WITHOUT_REPLY = frozenset(
         CommandKind.TRACE,
         CommandKind.ANSWER_TURN,
         CommandKind.UNLESS_REFUSED,
+        CommandKind.ENQUEUE_COPIED,
         CommandKind.PROBE,  # these two have a request id, but another group replies to it
         CommandKind.ANSWER,
     )

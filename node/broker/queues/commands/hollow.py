@@ -146,6 +146,18 @@ def hollowed(data: bytes, live: Iterable[Span], *, as_of: int, bytes_max: int = 
     return b"".join([hollow.HEAD.pack(hollow.MARK, as_of), _COUNT.pack(len(spans)), *rows, *chain(*commands)])
 
 
+def copies(data: bytes, wanted: Iterable[Span], ts: int) -> Iterator[tuple[Span, tuple[bytes, ...]]]:
+    """A command `enqueue_copied` for each span that an entry of the time `ts` still has. Spans that touch are one."""
+    for command_offset, of_command in groupby(_union(wanted), itemgetter(0)):
+        spans = list(of_command)
+        if data[:3] != hollow.MARK:
+            yield from zip(spans, _excerpts(data, command_offset, spans, ts), strict=True)
+            continue
+        for first, found in chain.from_iterable([find_all(data, *span) for span in spans]):
+            if found.data:
+                yield (command_offset, first, found.messages), next(_excerpts(found.data, 0, [found[1:]], ts))
+
+
 def _union(spans: Iterable[Span]) -> list[Span]:
     union: list[Span] = []
     for span in sorted(spans):
@@ -157,20 +169,31 @@ def _union(spans: Iterable[Span]) -> list[Span]:
     return union
 
 
-def _excerpts(data: bytes, command_offset: int, spans: Iterable[Span]) -> Iterator[tuple[bytes, ...]]:
-    """An enqueue command for each of the ascending spans, without what only `apply` reads: queues and ids."""
-    is_plain = data[command_offset] == publishing.KIND_ENQUEUE
-    options = None if is_plain else publishing.options_of(data, command_offset)
+def _excerpts(
+    data: bytes, command_offset: int, spans: Iterable[Span], ts: int = -1
+) -> Iterator[tuple[bytes, ...]]:
+    """An enqueue command for each of the ascending spans, without what only `apply` reads: queues and ids.
+
+    With `ts`, the time of this entry, they are for another one.
+    """
+    options = (
+        publishing.options_of(data, command_offset) if publishing.has_options(data, command_offset) else None
+    )
+    arrived_ms = publishing.arrival_ms(data, command_offset, ts)
     passed, end = 0, publishing.enqueue_layout(data, command_offset)[0]
     for _, first, count in spans:
         start = codec.skip(data, end, first - passed)
         passed, end = first + count, codec.skip(data, start, count)
         records = [cast("bytes", memoryview(data)[start:end])]  # they are only measured and joined
-        if options is None:
-            yield publishing.enqueue(0, b"", count, records)
-        else:
+        own = None
+        if options is not None:
             columns = options.columns and TimeColumns(*[column[first:passed] for column in options.columns])
             own = options._replace(dedup_ids=(), columns=columns, named=None)
+        if arrived_ms >= 0:
+            yield publishing.enqueue_copied(arrived_ms, count, records[0], own)
+        elif own is None:
+            yield publishing.enqueue(0, b"", count, records)
+        else:
             yield publishing.enqueue_with(0, b"", count, records, own)
 
 

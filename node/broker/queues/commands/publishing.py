@@ -24,7 +24,14 @@ KIND_ENQUEUE = int(CommandKind.ENQUEUE)
 KIND_ENQUEUE_WITH = int(CommandKind.ENQUEUE_WITH)
 KIND_ENQUEUE_COLUMNS = int(CommandKind.ENQUEUE_COLUMNS)
 KIND_ENQUEUE_NAMED = int(CommandKind.ENQUEUE_NAMED)
-ENQUEUE_KINDS = (KIND_ENQUEUE, KIND_ENQUEUE_WITH, KIND_ENQUEUE_COLUMNS, KIND_ENQUEUE_NAMED)
+KIND_ENQUEUE_COPIED = int(CommandKind.ENQUEUE_COPIED)
+ENQUEUE_KINDS = (
+    KIND_ENQUEUE,
+    KIND_ENQUEUE_WITH,
+    KIND_ENQUEUE_COLUMNS,
+    KIND_ENQUEUE_NAMED,
+    KIND_ENQUEUE_COPIED,
+)
 ID_BYTES = 8  # of a publishing id
 COLUMN_MS_MAX = 1 << 60
 """The highest time in a column. The sum of a few still fits into a row."""
@@ -190,6 +197,21 @@ def enqueue_with(
     return head + uids + OPTIONS_LENGTH.pack(len(extra)) + extra, *packed
 
 
+def enqueue_copied(arrived_ms: int, count: int, records: bytes, options: MessageOptions | None) -> Parts:
+    """Messages that have moved here with their queue. The command is only read, and never applied.
+
+    It has the layout of `ENQUEUE_COLUMNS`, but its options may be empty. In place of a request id, it has the time of
+    the entry in which the messages first came.
+    """
+    extra = OPTIONS_LENGTH.pack(0)
+    if options is not None:
+        extra = enqueue_with(0, b"", count, (), options._replace(columns=options.columns or TimeColumns()))[
+            0
+        ][ENQUEUE.size :]
+    size_bytes = ENQUEUE_BODY.size + len(extra) + len(records)
+    return ENQUEUE.pack(KIND_ENQUEUE_COPIED, size_bytes, arrived_ms, count, 0) + extra, records
+
+
 def decode_enqueue_with(data: bytes, body: int, end: int) -> tuple[int, int, tuple[int, ...], MessageOptions]:
     request_id, count, uids = decode_enqueue(data, body, end)
     at = body + ENQUEUE_BODY.size + UID_BYTES * len(uids)
@@ -219,6 +241,8 @@ def decode_enqueue_with(data: bytes, body: int, end: int) -> tuple[int, int, tup
             columns, named = columns if any(columns) else None, PublishingIds(reader.blob(), reader.blob())
             if len(named.ids) != ID_BYTES * count:
                 raise MalformedCommand
+        elif kind == KIND_ENQUEUE_COPIED and not any(columns):
+            columns = None
         at = reader.offset
     return (
         request_id,
@@ -283,9 +307,20 @@ def records_bytes(data: bytes, command_offset: int) -> int:
     return int(HEAD.size + length - before)
 
 
+def has_options(data: bytes, command_offset: int) -> bool:
+    if data[command_offset] == KIND_ENQUEUE_COPIED:
+        return bool(OPTIONS_LENGTH.unpack_from(data, command_offset + ENQUEUE.size)[0])
+    return data[command_offset] != KIND_ENQUEUE
+
+
+def arrival_ms(data: bytes, command_offset: int, ts: int) -> int:
+    """When the messages of an enqueue command came into their queues. `ts` is the time of the entry."""
+    return ENQUEUE.unpack_from(data, command_offset)[2] if data[command_offset] == KIND_ENQUEUE_COPIED else ts
+
+
 def is_dead_letter(data: bytes, command_offset: int) -> bool:
     """Whether the messages of an enqueue command are dead letters of another queue."""
-    if data[command_offset] == KIND_ENQUEUE:
+    if not has_options(data, command_offset):
         return False
     *_, queues = ENQUEUE.unpack_from(data, command_offset)
     at = command_offset + ENQUEUE.size + UID_BYTES * queues + OPTIONS_LENGTH.size
@@ -295,9 +330,10 @@ def is_dead_letter(data: bytes, command_offset: int) -> bool:
 
 def options_of(data: bytes, command_offset: int) -> MessageOptions:
     """Return the options of an enqueue command that was applied."""
-    kind, length = HEAD.unpack_from(data, command_offset)
+    if not has_options(data, command_offset):
+        return MessageOptions()
     body = command_offset + HEAD.size
-    return decode_enqueue_with(data, body, body + length)[3] if kind != KIND_ENQUEUE else MessageOptions()
+    return decode_enqueue_with(data, body, body + HEAD.unpack_from(data, command_offset)[1])[3]
 
 
 def body_sizes(data: bytes, offset: int, count: int) -> list[int]:
@@ -316,6 +352,7 @@ def command_traits(
     entry_data: bytes, index: int, command_offset: int, ts: int, *, has_sizes: bool
 ) -> EntryTraits:
     """Read the traits of an enqueue command's messages from a whole entry. `ts` is the time of the entry."""
+    ts = arrival_ms(entry_data, command_offset, ts)
     begins_ms, ttl_ms, times = ts, -1, None
     layout = enqueue_layout(entry_data, command_offset)
     if entry_data[command_offset] != KIND_ENQUEUE:

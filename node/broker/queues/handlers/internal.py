@@ -27,7 +27,7 @@ def dead_letters_done(engine: Engine, _meta: Meta, data: bytes, body: int, end: 
     ):
         raise MalformedCommand
     queue = engine.stored.get(uid)
-    if queue is None:
+    if queue is None or queue.is_sealed:
         return
     for first, last_dropped, reason in DROPPED.iter_unpack(rest):
         queue.dead_letters_done(min(first - 1, last))
@@ -52,6 +52,10 @@ def drop_source(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -
 def drop_all_sources(engine: Engine) -> None:
     for uid in sorted(engine.targets):
         _drop_source(engine, uid)
+    for uid, queue in engine.sealed.items():
+        queue.dirty_sources |= dict.fromkeys(queue.sources)
+        queue.sources = {}
+        engine.dirty.touch(uid)
     if engine.inbox is not None:
         engine.inbox.sources.clear()
 

@@ -24,9 +24,9 @@ def stop_publishing(request_id: int, uid: int, move: int) -> Parts:
     return frame(CommandKind.STOP_PUBLISHING, MOVE.pack(request_id, uid, move))
 
 
-def seal_queue(request_id: int, uid: int, move: int, target: int) -> Parts:
-    """To the source: replace the queue by a tombstone, if it is empty. After that, the move cannot be aborted."""
-    return frame(CommandKind.SEAL_QUEUE, MOVE.pack(request_id, uid, move) + U64.pack(target))
+def seal_backlog(request_id: int, uid: int, move: int, target: int) -> Parts:
+    """To the source: freeze the queue (`Behaviour.RELEASE_1_1`). After that, the move cannot be aborted."""
+    return frame(CommandKind.SEAL_BACKLOG, MOVE.pack(request_id, uid, move) + U64.pack(target))
 
 
 def keep_queue(request_id: int, uid: int, move: int) -> Parts:
@@ -34,8 +34,13 @@ def keep_queue(request_id: int, uid: int, move: int) -> Parts:
     return frame(CommandKind.KEEP_QUEUE, MOVE.pack(request_id, uid, move))
 
 
+def import_copy(request_id: int, uid: int, move: int, token: int) -> Parts:
+    """To the target: the copy becomes the queue. Its consumers get nothing until their nodes have claimed them."""
+    return frame(CommandKind.IMPORT_COPY, MOVE.pack(request_id, uid, move) + U64.pack(token))
+
+
 def import_queue(request_id: int, uid: int, move: int, exported: bytes) -> Parts:
-    """To the target: take a sealed queue. Its consumers get nothing until their nodes have claimed them."""
+    """Like `import_copy`, for the state in a tombstone."""
     return frame(CommandKind.IMPORT_QUEUE, MOVE.pack(request_id, uid, move) + exported)
 
 
@@ -56,7 +61,7 @@ def query_mark(request_id: int, uid: int) -> Parts:
 
 
 def trim_mark(request_id: int, uid: int, move: int) -> Parts:
-    """Drop the exported state from the tombstone of this move. Move 0: the queue is deleted, so drop its mark."""
+    """Drop the queue that this move has sealed, but not its tombstone. Move 0: it is deleted, so drop both."""
     return frame(CommandKind.TRIM_MARK, MOVE.pack(request_id, uid, move))
 
 

@@ -1,7 +1,8 @@
-"""Applies the commands that move a queue between shards. Only an empty queue leaves, so no message is ever copied."""
+"""Applies the commands of a cutover, by which a queue leaves one shard and enters another."""
 
 from collections.abc import Callable, Container
 
+from cluster.replication.steps import Steps
 from node.broker.effects import Cancelled
 from node.broker.queues.commands import UNLIMITED_WINDOW, CommandKind
 from node.broker.queues.commands.framing import decode_one
@@ -9,9 +10,12 @@ from node.broker.queues.engine import Engine
 from node.broker.queues.legacy import empty_moves
 from node.broker.queues.moves.commands import decode_windows
 from node.broker.queues.moves.marks import MoveMark, MoveMarks, Stage
+from node.broker.queues.moves.rows import import_rows
+from node.broker.queues.reservations import NO_NODE
 from node.broker.queues.state.queue import Queue
+from node.broker.version import Behaviour
 
-Step = Callable[[MoveMarks, int, int, int, bytes], None]
+Step = Callable[[MoveMarks, int, int, int, bytes], Steps[None] | None]
 """Takes the origin, the uid, the move, and the rest of the command."""
 
 
@@ -24,6 +28,23 @@ def stop_publishing(marks: MoveMarks, origin: int, uid: int, move: int, _rest: b
         marks.put(uid, MoveMark(move, Stage.STOPPING, (origin,)))
     elif (move, Stage.STOPPING) == mark[:2]:
         marks.put(uid, mark._replace(nodes=tuple(sorted({*mark.nodes, origin}))))
+
+
+def seal_backlog(marks: MoveMarks, _origin: int, uid: int, move: int, rest: bytes) -> None:
+    engine, target = marks.engine, decode_one(rest, 0, len(rest))
+    mark, queue = marks.get(uid), engine.queues.get(uid)
+    if mark[:2] != (move, Stage.STOPPING) or queue is None or engine.version < Behaviour.RELEASE_1_1:
+        return
+    if queue.backfill_pending[1] or any(
+        node not in (NO_NODE, *mark.nodes) for node, _ in queue.consumers.by_key
+    ):
+        return  # a range of this log means nothing in the next, and a node that has not stopped would not follow
+    for _, consumer in sorted(queue.consumers.by_key.items()):
+        if consumer.attached:
+            queue.consumers.drop_read_ahead(consumer)
+            queue.consumers.resize(consumer, 0)
+    marks.put(uid, MoveMark(move, Stage.SEALED, (), target))
+    engine.seal(queue)
 
 
 def seal(marks: MoveMarks, _origin: int, uid: int, move: int, rest: bytes) -> None:
@@ -57,29 +78,52 @@ def trim(marks: MoveMarks, _origin: int, uid: int, move: int, _rest: bytes) -> N
         marks.drop(uid)
     elif move == mark.move:
         marks.put(uid, mark._replace(exported=b""))
+        marks.drop_sealed(uid)
 
 
 # --- in the target ---
 
 
+def import_copy(marks: MoveMarks, _origin: int, uid: int, move: int, rest: bytes) -> Steps[None]:
+    engine, token, copy = marks.engine, decode_one(rest, 0, len(rest)), marks.incoming.by_uid.get(uid)
+    if move <= marks.get(uid).move or copy is None or copy.head.token != token:
+        return
+    if (queue := (yield from import_rows(uid, copy.rows))) is not None:
+        _make_room(engine, uid)
+        engine.dirty.add_rows(uid, copy.rows)
+        engine.refcounts.add(queue.loose_runs(), queue.blocks())
+        marks.incoming.drop(uid)
+        _serve(marks, queue, move)
+
+
 def import_queue(marks: MoveMarks, _origin: int, uid: int, move: int, rest: bytes) -> None:
-    engine = marks.engine
     if move <= marks.get(uid).move:
         return
     if not rest:  # after a recovery: the state is lost, and the reconciler creates the queue
         marks.put(uid, MoveMark(move, Stage.STAYING))
         return
     queue = empty_moves.import_queue(uid, rest)
-    if uid in engine.stored:  # after a recovery: a copy that the metadata had ceased to name
+    _make_room(marks.engine, uid)
+    _serve(marks, queue, move)
+
+
+def _make_room(engine: Engine, uid: int) -> None:
+    if uid in engine.stored:  # sealed by an earlier move, or left behind by a recovery
         engine.drop(engine.stored[uid])
     if uid in engine.expired:
         del engine.expired[uid]
         engine.dirty.expire(uid)
+
+
+def _serve(marks: MoveMarks, queue: Queue, move: int) -> None:
+    engine, uid = marks.engine, queue.uid
     engine.add(queue)
+    if queue.kind.has_many_names:
+        engine.with_many_names[uid] = None
     if queue.config.awaits_upgrade():
         engine.upgraded_to = 0
     engine.add_target(queue, queue.sources)
-    nodes = tuple(sorted({origin for origin, _ in queue.consumers.by_key}))
+    nodes = tuple(sorted({origin for origin, _ in queue.consumers.by_key} - {NO_NODE}))
     for key, consumer in sorted(queue.consumers.by_key.items()):
         if key in engine.consumers.by_key:  # its node has restarted, and given the id to another
             queue.consumers.detach(consumer)
@@ -133,6 +177,8 @@ def _changed(engine: Engine, queue: Queue) -> None:
 
 STEPS: dict[int, Step] = {
     CommandKind.STOP_PUBLISHING: stop_publishing,
+    CommandKind.SEAL_BACKLOG: seal_backlog,
+    CommandKind.IMPORT_COPY: import_copy,
     CommandKind.SEAL_QUEUE: seal,
     CommandKind.KEEP_QUEUE: keep,
     CommandKind.IMPORT_QUEUE: import_queue,

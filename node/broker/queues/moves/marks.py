@@ -8,6 +8,7 @@ from enum import IntEnum
 from typing import NamedTuple
 
 from node.broker.queues.engine import Engine
+from node.broker.queues.moves.incoming import IncomingCopies
 
 
 class Stage(IntEnum):
@@ -25,7 +26,7 @@ class MoveMark(NamedTuple):
         move: the id that the metadata has given to the move.
         nodes: ascending.
         target: of a sealed queue.
-        exported: the state of a sealed queue, until the metadata names the target.
+        exported: the state of a queue that release 1.0 has sealed, until the metadata names the target.
     """
 
     move: int
@@ -41,14 +42,15 @@ NO_MARK = MoveMark(0, Stage.STAYING)
 class MoveMarks:
     """`by_uid` has the marks, and `dirty` the uids whose marks have changed since the last checkpoint.
 
-    Invariant: `Engine.departed` has the uids of the sealed marks.
+    Invariant: `Engine.departed` has the uids of the sealed marks, and `Engine.sealed` no others.
     """
 
-    __slots__ = ("by_uid", "dirty", "engine")
+    __slots__ = ("by_uid", "dirty", "engine", "incoming")
 
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
         self.by_uid: dict[int, MoveMark] = {}
+        self.incoming = IncomingCopies(engine)
         self.dirty: set[int] = set()
 
     def get(self, uid: int) -> MoveMark:
@@ -60,9 +62,16 @@ class MoveMarks:
             self.engine.departed.add(uid)
         else:
             self.engine.departed.discard(uid)
+            self.drop_sealed(uid)
         self.dirty.add(uid)
 
+    def drop_sealed(self, uid: int) -> None:
+        if (queue := self.engine.sealed.get(uid)) is not None:
+            self.engine.dirty.is_save_due |= not queue.is_drained()  # only a checkpoint frees its entries
+            self.engine.drop(queue)
+
     def drop(self, uid: int) -> None:
+        self.drop_sealed(uid)
         self.engine.departed.discard(uid)
         if self.by_uid.pop(uid, None) is not None:
             self.dirty.add(uid)

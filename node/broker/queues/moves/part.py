@@ -1,12 +1,14 @@
-"""The marks of queue moves as a part of a shard: their commands, and a row `M uid` for each."""
+"""Queue moves as a part of a shard: their commands, a row `M uid` for each mark, and the rows of incoming copies."""
 
 import struct
 from collections.abc import Mapping
 from functools import partial
 
 from cluster.replication.state_machine import Meta, Row
+from cluster.replication.steps import Steps
 from node.broker.queues.commands.framing import decode_head
 from node.broker.queues.engine import Engine
+from node.broker.queues.moves import copy_handlers, incoming
 from node.broker.queues.moves.commands import MOVE
 from node.broker.queues.moves.handlers import STEPS, Step
 from node.broker.queues.moves.marks import MoveMark, MoveMarks, Stage
@@ -21,32 +23,42 @@ _HEAD = struct.Struct(">QBQH")  # move, stage, target, number of nodes
 
 class MovePart(ShardPart):
     SINCE = Behaviour.RELEASE_0_4
-    KEY_PREFIXES = _PREFIX
+    KEY_PREFIXES = _PREFIX + incoming.PREFIX
 
     def __init__(self, engine: Engine) -> None:
         super().__init__(engine)
         self.state: MoveMarks = MoveMarks(engine)
 
     def handlers(self) -> Mapping[int, Handler]:
-        return {kind: partial(self._apply, step) for kind, step in STEPS.items()}
+        return {
+            **{kind: partial(self._apply, step) for kind, step in STEPS.items()},
+            **{kind: partial(self._copy, kind) for kind in copy_handlers.HANDLERS},
+        }
 
-    def _apply(self, step: Step, meta: Meta, data: bytes, body: int, end: int) -> None:
+    def _copy(self, kind: int, meta: Meta, data: bytes, body: int, end: int) -> Steps[None] | None:
+        return copy_handlers.HANDLERS[kind](self.state, meta, data, body, end)
+
+    def _apply(self, step: Step, meta: Meta, data: bytes, body: int, end: int) -> Steps[None]:
         request_id, uid, move, rest = decode_head(MOVE, data, body, end)
-        step(self.state, meta.origin, uid, move, rest)
+        yield from step(self.state, meta.origin, uid, move, rest) or ()
         self._engine.effects.reply(meta, request_id, self.state.get(uid).move)
 
     def take_rows(self, _version: int, *, full: bool) -> list[Row]:
         marks = self.state
         uids, marks.dirty = sorted(marks.by_uid if full else marks.dirty), set()
-        return [
+        return marks.incoming.take_rows(full=full) + [
             (_KEY.pack(_PREFIX, uid), _encode(marks.by_uid[uid]) if uid in marks.by_uid else None)
             for uid in uids
         ]
 
-    def restore(self, _version: int, rows: StoredRows) -> None:
+    def restore(self, _version: int, rows: StoredRows) -> Steps[None]:
         self.state = MoveMarks(self._engine)
         self._engine.departed.clear()
-        for key, value in rows:
+        for key, value in sorted(rows):
+            yield
+            if key.startswith(incoming.PREFIX):
+                self.state.incoming.read_row(key, value)
+                continue
             if len(key) != _KEY.size:
                 raise ValueError(f"row {key!r} is not of a queue machine")
             self.state.put(_KEY.unpack(key)[1], _decode(value))

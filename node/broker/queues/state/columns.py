@@ -58,6 +58,11 @@ def length(block: bytes) -> int:
     return int.from_bytes(block[:4])
 
 
+def column_count(block: bytes) -> int:
+    """The number of its columns."""
+    return block[4]
+
+
 def is_valid(block: bytes, columns: int) -> bool:
     """Whether these bytes are a block with so many columns."""
     widths = block[_HEAD.size : _HEAD.size + columns]

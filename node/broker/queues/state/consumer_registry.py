@@ -40,6 +40,9 @@ class ConsumerRegistry:
     def remove(self, consumer: Consumer, queue: Queue) -> None:
         """Remove a consumer here and from its queue."""
         queue.consumers.remove(consumer)
+        self.forget(consumer)
+
+    def forget(self, consumer: Consumer) -> None:
         del self.by_key[consumer.key]
         session = self.by_session[consumer.session]
         if isinstance(session, dict) and len(session) > 1:

@@ -94,6 +94,7 @@ class Queue(CountedByOwner):
     sources: dict[int, SequenceWindow] = EMPTY_DICT  # by the uid of the sending queue
     dedup_window: DedupWindow = NO_IDS
     has_ended: bool = False  # only its outbox is left; see `Engine.ended`
+    is_sealed: bool = False  # see `Engine.sealed`
     used_ts: int = 0  # the last use of the queue; x-expires counts from here
     due_ts: int = 0  # when its timer fires; 0: it has none
     is_timed: bool = False  # time may change something in the queue

@@ -155,6 +155,18 @@ class EntryRefCounts(Mapping[int, int]):
         other._uncounted, other._unreleased = self._uncounted.copy(), self._unreleased.copy()
         return other
 
+    def add(self, runs: Iterable[Run], blocks: Iterable[bytes] = ()) -> None:
+        """Take more references. Those of `blocks` are counted later, but before any block that is released.
+
+        Until then, the caller must hold more references to each of their entries than they have.
+        """
+        recent = self.recent
+        for run in runs:
+            index = run[LOG_INDEX]
+            recent[index] = (recent[index] if index in self else 0) + run[COUNT]
+        self._uncounted += blocks
+        self.is_counting |= bool(self._uncounted)
+
     def release(self, queue: Queue, runs: list[Run]) -> None:
         """Drop a queue's references to these messages, and their share of its `stored_bytes`."""
         recent = self.recent

@@ -7,6 +7,7 @@ from node.broker.queues import commands
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.moves import commands as moving
 from node.broker.queues.moves.marks import MoveMarks, Stage
+from tests.broker.queues.copying import seal_queue
 from tests.broker.queues.driver import CONFIG, Driver, config, enqueue_with, records_of, replies
 from tests.broker.queues.whole_state import state_bytes
 
@@ -16,7 +17,7 @@ UID, MOVE = 7, 100
 def seal(source: Driver, move: int = MOVE) -> Stage:
     for node in (1, 2):
         source.run(moving.stop_publishing(0, UID, move), origin=node)
-    source.run(moving.seal_queue(0, UID, move, 2))
+    source.run(seal_queue(0, UID, move, 2))
     return source.machine.state_of(MoveMarks).get(UID).stage
 
 
@@ -52,7 +53,7 @@ def test_queue_with_a_message_is_not_sealed(kept):
 def test_queue_is_not_sealed_before_the_nodes_of_its_consumers_have_stopped():
     source = with_queue()
     source.attach(1, origin=2)
-    source.run(moving.stop_publishing(0, UID, MOVE), moving.seal_queue(0, UID, MOVE, 2))
+    source.run(moving.stop_publishing(0, UID, MOVE), seal_queue(0, UID, MOVE, 2))
     assert source.machine.has_queue(UID)
 
 

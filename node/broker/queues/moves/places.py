@@ -1,0 +1,78 @@
+"""The table from the places of messages in the source's log to those of their copies in the target's log.
+
+Spans are copied in the order of their places, so sorted runs stay sorted. Spans that touch are copied as one, and a
+dead message never revives, so each live run lies within one span.
+"""
+
+from bisect import bisect_right
+from functools import partial
+from typing import Final
+
+from node.broker.queues.state import columns
+from node.broker.queues.state.runs import NO_ENTRY, PLAIN, RANKED, Run
+
+Place = tuple[int, int, int]
+"""Log index, command offset, record."""
+Span = tuple[int, int, int, int]
+"""A place, and the number of messages from there on."""
+
+FIELDS: Final = 6
+"""The columns of a block: a span of the source, and the log index and the command offset of its copy."""
+_COUNT, _NEW_INDEX = 3, 4
+
+
+class PlaceTable:
+    """`blocks` has one for each command `copy_messages`, and `end` is the place behind the last span."""
+
+    __slots__ = ("_hint", "_starts", "blocks", "end")
+
+    def __init__(self) -> None:
+        self.blocks: list[bytes] = []
+        self.end: Place = (0, 0, 0)
+        self._starts: list[list[int]] = []
+        self._hint = 0  # the position that was found last. Mostly the next run is there, or right behind it
+
+    def add(self, block: bytes) -> None:
+        self.blocks.append(block)
+        self._starts.append(_place_at(block, 0))
+        index, offset, first, count, *_ = columns.record(block, columns.length(block) - 1)
+        self.end = (index, offset, first + count)
+
+    def translate(self, run: Run) -> Run:
+        """A run whose messages were not copied, because they had died, gets the log index `NO_ENTRY`."""
+        index, offset, first, count, returns, failures, traits = run
+        row = self._find(index, offset, first, count)
+        if row is None:
+            return (NO_ENTRY, offset, first, count, returns, failures, traits)
+        _, _, start, _, index, offset = row
+        priority, expires_at, size = traits
+        if expires_at in RANKED:  # a rank counts from record 0
+            traits = (priority, expires_at + start, size)
+        return (index, offset, first - start, count, returns, failures, traits)
+
+    def _find(self, index: int, offset: int, first: int, count: int) -> list[int] | None:
+        place = [index, offset, first]
+        if not (following := bisect_right(self._starts, place)):
+            return None
+        block = self.blocks[following - 1]
+        positions = range(columns.length(block))
+        for guess in (self._hint + 1, self._hint, None):
+            at = bisect_right(positions, place, key=partial(_place_at, block)) - 1 if guess is None else guess
+            row = columns.record(block, at % len(positions))
+            if row[:2] == place[:2] and row[2] <= first <= row[2] + row[_COUNT] - count:
+                self._hint = at % len(positions)
+                return row
+        return None
+
+
+def pin_of(block: bytes) -> Run:
+    """The references that keep the entry of a block's copies alive.
+
+    They outnumber its messages. So the entry's count stays above 0 while an imported queue releases messages whose own
+    references are not counted yet; see `EntryRefCounts.add`.
+    """
+    return (columns.bounds(block, _NEW_INDEX)[0], 0, 0, columns.total(block, _COUNT) + 1, 0, 0, PLAIN)
+
+
+def _place_at(block: bytes, position: int) -> list[int]:
+    return columns.record(block, position)[:_COUNT]

@@ -1,0 +1,188 @@
+"""Brings the copy of a queue in another shard up to date, in rounds, like the pre-copy of a virtual machine.
+
+A round takes a snapshot of the queue's rows. It sends the messages that the changed rows name and the target lacks, and
+then those rows. The target keeps the messages across any fault, so a new sender repeats only the rows.
+"""
+
+import heapq
+from collections.abc import Callable, Generator, Iterable, Iterator
+from functools import partial
+from itertools import groupby
+from operator import itemgetter
+from typing import Any, Final
+
+from cluster.interfaces import LostEntry
+from cluster.replication.group import Group
+from cluster.replication.incarnations import incarnation_at
+from cluster.replication.origin import BATCH_BYTES_MAX
+from cluster.replication.state_machine import Row
+from cluster.types import Entry
+from node.broker.metadata.records import MovePlan
+from node.broker.queues import commands
+from node.broker.queues.commands import Parts, hollow
+from node.broker.queues.moves import copy_commands, rows
+from node.broker.queues.moves.commands import import_copy
+from node.broker.queues.moves.copy_commands import Resume
+from node.broker.queues.moves.places import Place, Span
+from node.broker.queues.state import columns
+from node.broker.queues.state.runs import NO_ENTRY
+from node.control.jobs import Job
+from node.session.pending_requests import NoReply, Script
+
+COMMAND_BYTES_MAX = BATCH_BYTES_MAX // 2
+"""The last span or row of a command may exceed it."""
+COMMAND_SPANS_MAX = 1024
+BLOCK_COST_BYTES: Final = 8192
+"""To translate a row with runs takes the target longer than its bytes say."""
+WINDOW_BYTES = 1 << 20
+"""After so many, the sender waits for the target."""
+STEP_RUNS_MAX: Final = 1024
+"""To sort or to copy so many runs uses up the budget of a step."""
+
+
+class CopyLost(NoReply):
+    """The target has dropped the copy, or follows another sender. The job begins again."""
+
+    def __init__(self) -> None:
+        super().__init__(is_expired=False)
+
+
+class MessagesLost(Exception):
+    """No replica of the source can read an entry with live messages."""
+
+
+class CopySender:
+    """Args:
+        pace: gets the bytes of each command, and waits until it may be sent.
+
+    Attributes:
+        copied_bytes: of the messages that the target has, or is being sent.
+    """
+
+    def __init__(
+        self, job: Job, source: Group, uid: int, plan: MovePlan, pace: Callable[[int], Script]
+    ) -> None:
+        self._job = job
+        self._source = source
+        self._uid = uid
+        self._plan = plan
+        self._pace = pace
+        self._token = int.from_bytes(job.requests.node.random_bytes(7))
+        self._end: Place = (0, 0, 0)
+        self._sent_rows: dict[bytes, bytes] = {}
+        self._unanswered_bytes = self._round_bytes = 0
+        self.copied_bytes = 0
+
+    def begin(self) -> Generator[None, Any, int]:
+        """Go on where the last sender has stopped. Returns the last move of the queue that the target knows."""
+        job, source = self._job, self._source
+        reply = yield from job.ask(
+            self._plan.target, copy_commands.begin_copy, self._uid, self._token, self._plan.id
+        )
+        if reply is None:
+            raise CopyLost
+        resume = Resume.decode(reply)
+        yield from job.ask(
+            source.id, commands.sync_point
+        )  # a new leader may know less than the last sender did
+        known = incarnation_at(source.incarnations.known, resume.as_of)
+        if resume.as_of and (resume.as_of > source.begun or known != resume.incarnation):
+            yield from self._start_afresh()  # the log has gone back, so its places name other messages
+        self._end, self.copied_bytes = max(resume.end, (NO_ENTRY + 1, 0, 0)), resume.size_bytes
+        return resume.move
+
+    def send_round(self) -> Generator[None, Any, int]:
+        """Returns the bytes that it took. Raises `MessagesLost`."""
+        while self._source.is_amid_entry:
+            yield from self._job.pause()
+        present, sent, self._round_bytes = self._job.machine.export_rows(self._uid), self._sent_rows, 0
+        changed = [(key, value) for key, value in present.items() if sent.get(key) != value]
+        yield from self._send_messages((yield from self._missing_spans(changed)))
+        yield from self._send_rows([*changed, *[(key, None) for key in sent if key not in present]])
+        self._sent_rows = present
+        return self._round_bytes
+
+    def finish(self, move: int) -> Script:
+        """Have the target import the copy. The last round must have begun after the seal."""
+        if (yield from self._job.ask(self._plan.target, import_copy, self._uid, move, self._token)) < move:
+            yield from self._start_afresh()
+
+    def _start_afresh(self) -> Script:
+        """The source has all that the copy has. If another sender has taken over, the token is void."""
+        yield from self._job.ask(self._plan.target, copy_commands.drop_copy, self._uid, self._token)
+        raise CopyLost
+
+    def _missing_spans(self, changed: list[tuple[bytes, bytes]]) -> Generator[None, Any, Iterator[Span]]:
+        """Ascending. It is a merge sort of packed blocks, so it takes less memory than the queue."""
+        blocks = []
+        for key, value in changed:
+            runs = rows.runs_of(key, value) if rows.has_runs(key) else ()
+            if spans := sorted([run[:4] for run in runs if run[:3] >= self._end]):
+                blocks.append(columns.encode(list(zip(*spans, strict=True))))
+            yield from self._job.spend(len(runs) / STEP_RUNS_MAX)
+        return heapq.merge(*map(_spans_of, blocks))
+
+    def _send_messages(self, spans: Iterable[Span]) -> Script:
+        copies: list[tuple[Place, Parts]] = []
+        size_bytes = 0
+        for index, of_entry in groupby(spans, itemgetter(0)):
+            entry, wanted = (yield from self._read(index)), [span[1:] for span in of_entry]
+            for (offset, first, _), parts in hollow.copies(entry.data, wanted, entry.ts) if entry else ():
+                command = b"".join(parts)  # its views would keep the whole entry in memory
+                copies.append(((index, offset, first), (command,)))
+                size_bytes += len(command)
+                if size_bytes >= COMMAND_BYTES_MAX or len(copies) >= COMMAND_SPANS_MAX:
+                    yield from self._send_copies(copies, size_bytes)
+                    copies, size_bytes = [], 0
+            self._end = (index + 1, 0, 0)
+            yield from self._job.spend(len(wanted) / STEP_RUNS_MAX)
+        if copies:
+            yield from self._send_copies(copies, size_bytes)
+
+    def _read(self, index: int) -> Generator[None, Any, Entry | None]:
+        """None: its messages have died since the snapshot."""
+        try:
+            return (yield from self._job.read(index)) if index in self._job.machine.live() else None
+        except KeyError as error:
+            if isinstance(error, LostEntry) and index in self._job.machine.live():
+                raise MessagesLost from error
+            return None
+
+    def _send_copies(self, copies: list[tuple[Place, Parts]], size_bytes: int) -> Script:
+        as_of = self._source.begun
+        source = (as_of, incarnation_at(self._source.incarnations.known, as_of))
+        yield from self._send(size_bytes, partial(copy_commands.copy_messages, source=source, copies=copies))
+        self.copied_bytes += size_bytes
+
+    def _send_rows(self, changed: list[Row]) -> Script:
+        start = size_bytes = 0
+        for stop, (key, value) in enumerate(changed, 1):
+            size_bytes += len(key) + (len(value) + BLOCK_COST_BYTES * rows.has_runs(key) if value else 0)
+            if size_bytes >= COMMAND_BYTES_MAX:
+                yield from self._send_some_rows(changed[start:stop], size_bytes)
+                start, size_bytes = stop, 0
+        yield from self._send_some_rows(changed[start:], size_bytes)
+
+    def _send_some_rows(self, some: list[Row], size_bytes: int) -> Script:
+        self._unanswered_bytes = (
+            WINDOW_BYTES  # so a round ends with a reply, and the target's clients get their turns
+        )
+        return self._send(size_bytes, partial(copy_commands.copy_rows, rows=some))
+
+    def _send(self, size_bytes: int, command: Callable[[int, int, int], Parts]) -> Script:
+        yield from self._pace(size_bytes)
+        token, self._token = self._token, self._token + 1
+        self._round_bytes += size_bytes
+        self._unanswered_bytes += size_bytes
+        if self._unanswered_bytes < WINDOW_BYTES:
+            self._job.requests.node.submit(self._plan.target, command(0, self._uid, token))
+        elif (yield from self._job.ask(self._plan.target, command, self._uid, token)):
+            self._unanswered_bytes = 0
+        else:
+            raise CopyLost
+
+
+def _spans_of(block: bytes) -> Iterator[Span]:
+    for position in range(columns.length(block)):
+        index, offset, first, count = columns.record(block, position)
+        yield index, offset, first, count

@@ -1,0 +1,132 @@
+"""A queue moves with its messages. Its twin gets the same ones and stays, and no client can tell the two apart."""
+
+import random
+
+import pytest
+
+from cluster.types import METADATA_GROUP
+from node.broker.metadata import changes
+from node.broker.queues.moves.marks import MoveMarks
+from node.control.queue_moves import copy_sender
+from node.message.properties import BasicProperties
+from tests.amqp_client import Received
+from tests.sim.checks.queues import audit
+from tests.sim.cluster import SimCluster
+from tests.sim.scenarios.test_cluster import step
+from tests.sim.scenarios.test_partitions import client_of, declare, started, wait
+from tests.sim.scenarios.test_queue_moves import begin, holders, is_at_rest, record_of, until
+
+TWINS = ("q", "twin")
+COUNT = 300
+DELAY_MS = 4_000
+KINDS = {
+    "plain": {},
+    "priorities": {"x-max-priority": 3},
+    "limit of bytes": {"x-max-length-bytes": 1 << 30, "x-delivery-limit": 9},
+    "by key": {"x-order-by": "routing-key"},
+    "stream": {"x-queue-type": "stream"},
+}
+
+
+@pytest.fixture(autouse=True)
+def small_commands(monkeypatch):
+    monkeypatch.setattr(copy_sender, "COMMAND_BYTES_MAX", 2_000)
+    monkeypatch.setattr(copy_sender, "WINDOW_BYTES", 4_000)
+
+
+def filled(arguments: dict, *, has_delays: bool = False) -> SimCluster:
+    cluster, chance = started(3, 2), random.Random(1)
+    until(cluster, cluster.is_placed)
+    client = client_of(cluster, 1)
+    for name in TWINS:
+        declare(cluster, client, name, arguments, durable=True)
+        client.amqp.bind(1, name, "amq.fanout", "")
+    for number in range(COUNT):
+        headers = (
+            {"x-delay": DELAY_MS + 400 * chance.randrange(3)} if has_delays and number % 5 == 0 else None
+        )
+        properties = BasicProperties(priority=number // 9 % 3, headers=headers)
+        body = b"%d" % number + b" " * chance.randrange(200)
+        client.amqp.publish(1, "amq.fanout", f"k{number % 7}", body, properties=properties)
+        if number % 20 == 19:
+            step(cluster, client, 10)
+    wait(cluster, 100)
+    for core in cluster.cores.values():
+        core.host.senders.limit.per_s = 100_000
+    return cluster
+
+
+def consume(cluster: SimCluster, name: str, acks=lambda _number: True) -> list[tuple]:
+    """What it does not ack goes back."""
+    client, got = client_of(cluster, cluster.running()[-1]), []
+
+    def on_event(event) -> None:
+        if isinstance(event, Received):
+            got.append(
+                (event.method.routing_key, int(event.body), event.method.redelivered, event.properties)
+            )
+            if acks(int(event.body)):
+                client.amqp.ack(1, event.method.delivery_tag)
+
+    client.on_event = on_event
+    client.amqp.qos(1, 20)
+    is_stream = record_of(cluster, name).settings.is_stream
+    client.amqp.consume(1, name, "c", arguments={"x-stream-offset": "first"} if is_stream else {})
+    step(cluster, client, 700)
+    client.amqp.close()
+    step(cluster, client, 50)
+    return sorted(got, key=lambda each: each[0]) if record_of(cluster, name).settings.order_by else got
+
+
+def arrive(cluster: SimCluster, target: int) -> None:
+    until(cluster, lambda: record_of(cluster).group == target and is_at_rest(cluster))
+    assert holders(cluster) == {target}
+    for node in cluster.running():
+        for machine in cluster.cores[node].shards.values():
+            audit(f"n{node}", machine)
+
+
+def copied_bytes(cluster: SimCluster, target: int) -> int:
+    incoming = cluster.cores[cluster.running()[0]].shards[target].state_of(MoveMarks).incoming
+    return sum(copy.head.size_bytes for copy in incoming.by_uid.values())
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_moved_queue_delivers_what_its_twin_does(kind):
+    cluster = filled(KINDS[kind], has_delays=True)
+    acked = [
+        {each[1] for each in consume(cluster, name, lambda number: number % 4) if each[1] % 4}
+        for name in TWINS
+    ]
+    for _ in range(3):
+        arrive(cluster, begin(cluster)[1])
+    wait(cluster, DELAY_MS)
+    moved, stayed = (consume(cluster, name) for name in TWINS)
+    assert moved == stayed
+    assert acked[0] | {each[1] for each in moved} == set(range(COUNT))
+
+
+def test_new_leader_copies_only_what_the_target_lacks():
+    cluster = filled({})
+    source, target = begin(cluster)
+    until(cluster, lambda: copied_bytes(cluster, target) > 15_000)
+    cluster.world.crash(cluster.cores[1].host.handles[source].leader)
+    before = copied_bytes(cluster, target)
+    wait(cluster, 5_000)
+    added = copied_bytes(cluster, target) - before
+    sent = sum(cluster.cores[node].transfers.sent_bytes for node in cluster.running())
+    assert added > 0 and sent < added + 2 * copy_sender.BLOCK_COST_BYTES
+    assert holders(cluster) == {source}, "a cutover needs every node"
+
+
+def test_cancelled_move_leaves_nothing_in_the_target():
+    cluster = filled({})
+    source, target = begin(cluster)
+    live = dict(cluster.cores[1].shards[target].live())
+    until(cluster, lambda: copied_bytes(cluster, target))
+    ((uid, plan),) = cluster.cores[1].metadata.moves.plans.items()
+    cluster.cores[1].submit(METADATA_GROUP, changes.cancel_plan(0, uid, plan.id))
+    until(cluster, lambda: not copied_bytes(cluster, target))
+    arrive(cluster, source)
+    assert dict(cluster.cores[1].shards[target].live()) == live
+    assert [each[1] for each in consume(cluster, "q")] == list(range(COUNT))
