@@ -14,6 +14,7 @@ from bench import (
     key_order,
     large,
     links,
+    moves,
     perftest,
     protocols,
     report,
@@ -251,6 +252,7 @@ PARTS = {
     ),
     "wide": Part(20.0, Plan(3, 2.0, 0.0), measure_wide, compared.table),
     "sizes": Part(30.0, Plan(1, 0.0, 0.0), lambda run: sizes.measure(run.plan, run.log), sizes.table),
+    "moves": Part(25.0, Plan(1, 0.0, 0.0), lambda run: moves.measure(run.plan, run.log), sizes.table),
     "large": Part(
         17.0, Plan(1, 3.0, 0.0), lambda run: large.measure(run.plan, run.baseline, run.log), large.table
     ),

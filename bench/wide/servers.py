@@ -1,4 +1,4 @@
-"""Three nodes that are started singly, as by a service manager, so that limits hold from their first moment."""
+"""Nodes that are started singly, as by a service manager, so that limits hold from their first moment."""
 
 import contextlib
 import json
@@ -21,60 +21,80 @@ REST_CHECKS_MAX = 30
 
 
 class Servers(Warren):
-    """With AMQP and MQTT, each with and without TLS."""
+    """With AMQP and MQTT, each with and without TLS. Up to three nodes found the cluster, and others may join.
 
-    def __init__(self, checkout: Path | None = None, *, memory_bytes: int = 0) -> None:
-        super().__init__(checkout=checkout)
+    A node reads `settings` at its start.
+    """
+
+    def __init__(
+        self,
+        checkout: Path | None = None,
+        *,
+        memory_bytes: int = 0,
+        nodes: int = NODES,
+        settings: dict[str, str] | None = None,
+    ) -> None:
+        super().__init__(nodes, checkout=checkout)
+        self.settings = dict(settings or {})
         self.amqps_hosts, self.mqtts_hosts = self.stomp_hosts, self.web_stomp_hosts  # their ports are free
         self._memory_bytes = memory_bytes
         self._cores = 0.0
-        self._running: dict[int, subprocess.Popen[bytes]] = {}
+        self.started: dict[int, subprocess.Popen[bytes]] = {}
         self._limits = [contextlib.ExitStack() for _ in self.nodes]
 
     def pid(self, node: int) -> int:
-        return self._running[node].pid
+        return self.started[node].pid
+
+    def pids(self) -> list[int]:
+        return [process.pid for process in list(self.started.values())]
 
     def start(self) -> None:
         self.data.mkdir()
         certificate, key = CertificateAuthority(self.data / "certs").make("node", ("127.0.0.1",))
-        peers = [f"127.0.0.1:{port}" for port in self.cluster_ports]
-        shared = {
-            "peers": ",".join(f"n{node + 1}={peers[node]}" for node in self.nodes),
+        self.settings |= {
             "cluster_secret": secrets.token_hex(),
             "tls_certificate_file": str(certificate),
             "tls_key_file": str(key),
             **({"memory_bytes_max": str(self._memory_bytes)} if self._memory_bytes else {}),
         }
-        for node in self.nodes:
-            settings = shared | {
-                "name": f"n{node + 1}",
-                "data": str(self.data / f"n{node + 1}"),
-                "cluster": peers[node],
-                "http": self.http(node).removeprefix("http://"),
-                "amqp": self.hosts[node],
-                "amqps": self.amqps_hosts[node],
-                "mqtt": self.mqtt_hosts[node],
-                "mqtts": self.mqtts_hosts[node],
-            }
-            lines = [f"{name} = {json.dumps(value)}\n" for name, value in settings.items()]
-            (self.data / f"n{node + 1}.toml").write_text("".join(lines))
-        self.launch(self.nodes)
+        self.launch(self.nodes[:NODES])
         self.wait_until_settled()
 
     def launch(self, nodes: Iterable[int]) -> float:
-        """Start these nodes. Returns the seconds until all three are ready."""
+        """Start these nodes. Returns the seconds until all that were ever started are ready."""
         for node in nodes:
-            file = self.data / f"n{node + 1}.toml"
-            with file.with_suffix(".log").open("ab") as log:
-                command = [self._python, "-P", "-m", "node", "serve", "--config", str(file)]
-                self._running[node] = subprocess.Popen(
-                    command, stdout=log, stderr=log, start_new_session=True
-                )
-            if self._memory_bytes:
-                self._limits[node].enter_context(memory_limit([self.pid(node)], self._memory_bytes))
-            if self._cores:
-                self._limits[node].enter_context(cpu_limit([[self.pid(node)]], self._cores))
-        return wait_for("ready nodes", lambda: sum(map(self.is_ready, self.nodes)), NODES, pause_s=0.2)
+            self.spawn(node)
+        return wait_for(
+            "ready nodes", lambda: sum(map(self.is_ready, self.started)), len(self.started), pause_s=0.2
+        )
+
+    def spawn(self, node: int) -> None:
+        file = self.data / f"n{node + 1}.toml"
+        file.write_text(
+            "".join([f"{name} = {json.dumps(value)}\n" for name, value in self._settings_of(node).items()])
+        )
+        with file.with_suffix(".log").open("ab") as log:
+            command = [self._python, "-P", "-m", "node", "serve", "--config", str(file)]
+            self.started[node] = subprocess.Popen(command, stdout=log, stderr=log, start_new_session=True)
+        if self._memory_bytes:
+            self._limits[node].enter_context(memory_limit([self.pid(node)], self._memory_bytes))
+        if self._cores:
+            self._limits[node].enter_context(cpu_limit([[self.pid(node)]], self._cores))
+
+    def _settings_of(self, node: int) -> dict[str, str]:
+        addresses = [f"127.0.0.1:{port}" for port in self.cluster_ports]
+        peers = ",".join(f"n{founder + 1}={addresses[founder]}" for founder in self.nodes[:NODES])
+        return self.settings | {
+            **({"peers": peers} if node < NODES else {"seeds": ",".join(addresses[:NODES])}),
+            "name": f"n{node + 1}",
+            "data": str(self.data / f"n{node + 1}"),
+            "cluster": addresses[node],
+            "http": self.http(node).removeprefix("http://"),
+            "amqp": self.hosts[node],
+            "amqps": self.amqps_hosts[node],
+            "mqtt": self.mqtt_hosts[node],
+            "mqtts": self.mqtts_hosts[node],
+        }
 
     def cap(self, cores: float) -> None:
         """Give each node only this share of a core from now on, also after a restart."""
@@ -83,7 +103,7 @@ class Servers(Warren):
             self._limits[node].enter_context(cpu_limit([[self.pid(node)]], cores))
 
     def end(self, nodes: Iterable[int], how: signal.Signals = signal.SIGKILL) -> None:
-        ending = {node: self._running[node] for node in nodes}
+        ending = {node: self.started[node] for node in nodes}
         for process in ending.values():
             process.send_signal(how)
         for node, process in ending.items():
@@ -91,10 +111,10 @@ class Servers(Warren):
             self._limits[node].close()
 
     def stop(self) -> None:
-        self.end(self._running)
+        self.end(self.started)
 
     def is_ready(self, node: int) -> bool:
-        if (status := self._running[node].poll()) is not None:
+        if (status := self.started[node].poll()) is not None:
             log = (self.data / f"n{node + 1}.log").read_text(errors="replace")
             raise ClusterError(f"node {node + 1} has ended with status {status}: {log.strip()[-300:]}")
         try:

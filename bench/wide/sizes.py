@@ -7,6 +7,7 @@ import signal
 import time
 from collections.abc import Callable, Iterator
 from functools import partial
+from typing import NamedTuple
 
 import pika
 from pika import spec
@@ -182,24 +183,36 @@ def _leaderless(servers: Servers) -> int:
     return sum(not shard["leader"] or shard["leader"] == f"n{VICTIM + 1}" for shard in status["shards"])
 
 
-CASES: dict[str, tuple[Callable[[Trial, int], None], int]] = {
-    "sessions": (sessions, 100_000),
-    "slow-nodes": (partial(sessions, has_tls=True, cores=0.1), 10_000),
-    "topology": (topology, 100_000),
-    "wide-backlog": (backlog, 10_000),
+class Case(NamedTuple):
+    """The first three nodes are running when `run` gets the size."""
+
+    run: Callable[[Trial, int], None]
+    size: int
+    nodes: int = NODES
+    settings: dict[str, str] | None = None
+
+
+CASES = {
+    "sessions": Case(sessions, 100_000),
+    "slow-nodes": Case(partial(sessions, has_tls=True, cores=0.1), 10_000),
+    "topology": Case(topology, 100_000),
+    "wide-backlog": Case(backlog, 10_000),
 }
 
 
-def measure(plan: Plan, log: Callable[[str], None]) -> Results:
+def measure(plan: Plan, log: Callable[[str], None], cases: dict[str, Case] = CASES) -> Results:
     results: Results = {}
-    for name in filter(plan.includes, CASES):
-        run, count = CASES[name]
+    for name in filter(plan.includes, cases):
+        run, count, nodes, settings = cases[name]
         series = results.setdefault(name, {WARREN: Series()})[WARREN]
         for _ in range(plan.rounds):
             size = count // QUICK_DIVISOR if plan.quick else count
             log(f"{name}, {size:,}")
             series.runs.append({"size": size})
-            with recording_errors(series), Servers(memory_bytes=MEMORY_BYTES) as servers:
+            with (
+                recording_errors(series),
+                Servers(memory_bytes=MEMORY_BYTES, nodes=nodes, settings=settings) as servers,
+            ):
                 run(Trial(servers, series.runs[-1], log), size)
     return results
 

@@ -24,7 +24,7 @@ def bystander(figures: Figures, request: Callable[[], None]) -> contextlib.Abstr
         request()
         return time.monotonic() - began_s
 
-    return _noting_most(figures, "bystander_s", [wait_s])
+    return noting_most(figures, "bystander_s", [wait_s])
 
 
 @contextlib.contextmanager
@@ -47,18 +47,18 @@ def longest_turn(figures: Figures, figure: str, servers: Servers, pause_s: float
 
     with contextlib.ExitStack() as stack:
         samplers: list[Callable[[], float]] = []
-        for node in servers.nodes:
+        for node in list(servers.started):
             connection = http.client.HTTPConnection(
                 servers.http(node).removeprefix("http://"), timeout=STEP_S_MAX
             )
             stack.callback(connection.close)
             samplers.append(partial(spent_s, node, connection))
-        with _noting_most(figures, figure, samplers, pause_s):
+        with noting_most(figures, figure, samplers, pause_s):
             yield
 
 
 @contextlib.contextmanager
-def _noting_most(
+def noting_most(
     figures: Figures, figure: str, samplers: list[Callable[[], float]], pause_s: float = PAUSE_S
 ) -> Iterator[None]:
     ended = threading.Event()
