@@ -9,12 +9,25 @@ from node.cli.output import Item, print_line, print_note
 
 REPORT_S = 1.0
 """Progress is printed at most so often."""
-
+BAR_WIDTH = 20
 
 _ACTIONS = {"join": "is joining", "drain": "is being drained", "replace": "is being replaced"}
+_REASONS = {
+    "operator": "on request",
+    "load": "to balance the load",
+    "disk": "to even out the disks",
+    "colocation": "to join its group",
+}
+
+
+def moves_of(cluster: Item) -> list[Item]:
+    """Of replicas and of queues. Release 1.0 lists none of queues."""
+    return [*cluster["moves"], *cluster.get("queue_moves", ())]
 
 
 def describe_move(move: Item) -> str:
+    if "queue" in move:
+        return _describe_queue_move(move)
     text = (
         f"{move['node']} {_ACTIONS.get(move['kind'], move['kind'])}"
         if move["node"]
@@ -27,6 +40,29 @@ def describe_move(move: Item) -> str:
         text += f", {move['copied_bytes'] / (1 << 20):.1f} MiB" + (
             "" if move["kind"] == "join" else " copied"
         )
+    return _with_wait(text, move)
+
+
+def _describe_queue_move(move: Item) -> str:
+    name = "a queue" if move["queue"] is None else f"queue {move['queue']}"
+    vhost = "" if move["vhost"] in (None, "/") else f" in vhost {move['vhost']}"
+    way = f"from shard {move['from_shard']} to {move['to_shard']} {_REASONS.get(move['reason'], move['reason'])}"
+    return f"{name}{vhost} is moving {way}: {describe_progress(move)}"
+
+
+def describe_progress(move: Item) -> str:
+    """Of a queue."""
+    text = _bar(move["percent"] or 0, 100)
+    if move["percent"] is not None:
+        text += f" {move['percent']}%, {move['copied_bytes'] / (1 << 20):.1f} MiB copied"
+    return _with_wait(text + ", switching" * (move["state"] == "switching"), move)
+
+
+def _bar(done: int, total: int) -> str:
+    return f"[{'#' * (BAR_WIDTH * done // total):.<{BAR_WIDTH}}]"
+
+
+def _with_wait(text: str, move: Item) -> str:
     return f"{text}; waiting because {move['waits_for']}" if move["waits_for"] else text
 
 

@@ -1,5 +1,6 @@
 """Shows how far long work has come, on stderr: one changing line on a terminal, else a line now and then."""
 
+import shutil
 import sys
 import time
 
@@ -16,7 +17,7 @@ class ProgressLine:
         self._is_terminal = sys.stderr.isatty()
         self._interval_s = TERMINAL_INTERVAL_S if self._is_terminal else LOG_INTERVAL_S
         self._shown_at = self._begun_at = time.monotonic()
-        self._step = ""
+        self._step = self._text = ""
         self._total = self._done = 0
 
     def __enter__(self) -> "ProgressLine":
@@ -36,6 +37,14 @@ class ProgressLine:
         self._shown_at = now
         left_s = (now - self._begun_at) * (self._total - self._done) / self._done
         self.show(f"{self._step}: {100 * self._done // self._total}%, about {left_s:.0f} s left")
+
+    def update(self, text: str) -> None:
+        """Like `show`, for a caller that polls. A text that would wrap could not be erased, so it stays."""
+        if text == self._text or time.monotonic() - self._shown_at < self._interval_s:
+            return
+        self._text, self._shown_at = text, time.monotonic()
+        is_wide = self._is_terminal and len(text) >= shutil.get_terminal_size().columns
+        self.show(text + "\n" * is_wide)
 
     def show(self, text: str) -> None:
         self._erase()

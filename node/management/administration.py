@@ -59,6 +59,7 @@ ROSTER_S_MAX = REQUEST_TIMEOUT_MS / 1000
 POLL_S = TICK_MS / 1000
 NOT_CURRENT = "no quorum responded, so nothing was changed"
 ACCOUNTS_CHANGED = "users or permissions have changed while this node was cut off: repeat the request"
+NO_SUBJECT = Detail("shard", "changed")
 IMPORTED = Detail(cause="imported definitions")
 
 Count = Callable[[Any], int]
@@ -275,14 +276,14 @@ class Administration:
         group: int,
         command: Command,
         *,
-        subject: Detail = Detail("shard", "changed"),  # noqa: B008 - it is immutable
+        subject: Detail = NO_SUBJECT,
         count: Count | None = None,
     ) -> object:
         """Commit a command in any group, and return its reply once the audit trail has the change.
 
         Args:
             change: describes it in words.
-            subject: what a command for a shard does to what. The metadata sees that by itself.
+            subject: what the command does to what. The metadata sees that by itself, if it changes audited rows.
             count: tells from the reply how many messages the command has affected.
         """
         await self._confirm_rights(caller)
@@ -296,7 +297,7 @@ class Administration:
                 yield from task.ask(METADATA_GROUP, lambda number: prefix + audit.note(number, detail))
             return reply
 
-        if group == METADATA_GROUP:
+        if group == METADATA_GROUP and subject is NO_SUBJECT:
             reply = await self._request_as(caller, Detail(text=change), command)
         else:
             reply = await self.run(

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from functools import partial
 
-from node.management import recovery, standbys
+from node.management import queue_moves, recovery, standbys
 from node.management.api.request import ManagedNode
 from node.management.api.resources.messages.keys import ShardKeys, answer_keys
 from node.management.api.resources.messages.remote_search import MessageSearch, answer_search
@@ -38,6 +38,7 @@ def serve_queries(
     if (links := managed.links) is not None:
         queries.serve(ListLinks, lambda _query: links.rows())
     queries.serve(LinksBehind, partial(answer_behind, core, links))
+    queue_moves.serve(queries, core)
     recovery.serve(queries, core, wake)
     standbys.serve(queries, core)
     for protocol in PROTOCOL_STATS:

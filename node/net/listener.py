@@ -61,10 +61,8 @@ ENDS = {
 FAULT_PERIOD_S = 3600.0
 """A bug is logged once in this time, however often clients meet it."""
 MOVED = "queue %r in vhost %r has moved from shard %d to shard %d"
-NOT_MOVED = (
-    "queue %r in vhost %r stays in shard %d and does not move to shard %d: it did not drain in time, a transaction "
-    "was open, or a node did not answer"
-)
+NOT_MOVED = "queue %r in vhost %r did not switch from shard %d to shard %d in time, and its clients go on"
+GIVEN_UP = "queue %r in vhost %r stays in shard %d: its move to shard %d is given up, because %s"
 OVERSIZED = (
     "the client %s is sent the message at offset %d of stream %r, although it exceeds the client's frame size of %d "
     "bytes: if the client fails, raise its frame size"
@@ -329,6 +327,8 @@ def _log(output: EventsDropped | ClientsClosed | QueueMoved) -> None:
             )
         case ClientsClosed():
             logger.warning(CLOSED, output.clients, output.reason)
+        case QueueMoved(vhost, queue, source, target, given_up_because=cause) if cause:
+            logger.warning(GIVEN_UP, queue, vhost, source, target, cause)
         case QueueMoved():
             text = MOVED if output.is_done else NOT_MOVED
             logger.info(text, output.queue, output.vhost, output.source, output.target)

@@ -358,13 +358,17 @@ class ClientsClosed(NamedTuple):
 
 
 class QueueMoved(NamedTuple):
-    """A queue has moved between shards, or (not `is_done`) its move was aborted. Write it to the log."""
+    """A queue has moved between shards, or (not `is_done`) a cutover was aborted. Write it to the log.
+
+    With `given_up_because`, no further cutover follows.
+    """
 
     vhost: str
     queue: str
     source: int
     target: int
     is_done: bool
+    given_up_because: str = ""
     conn: int = 0
 
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_json, complete, count
 from node.cli.http_client import RequestError
-from node.cli.moves import describe_move, wait_for_moves
+from node.cli.moves import describe_move, moves_of, wait_for_moves
 from node.cli.output import Item, cell, print_line, print_note, show_json, table
 from node.cli.times import format_span
 
@@ -37,7 +37,7 @@ def add_members(commands: Commands) -> None:
 def _nodes(api: ApiClient, options: argparse.Namespace) -> None:
     cluster = api.get("cluster")
     if options.wait:
-        cluster = wait_for_moves(api, lambda cluster: cluster["moves"], report=print_note)
+        cluster = wait_for_moves(api, moves_of, report=print_note)
     if not cluster["is_current"]:
         print_note(f"{cluster['node']} reaches no majority, so this may be out of date")
     if options.json:
@@ -54,7 +54,8 @@ def _nodes(api: ApiClient, options: argparse.Namespace) -> None:
     for member in cluster["members"]:
         if member["note"]:
             print_line(f"{member['name']} {member['note']}")
-    for line in list(map(describe_move, cluster["moves"])) or ["no moves"]:
+    moves = list(map(describe_move, moves_of(cluster))) or ["no moves"]
+    for line in (*cluster.get("why_no_moves", ()), *moves):
         print_line(line)
 
 

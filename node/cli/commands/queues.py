@@ -6,6 +6,7 @@ from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_group, add_json, add_pairs, count
 from node.cli.changes import add_dry_run, change, plain_change
 from node.cli.commands.forgetting import add_forget_ids
+from node.cli.commands.queue_moves import add_move
 from node.cli.listing import show
 from node.cli.output import print_line, show_item, show_json
 from node.cli.times import format_moment
@@ -85,6 +86,7 @@ def add_queues(commands: Commands) -> None:
     add_command(group, "pause", _PAUSE, pause, "warren queues pause orders", has_vhost=True, of="queue")
     for word, text in (("resume", "resume delivery from a paused queue"), ("continue", "old name of resume")):
         add_command(group, word, _RESUME, text, f"warren queues {word} orders", has_vhost=True, of="queue")
+    add_move(group)
     add_forget_ids(group)
     for parent, example in ((group, "warren queues purge orders"), (commands, "warren purge orders")):
         text = "remove all ready messages of a queue"

@@ -207,6 +207,11 @@ class MoveCoordinator:
             QueueMoved(record.vhost, record.name, record.group, target, is_moved)
         )
 
+    def report_given_up(self, record: QueueRecord, target: int, cause: str) -> None:
+        self._frontend.context.outputs.append(
+            QueueMoved(record.vhost, record.name, record.group, target, False, cause)
+        )
+
     def _submit(self, uid: int, group: int, command: Callable[[int], Parts]) -> None:
         self._worker(uid).run(self._ask, group, command)
 

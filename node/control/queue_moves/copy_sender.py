@@ -25,7 +25,7 @@ from node.broker.queues.moves.commands import import_copy
 from node.broker.queues.moves.copy_commands import Resume
 from node.broker.queues.moves.places import Place, Span
 from node.broker.queues.state import columns
-from node.broker.queues.state.runs import NO_ENTRY
+from node.broker.queues.state.runs import COUNT, NO_ENTRY
 from node.control.jobs import Job
 from node.session.pending_requests import NoReply, Script
 
@@ -72,6 +72,13 @@ class CopySender:
         self._sent_rows: dict[bytes, bytes] = {}
         self._unanswered_bytes = self._round_bytes = 0
         self.copied_bytes = 0
+        self._copied_count = self._missing_count = 0
+
+    @property
+    def percent(self) -> int:
+        """How many of the messages are copied, as of the snapshot of the present round."""
+        total = self._copied_count + self._missing_count
+        return 100 * self._copied_count // total if total else 100 * bool(self._sent_rows)
 
     def begin(self) -> Generator[None, Any, int]:
         """Go on where the last sender has stopped. Returns the last move of the queue that the target knows."""
@@ -114,12 +121,15 @@ class CopySender:
 
     def _missing_spans(self, changed: list[tuple[bytes, bytes]]) -> Generator[None, Any, Iterator[Span]]:
         """Ascending. It is a merge sort of packed blocks, so it takes less memory than the queue."""
-        blocks = []
+        blocks, total, missing = [], 0, 0
         for key, value in changed:
             runs = rows.runs_of(key, value) if rows.has_runs(key) else ()
             if spans := sorted([run[:4] for run in runs if run[:3] >= self._end]):
                 blocks.append(columns.encode(list(zip(*spans, strict=True))))
+            total += sum(map(itemgetter(COUNT), runs))
+            missing += sum(map(itemgetter(COUNT), spans))
             yield from self._job.spend(len(runs) / STEP_RUNS_MAX)
+        self._copied_count, self._missing_count = max(self._copied_count, total - missing), missing
         return heapq.merge(*map(_spans_of, blocks))
 
     def _send_messages(self, spans: Iterable[Span]) -> Script:
@@ -134,7 +144,9 @@ class CopySender:
                 if size_bytes >= COMMAND_BYTES_MAX or len(copies) >= COMMAND_SPANS_MAX:
                     yield from self._send_copies(copies, size_bytes)
                     copies, size_bytes = [], 0
-            self._end = (index + 1, 0, 0)
+            self._end, count = (index + 1, 0, 0), sum(map(itemgetter(-1), wanted))
+            self._copied_count += count
+            self._missing_count -= count
             yield from self._job.spend(len(wanted) / STEP_RUNS_MAX)
         if copies:
             yield from self._send_copies(copies, size_bytes)

@@ -3,12 +3,14 @@
 The cutover (coordinator.py) begins when a round of the copy was short. If it is aborted, the copy stays for the next.
 """
 
+from collections import deque
 from collections.abc import Generator, Mapping
 from enum import StrEnum
 from typing import Any
 
 from cluster.backoff import Backoff
 from cluster.multiraft.host import Host
+from cluster.roster import node_name_of
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
@@ -20,7 +22,7 @@ from node.broker.version import Behaviour
 from node.control.jobs import Job, JobKind, Jobs
 from node.control.queue_moves.coordinator import MoveCoordinator
 from node.control.queue_moves.copy_sender import CopySender, MessagesLost
-from node.session.pending_requests import PendingRequests, Script
+from node.session.pending_requests import PendingRequests, Script, Task
 
 RUNNING_MAX = 8
 """Queues of one shard that are copied at once."""
@@ -31,6 +33,7 @@ RETRY_MS_MIN = 2_000
 RETRY_MS_MAX = 60_000
 CUTOVERS_MAX = 6
 """Each that is aborted has paused the clients. After so many, the plan is cancelled."""
+GIVEN_UP_MAX = 64
 
 
 class Activity(StrEnum):
@@ -51,6 +54,7 @@ class Transfers:
     """Attributes:
     running: by uid.
     sent_bytes: by all so far, for the metrics.
+    given_up: the last plans that this node has cancelled, each with its uid and the cause.
     has_more: the last step has used up its budget, so the next turn should follow at once.
     """
 
@@ -70,6 +74,7 @@ class Transfers:
         self._jobs = Jobs(JobKind(self._due.__getitem__, self._run), requests, host.directory)
         self.running: dict[int, Transfer] = {}
         self.sent_bytes = 0
+        self.given_up: deque[tuple[int, MovePlan, str]] = deque(maxlen=GIVEN_UP_MAX)
         self.has_more = False
 
     def step(self) -> None:
@@ -106,6 +111,15 @@ class Transfer:
         self.plan = plan
         self.sender = CopySender(job, self._host.groups[plan.source], uid, plan, self._pace)
         self.activity = Activity.COPYING
+        self._late: list[str] = []  # the members that the last cutover has waited for
+
+    @property
+    def abort_cause(self) -> str:
+        """Of the last cutover, for operators."""
+        if not self._late:
+            return "its shard did not seal it in time"
+        nodes = ", ".join(sorted(set(map(node_name_of, self._late))))
+        return f"{nodes} did not pause its clients in time (an open transaction, or overload)"
 
     def run(self) -> Script:
         job, uid, plan, node = self._job, self._uid, self.plan, self._job.requests.node
@@ -118,7 +132,7 @@ class Transfer:
         imported = yield from self.sender.begin()
         try:
             if not (yield from self._copy_until_sealed()):
-                yield from job.ask(METADATA_GROUP, changes.cancel_plan, uid, plan.id)
+                yield from job.shield(self._give_up)
                 return
             self.activity, mark = Activity.SWITCHING, self._mark()
             if mark.target != plan.target:  # after a recovery. The coordinator corrects the plan
@@ -156,6 +170,14 @@ class Transfer:
                 yield from job.sleep(backoff.grow())
         return True
 
+    def _give_up(self, task: Task) -> Script:
+        """It outlasts the job, which ends with the plan."""
+        uid, plan, transfers = self._uid, self.plan, self._transfers
+        transfers.given_up.append((uid, plan, self.abort_cause))
+        is_ended = yield from task.ask(METADATA_GROUP, changes.cancel_plan, uid, plan.id)
+        if is_ended and (record := transfers.metadata.topology.queue_by_uid(uid)) is not None:
+            transfers.coordinator.report_given_up(record, plan.target, self.abort_cause)
+
     def _obstacle(self) -> Activity | None:
         """What would make a cutover fail now."""
         machine, detector, active = self._job.machine, self._host.health.detector, self._moves.active
@@ -178,7 +200,10 @@ class Transfer:
         move = self._moves.last(uid)
         while move.phase is Phase.DRAINING and self._moves.active.get(uid) == move and not self._is_sealed():
             mark = self._mark()
-            if mark[:2] == (move.id, Stage.STOPPING) and self._host.roster.members.keys() <= set(mark.nodes):
+            if is_stopping := mark[:2] == (move.id, Stage.STOPPING):
+                members = self._host.roster.members
+                self._late = [member.name for node, member in members.items() if node not in mark.nodes]
+            if is_stopping and not self._late:
                 yield from job.ask(plan.source, moving.seal_backlog, uid, move.id, plan.target)
             else:
                 yield from job.pause()

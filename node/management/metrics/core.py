@@ -247,6 +247,16 @@ def _node(core: NodeCore) -> list[Metric]:
             "Moves of queues out of the shards that this node led, by outcome: moved or aborted.",
             by_label("outcome", {"moved": core.mover.moved, "aborted": core.mover.aborted}),
         ),
+        Metric.gauge(
+            "queues_moving",
+            "Queues of the cluster that are moving to another shard.",
+            len(core.metadata.moves.plans),
+        ),
+        Metric.counter(
+            "queue_move_sent_bytes",
+            "Data of moving queues that this node has sent.",
+            core.transfers.sent_bytes,
+        ),
     ]
 
 

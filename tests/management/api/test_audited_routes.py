@@ -115,10 +115,11 @@ WITHOUT_A_STEP = {
     ),
     "it needs a cluster, and its own test looks for the record": (
         *("DELETE mqtt/sessions/v/c", "DELETE mqtt/retained/v/t", "POST cluster/recovery"),
+        *("POST queues/v/q/move", "DELETE queues/v/q/move"),
     ),
 }
 
-QUEUE_COMMANDS_MAX = 79
+QUEUE_COMMANDS_MAX = 86
 """The highest kind so far. If a client can send a new one to change or drop what others rely on, it needs a record."""
 
 

@@ -34,6 +34,8 @@ REQUESTS: list[tuple[str, str, Any, tuple[str, ...]]] = [
     ("POST", "queues/%2F/q/get", GET, EVERYBODY),
     ("DELETE", "queues/%2F/q/contents", None, EVERYBODY),
     ("PUT", "queues/%2F/q/pause", None, ADMINISTRATORS),
+    ("GET", "queues/%2F/q/move", None, EVERYBODY),
+    ("POST", "queues/%2F/q/move", {"with": "q"}, ADMINISTRATORS),
     ("GET", "queues/other", None, NOT_THERE),
     ("GET", "exchanges/other/amq.fanout", None, NOT_THERE),
     ("PUT", "queues/other/q", {}, NOT_THERE_WITHOUT_PERMISSION),

@@ -20,6 +20,7 @@ from node.management.api.resource import Resource
 from node.management.api.responses.pagination import Listing
 from node.management.interfaces import MoveStatus
 from node.management.processes import by_node
+from node.management.queue_moves import describe_moves
 from node.management.stats.local import NodeInfo
 
 NAMES_MAX = 2 * roster_changes.MEMBERS_MAX
@@ -65,11 +66,11 @@ class Cluster(Resource, path="cluster", read_tag=Tag.MONITORING):
 
     @takes(query=ClusterQuery)
     async def get(self, request: ApiRequest) -> dict[str, Any]:
-        """Get all of it. `moves` is empty while the cluster is at rest; `is_current` is false without a quorum."""
+        """Get all of it. `moves` and `queue_moves` are empty at rest; `is_current` is false without a quorum."""
         draining = request.params(ClusterQuery).draining
         if draining:
             request.require_tag(Tag.ADMINISTRATOR)
-        return await _describe(request, draining)
+        return await _describe(request, draining) | await _queue_moves(request)
 
 
 class ClusterMembers(
@@ -215,6 +216,15 @@ async def _describe(request: ApiRequest, draining: Sequence[int] = ()) -> dict[s
             for each in roster.tombstones
             if each.name == node_name_of(each.name)
         ],
+    }
+
+
+async def _queue_moves(request: ApiRequest) -> dict[str, Any]:
+    """A queue has no name here unless the caller may enter its vhost."""
+    core, unnamed = request.node.core, {"vhost": None, "queue": None}
+    moves = await describe_moves(core, request.node.queries, core.metadata.moves.plans)
+    return {
+        "queue_moves": [move if request.may_enter(move["vhost"]) else move | unnamed for move in moves],
     }
 
 

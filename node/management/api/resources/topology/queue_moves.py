@@ -1,0 +1,145 @@
+"""`.../move`: move a queue or a stream to another shard, with all that it has."""
+
+from functools import partial
+from typing import Any
+
+from pydantic import Field
+
+from cluster.roster import node_name_of
+from cluster.types import METADATA_GROUP
+from node.broker.metadata import changes
+from node.broker.metadata.audit.commands import Detail
+from node.broker.metadata.records import MoveReason, QueueRecord
+from node.broker.metadata.state.moves import PLANS_MAX
+from node.broker.version import Behaviour
+from node.errors import ResourceLocked
+from node.management.api import errors
+from node.management.api.parsing.models import Count, Model, takes
+from node.management.api.request import ApiRequest, Tag
+from node.management.api.resource import Resource
+from node.management.api.resources.topology.queues import find_queue
+from node.management.interfaces import Command
+from node.management.queue_moves import GivenUpMove, describe_moves
+from node.management.stats.queue_reader import read_queues
+
+
+class Destination(Model):
+    shard: Count | None = Field(None, description="The shard to move it to.")
+    beside: str | None = Field(None, alias="with", description="A queue whose shard it shall share.")
+
+
+class QueueMove(Resource, path="queues/{vhost}/{queue}/move", write_tag=Tag.ADMINISTRATOR):
+    """The move of a queue or a stream to another shard."""
+
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get its present `shard`, its `move` or null, and the last move that was `given_up` or null."""
+        return await _describe(request)
+
+    @takes(Destination)
+    async def post(self, request: ApiRequest) -> dict[str, Any]:
+        """Begin it: to a `shard`, to be `with` a queue, or else to a shard with room. Answers as `GET` does."""
+        _check_movable(request, find_queue(request))
+        destination = request.body(Destination)
+        await request.require(Behaviour.RELEASE_1_1)
+        record = await _find_settled(request)
+        target = _choose_target(request, record, destination)
+        if target == record.group:
+            await _cancel(request, record)
+        else:
+            await _check_room(request, record, target)
+            await _plan(request, record, target)
+        return await _describe(request)
+
+    async def delete(self, request: ApiRequest) -> None:
+        """Cancel it. The queue stays where it is. 404 if it is not moving."""
+        record = await _find_settled(request)
+        if record.uid not in request.metadata.moves.plans:
+            reason = f"queue '{record.name}' is not moving: it is in shard {record.group}"
+            raise errors.ApiError(404, "not_found", reason)
+        await _cancel(request, record)
+
+
+async def _describe(request: ApiRequest) -> dict[str, Any]:
+    record, core, queries = find_queue(request), request.node.core, request.node.queries
+    if record.exclusive:
+        return {"shard": None, "move": None, "given_up": None}
+    if moves := await describe_moves(core, queries, [record.uid]):
+        return {"shard": record.group, "move": moves[0], "given_up": None}
+    leader = core.host.handles[record.group].leader
+    given_up = await queries.ask(leader, GivenUpMove(record.uid)) if leader in core.names else None
+    return {"shard": record.group, "move": None, "given_up": given_up[0] if given_up else None}
+
+
+async def _find_settled(request: ApiRequest) -> QueueRecord:
+    """No plan can be changed during its cutover."""
+    await request.node.changes.await_moves([find_queue(request).uid])
+    return find_queue(request)
+
+
+def _check_movable(request: ApiRequest, record: QueueRecord) -> None:
+    if record.exclusive:
+        raise ResourceLocked(f"queue '{record.name}' is exclusive: it stays on the node of its connection")
+    if not request.metadata.moves.is_movable(record.uid):
+        raise errors.bad_request(f"queue '{record.name}' stays in the shard of its persistent MQTT session")
+
+
+def _choose_target(request: ApiRequest, record: QueueRecord, destination: Destination) -> int:
+    core, plans = request.node.core, request.metadata.moves.plans
+    if destination.shard is not None:
+        if destination.beside is not None:
+            raise errors.bad_request("give either shard or with")
+        if not 1 <= destination.shard <= (count := core.host.roster.shard_count):
+            raise errors.bad_request(f"there is no shard {destination.shard}: choose one from 1 to {count}")
+        return destination.shard
+    if destination.beside is not None:
+        other = request.metadata.topology.queue(record.vhost, destination.beside)
+        if other is None:
+            raise errors.bad_request(f"there is no queue '{destination.beside}' in vhost '{record.vhost}'")
+        if other.exclusive:
+            raise errors.bad_request(f"queue '{other.name}' is exclusive, so it is in no shard")
+        return plans[other.uid].target if other.uid in plans else other.group
+    if record.uid in plans:
+        return plans[record.uid].target
+    if not (target := core.move_policy.choose_target(record.uid)):
+        raise errors.bad_request(f"no other shard has room for queue '{record.name}': add nodes")
+    return target
+
+
+async def _check_room(request: ApiRequest, record: QueueRecord, target: int) -> None:
+    """A node that has both shards needs the room too, because the source keeps the queue until the end."""
+    host, plans = request.node.core.host, request.metadata.moves.plans
+    if record.uid in plans and plans[record.uid].target == target:
+        return
+    stats = (await read_queues(request.node.stats, [record])).queue_stats(record)
+    size_bytes, free = (stats.size_bytes or 0) if stats else 0, host.membership.lifecycle.usage.free
+    for node in host.roster.placements[target].voters:
+        if node in free and free[node] <= size_bytes:
+            raise errors.bad_request(
+                f"shard {target} has no room for {size_bytes / (1 << 20):.1f} MiB: its node "
+                f"{node_name_of(request.node.names[node])} has {free[node] / (1 << 20):.1f} MiB left before its "
+                "disk alarm. Choose another shard, or add nodes"
+            )
+
+
+async def _plan(request: ApiRequest, record: QueueRecord, target: int) -> None:
+    command = partial(
+        changes.plan_move, uid=record.uid, source=record.group, target=target, reason=MoveReason.OPERATOR
+    )
+    await _commit(request, record, "move_begun", f"move from shard {record.group} to shard {target}", command)
+
+
+async def _cancel(request: ApiRequest, record: QueueRecord) -> None:
+    if (plan := request.metadata.moves.plans.get(record.uid)) is not None:
+        command = partial(changes.cancel_plan, uid=record.uid, plan=plan.id)
+        await _commit(request, record, "move_cancelled", f"cancel the move to shard {plan.target}", command)
+
+
+async def _commit(request: ApiRequest, record: QueueRecord, action: str, text: str, command: Command) -> None:
+    text = f"queue {record.name!r} in vhost {record.vhost!r}: {text}"
+    subject = Detail("queue", action, record.vhost, record.name)
+    if await request.node.changes.submit(request.caller, text, METADATA_GROUP, command, subject=subject):
+        return
+    errors.found(request.metadata.topology.queue_by_uid(record.uid))
+    if len(request.metadata.moves.plans) >= PLANS_MAX:
+        raise errors.bad_request(f"{PLANS_MAX} queues are moving already: try again when some have arrived")
+    raise errors.bad_request(f"queue '{record.name}' is just switching to another shard: try again")

@@ -1,0 +1,102 @@
+"""Describes the moves of queues. Any node has the plans, but only the leader of a source knows the progress."""
+
+import asyncio
+from collections.abc import Iterable, Iterator
+from typing import Any, Final
+
+from cluster.roster import node_name_of
+from cluster.types import Query
+from node.control.queue_moves.transfers import Activity, Transfer
+from node.core import NodeCore
+from node.management.queries import Queries
+
+Row = dict[str, Any]
+
+WAITS: Final = {
+    Activity.COPYING: "",
+    Activity.SWITCHING: "",
+    Activity.AWAITS_UPGRADE: "an upgrade is unfinished: all nodes must be up and run the newest release",
+    Activity.AWAITS_ROOM: "a node of the target shard is low on disk: make room there, or cancel the move",
+    Activity.AWAITS_NODES: "the switch needs every node: start or drain {down}",
+    Activity.AWAITS_QUEUE: "changed arguments are being applied to its messages",
+    Activity.AWAITS_TURN: "another queue is switching",
+    Activity.AWAITS_RETRY: "{abort_cause}; it will be tried again",
+    Activity.AWAITS_REPAIR: "some of its messages are damaged on all replicas: see `warren status`",
+}
+"""Phrased to follow "waiting because"."""
+QUEUED: Final = "other queues of its shard are copied first"
+NO_LEADER: Final = "no leader of its shard answers"
+
+
+class MoveProgress(Query, about="queue_moves"):
+    """The id and the progress of each plan whose source the node leads."""
+
+
+class GivenUpMove(Query, about="given_up_move"):
+    """The last move of a queue that the node has given up, if it remembers one."""
+
+    uid: int
+
+
+def serve(queries: Queries, core: NodeCore) -> None:
+    queries.serve(MoveProgress, lambda _query: _progress_rows(core))
+    queries.serve(GivenUpMove, lambda query: _given_up_rows(core, query.uid))
+
+
+async def describe_moves(core: NodeCore, queries: Queries, uids: Iterable[int]) -> list[Row]:
+    """The moves that these queues have when it is called. Without any, it asks nobody."""
+    plans, topology = core.metadata.moves.plans, core.metadata.topology
+    moves = [(record, plans[uid]) for uid in uids if uid in plans and (record := topology.queue_by_uid(uid))]
+    leaders = sorted({core.host.handles[plan.source].leader for _, plan in moves} & core.names.keys())
+    responses = await asyncio.gather(*[queries.ask(node, MoveProgress()) for node in leaders])
+    by_plan = dict([row for rows in responses for row in rows or ()])
+    answered = {node for node, rows in zip(leaders, responses, strict=True) if rows is not None}
+    return [
+        {
+            "vhost": record.vhost,
+            "queue": record.name,
+            "from_shard": plan.source,
+            "to_shard": plan.target,
+            "reason": plan.reason.name.lower(),
+            "since_ms": plan.since_ms,
+            **_unknown("" if core.host.handles[plan.source].leader in answered else NO_LEADER),
+            **by_plan.get(plan.id, {}),
+        }
+        for record, plan in moves
+    ]
+
+
+def _unknown(waits_for: str) -> Row:
+    return {"state": "waiting", "percent": None, "copied_bytes": None, "waits_for": waits_for}
+
+
+def _progress_rows(core: NodeCore) -> Iterator[tuple[int, Row]]:
+    running = dict(core.transfers.running)
+    busy = {transfer.plan.source for transfer in running.values()}
+    for uid, plan in list(core.metadata.moves.plans.items()):
+        if uid in running and running[uid].plan.id == plan.id:
+            yield plan.id, _progress(core, running[uid])
+        elif plan.source in busy:
+            yield plan.id, _unknown(QUEUED)
+
+
+def _progress(core: NodeCore, transfer: Transfer) -> Row:
+    detector, target = core.host.health.detector, core.host.handles.get(transfer.plan.target)
+    down = sorted({node_name_of(core.names[node]) for node in detector.peers.keys() - set(detector.contacts)})
+    waits_for = WAITS[transfer.activity].format(down=", ".join(down), abort_cause=transfer.abort_cause)
+    if target is None or not target.leader:
+        waits_for = "the target shard has no leader"
+    return {
+        "state": "waiting" if waits_for else transfer.activity.value,
+        "percent": transfer.sender.percent,
+        "copied_bytes": transfer.sender.copied_bytes,
+        "waits_for": waits_for,
+    }
+
+
+def _given_up_rows(core: NodeCore, uid: int) -> list[Row]:
+    return [
+        {"to_shard": plan.target, "since_ms": plan.since_ms, "cause": cause}
+        for each, plan, cause in core.transfers.given_up
+        if each == uid
+    ][-1:]
