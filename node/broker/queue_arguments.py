@@ -35,6 +35,8 @@ BY_ROUTING_KEY = "routing-key"
 BY_HEADER = "header:"
 BY_GROUP_ID = "group-id"
 HEADER_NAME_BYTES_MAX = 255
+COLOCATE = "x-colocate"
+GROUP_NAME_SIZE_MAX = 255
 NEVER_REACHED_BYTES = 1 << 62
 """The limit of a queue that only has to count its bytes."""
 
@@ -131,6 +133,11 @@ def _order_by_before_1_0(value: Any, arguments: Arguments) -> str | None:
     return None if is_valid else f'"expected {BY_ROUTING_KEY} or {BY_HEADER}NAME"'
 
 
+def _group_name(value: Any, arguments: Arguments) -> str | None:
+    error = f'"expected a name of at most {GROUP_NAME_SIZE_MAX} characters"'
+    return _text(value, arguments) or (None if len(value) <= GROUP_NAME_SIZE_MAX else error)
+
+
 def _filter_size(value: Any, arguments: Arguments) -> str | None:
     error = '"Invalid value for x-stream-filter-size-bytes"'
     return _not_negative(value, arguments) or (None if 16 <= value <= 255 else error)
@@ -212,10 +219,11 @@ QUEUE_ARGUMENTS: dict[str, QueueArgument] = {
         _online("x-retain-acked", _retention, "retain_acked", Behaviour.RELEASE_0_5),
         _online("x-retain-acked-bytes", _not_negative, "history_bytes_max", Behaviour.RELEASE_1_0),
         _online("x-stuck-after", _milliseconds, "stuck_after_ms", Behaviour.RELEASE_1_1),
+        _online(COLOCATE, _group_name, "colocate", Behaviour.RELEASE_1_1),
     )
 }
 STREAM_SETTINGS = frozenset(
-    {"x-queue-type", "x-max-age", "x-max-length-bytes", "x-consumer-timeout", "x-stuck-after"}
+    {"x-queue-type", "x-max-age", "x-max-length-bytes", "x-consumer-timeout", "x-stuck-after", COLOCATE}
 )
 """The arguments that have an effect on a stream."""
 REFUSED_BY_STREAMS = frozenset(
@@ -277,6 +285,7 @@ class Settings:
         retain_acked: how long a queue keeps an acknowledged message; see `age_ms`.
         history_bytes_max: most bytes of the bodies of such messages, -1: no limit.
         stuck_after_ms: a consumer without progress for so long is reported as stuck. 0: never, -1: the default.
+        colocate: the queues of a vhost with the same name here are kept in one shard. Empty: none.
     """
 
     type: str = "classic"
@@ -300,6 +309,7 @@ class Settings:
     retain_acked: str = ""
     history_bytes_max: int = -1
     stuck_after_ms: int = -1
+    colocate: str = ""
 
     @cached_property
     def is_stream(self) -> bool:

@@ -35,6 +35,6 @@ test("an operator policy has limits only", () => {
 });
 
 test("a policy for streams has only what affects them", () => {
-  assert.deepEqual(settingsFor("policies", "streams").map(({ key }) => key), ["max-length-bytes", "consumer-timeout", "stuck-after", "max-age"]);
+  assert.deepEqual(settingsFor("policies", "streams").map(({ key }) => key), ["max-length-bytes", "consumer-timeout", "stuck-after", "colocate", "max-age"]);
   assert.ok(settingsFor("policies", "quorum_queues").every(({ key }) => key !== "max-age"));
 });

@@ -17,6 +17,7 @@ from node.broker.argument_tables import (
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata.records import ExchangeRecord, Owner, QueueRecord
 from node.broker.queue_arguments import (
+    COLOCATE,
     QUEUE_ARGUMENTS,
     REFUSED_BY_STREAMS,
     declares_stream,
@@ -37,6 +38,7 @@ _NOT_COMPARED_FROM = {
     "x-consumer-disconnected-timeout": Behaviour.RELEASE_0_4,
     "x-quorum-target-group-size": Behaviour.RELEASE_0_4,
     "x-member-placement-tag": Behaviour.RELEASE_0_4,
+    COLOCATE: Behaviour.RELEASE_1_1,
 }
 """From these versions on, a redeclaration may differ in the argument. The queue keeps its first value."""
 _COMPARED_IN_STREAMS = (

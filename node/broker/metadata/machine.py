@@ -250,6 +250,7 @@ class MetadataMachine(MetadataParts):
             restorers[kind](kind, uid, fields)
             if not len(left) % STEP_ITEMS:
                 yield
+        yield from self.colocation.finish_restore()
         yield from self._context.rows.mark_restored()
 
     def adopt(self, loaded: Self) -> None:

@@ -5,6 +5,7 @@ from node.broker.metadata.mqtt.handlers import MqttCommands
 from node.broker.metadata.mqtt.state import Subscribers
 from node.broker.metadata.state.accounts import Accounts
 from node.broker.metadata.state.authors import Authors
+from node.broker.metadata.state.colocation import Colocation
 from node.broker.metadata.state.context import MetadataContext, MetadataPart
 from node.broker.metadata.state.limits import ResourceLimits
 from node.broker.metadata.state.links import Links
@@ -32,13 +33,17 @@ class MetadataParts:
         self.topology = Topology(context, self.tombstones)
         self.accounts = Accounts(context)
         self.limits = ResourceLimits(context, self.accounts)
-        self.policies = Policies(context)
+        self.subscribers = Subscribers(context, self.topology)
+        self.colocation = Colocation(context, self.topology, is_bound=self.subscribers.is_session_queue)
+        self.subscribers.on_put.append(self.colocation.update)
+        self.policies = Policies(context, self.colocation)
         self.parameters = Parameters(context)
         self.authors = Authors(context, self.policies, self.parameters, self.accounts)
         self.links = Links(context, self.parameters, self.accounts)
         self.uid_gaps = UidGaps(context, self.vhosts, self.topology, self.accounts)
-        self.subscribers = Subscribers(context, self.topology)
-        self.moves = Moves(context, self.topology, is_bound=self.subscribers.is_session_queue)
+        self.moves = Moves(
+            context, self.topology, self.colocation, is_bound=self.subscribers.is_session_queue
+        )
         self.standbys = Standbys(context)
         self.audit = AuditTrail(context, self.topology, self.accounts)
         self._parts: tuple[MetadataPart, ...] = (
@@ -52,11 +57,12 @@ class MetadataParts:
             self.authors,
             self.links,
             self.uid_gaps,
+            self.colocation,
             self.moves,
             self.subscribers,
             self.standbys,
             self.audit,
-            TopologyCommands(context, self.topology, self.limits),
+            TopologyCommands(context, self.topology, self.limits, self.moves),
             MqttCommands(context, self.topology, self.limits, self.subscribers),
         )
 

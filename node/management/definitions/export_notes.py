@@ -9,7 +9,7 @@ from node.broker.metadata.records import QueueRecord, Scope
 from node.links.shovel.settings import NEWER_KEYS, OWN_KEYS
 from node.system.cooperative import filter_cooperatively
 
-_OWN_SETTINGS = ("order-by", "retain-acked", "retain-acked-bytes", "stuck-after")
+_OWN_SETTINGS = ("order-by", "retain-acked", "retain-acked-bytes", "stuck-after", "colocate")
 _OWN_KEYS = (
     *_OWN_SETTINGS,
     "ha-",

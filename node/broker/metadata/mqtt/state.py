@@ -3,7 +3,7 @@
 Filters are no bindings. They match by MQTT's levels, and changing them leaves the cached routes of AMQP alone.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 from cluster.replication.state_machine import Meta
@@ -40,6 +40,9 @@ class Subscribers(MetadataPart):
         self._queues: dict[int, SubscriberQueue] = {}
         self._tries: dict[str, FilterTrie[int, Subscription]] = {}  # by vhost; none is empty
         self._members: dict[tuple[str, str], int] = {}  # by vhost and shared filter
+        self.on_put: list[
+            Callable[[QueueRecord], None]
+        ] = []  # each gets a queue that has become a subscriber
         topology.on_dropping.append(self._drop_filters)
         topology.on_drop.append(self._drop_queue)
 
@@ -82,6 +85,8 @@ class Subscribers(MetadataPart):
         queue = SubscriberQueue(record.uid, record.vhost, client_id, session, {}, generation, uid)
         self._queues[record.uid] = queue
         self._context.rows.put(RowKind.SUBSCRIBER_QUEUE, uid, queue)
+        for on_put in self.on_put:
+            on_put(record)
         return queue
 
     def put_generation(self, queue: SubscriberQueue, generation: int) -> None:

@@ -23,20 +23,22 @@ class VhostPolicies:
         ranked: its policies and its operator policies, each by rank. Every change replaces the tuple, which
             invalidates the lookups.
         has_alternates: an exchange may have an alternate exchange by a policy.
+        has_colocation: a queue may belong to a colocation group by a policy.
         has_storage_quota: the vhost has a limit of stored bytes, so its queues must count them.
     """
 
-    __slots__ = ("has_alternates", "has_storage_quota", "ranked")
+    __slots__ = ("has_alternates", "has_colocation", "has_storage_quota", "ranked")
 
     def __init__(self) -> None:
         self.ranked: tuple[tuple[Policy, ...], tuple[Policy, ...]] = _NO_POLICIES
-        self.has_alternates = False
+        self.has_alternates = self.has_colocation = False
         self.has_storage_quota = False
 
     def update(self, policies: Collection[Policy]) -> None:
         own = by_rank([policy for policy in policies if not policy.is_operator])
         self.ranked = own, by_rank([policy for policy in policies if policy.is_operator])
         self.has_alternates = any(ALTERNATE in policy.definition for policy in own)
+        self.has_colocation = any(policy.colocates for policy in own)
 
     def add(self, policy: Policy) -> None:
         """Like `update` with one more policy, without ranking all anew."""
@@ -44,6 +46,7 @@ class VhostPolicies:
         insort(ranked[policy.is_operator], policy, key=lambda each: each.rank)
         self.ranked = tuple(ranked[0]), tuple(ranked[1])
         self.has_alternates |= not policy.is_operator and ALTERNATE in policy.definition
+        self.has_colocation |= not policy.is_operator and policy.colocates
 
 
 class PolicyLookup:

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from node.broker.argument_tables import Arguments, decode_table
-from node.broker.queue_arguments import REFUSED_BY_STREAMS
+from node.broker.queue_arguments import COLOCATE, REFUSED_BY_STREAMS
 from node.broker.regex.automaton import decode_automaton
 from node.errors import PreconditionFailed
 
@@ -55,6 +55,10 @@ class Policy:
     def definition(self) -> Arguments:
         """The settings, by RabbitMQ's keys."""
         return decode_table(self.table)
+
+    @property
+    def colocates(self) -> bool:
+        return COLOCATE.removeprefix("x-") in self.definition
 
     def applies_to(self, kind: str, name: str) -> bool:
         """Args: kind: classic, quorum, stream or exchange."""

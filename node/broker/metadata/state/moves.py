@@ -2,23 +2,29 @@
 
 from collections.abc import Callable
 from dataclasses import replace
+from heapq import nsmallest
 from typing import Any
 
 from cluster.replication.state_machine import Meta
 from cluster.replication.steps import Steps
 from node.broker.metadata.changes import ChangeKind
-from node.broker.metadata.records import NO_MOVE, Move, MovePlan, MoveReason, Phase
+from node.broker.metadata.records import NO_MOVE, Move, MovePlan, MoveReason, Phase, QueueRecord
 from node.broker.metadata.rows import RowKind
+from node.broker.metadata.state.colocation import Colocation, Key, key_for
 from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart
 from node.broker.metadata.state.topology import Topology
 from node.broker.version import Behaviour
 
 PLANS_MAX = 256
 """Each turn of a node looks at all of them."""
+TOGETHER_MAX = 32
+"""Queues of a colocation group that move at once, also beyond `PLANS_MAX`. A larger group moves in waves."""
 
 
 class Moves(MetadataPart):
     """`plans` and `active`, the cutovers that have not ended, are by the uid of their queue. Plans are oldest first.
+
+    A colocation group moves as one: to plan, cancel or begin the move of a member does the same for the others.
 
     Args:
         is_bound: whether a queue must stay with other state of its shard.
@@ -27,10 +33,16 @@ class Moves(MetadataPart):
     ROW_KINDS = (RowKind.MOVE, RowKind.MOVE_PLAN)
 
     def __init__(
-        self, context: MetadataContext, topology: Topology, *, is_bound: Callable[[int], bool]
+        self,
+        context: MetadataContext,
+        topology: Topology,
+        colocation: Colocation,
+        *,
+        is_bound: Callable[[int], bool],
     ) -> None:
         self._context = context
         self._topology = topology
+        self._colocation = colocation
         self._is_bound = is_bound
         self._last: dict[int, Move] = {}
         self.active: dict[int, Move] = {}
@@ -44,7 +56,30 @@ class Moves(MetadataPart):
         record = self._topology.queue_by_uid(uid)
         return record is not None and not (record.exclusive or self._is_bound(uid))
 
+    def companions(self, uid: int) -> list[int]:
+        """The queues that share the cutover of a planned one, itself included. The oldest plan comes first."""
+        plans, way = self.plans, self.plans[uid][1:3] if uid in self.plans else None
+        return [each for each in self.planned_with(uid) if plans[each][1:3] == way]
+
+    def planned_with(self, uid: int) -> list[int]:
+        """Those of a queue and its colocation group that have a plan."""
+        key = self._colocation.key_of(uid)
+        return self._planned_in(key) if key is not None else [uid] * (uid in self.plans)
+
+    def _planned_in(self, key: Key) -> list[int]:
+        return [uid for uid in self.plans if self._colocation.key_of(uid) == key]
+
     # -- for the machine
+
+    def shard_for(self, new: QueueRecord) -> int:
+        """Where its colocation group is, or soon will be."""
+        key = key_for(new) if self._context.version >= Behaviour.RELEASE_1_1 else None
+        if key is None or not (shards := self._colocation.groups.get(key)):
+            return new.group
+        planned = self._planned_in(key)
+        if planned and (len(shards) > 1 or self._is_any_draining(planned)):
+            return self.plans[planned[0]].target
+        return max(sorted(shards), key=lambda shard: len(shards[shard]))
 
     def handlers(self) -> Handlers:
         return {
@@ -67,16 +102,45 @@ class Moves(MetadataPart):
         last = self.last(uid)
         if last.target != target if last.phase is Phase.DRAINING else len(self.plans) >= PLANS_MAX:
             return False
+        rivals = [each for each in self._rivals(uid, target) if each != uid]
+        if rivals and (reason != MoveReason.OPERATOR or self._is_any_draining(rivals)):
+            return False
         self._drop_plan(uid)
         self._put_plan(
             uid, MovePlan(self._context.new_uid(meta), source, target, MoveReason(reason), meta.ts)
         )
+        self._plan_followers(meta, uid, target)
         return True
 
-    def apply_cancel(self, _meta: Meta, uid: int, plan: int) -> bool:
-        if uid not in self.plans or self.plans[uid].id != plan or self.last(uid).phase is Phase.DRAINING:
+    def _plan_followers(self, meta: Meta, uid: int, target: int) -> bool:
+        """Send the rest of a queue's colocation group to `target`. Returns whether that has added a plan."""
+        if self._context.version < Behaviour.RELEASE_1_1 or self._colocation.key_of(uid) is None:
             return False
-        self._drop_plan(uid)
+        for rival in self._rivals(uid, target):
+            if not self._is_any_draining([rival]):
+                self._drop_plan(rival)
+        count = len(self.plans)
+        count_max = min(count - len(self.planned_with(uid)), PLANS_MAX) + TOGETHER_MAX
+        for source, uids in sorted(self._colocation.by_shard(uid).items()):
+            unplanned = (each for each in uids if each not in self.plans)
+            for each in nsmallest(count_max - len(self.plans), unplanned) if source != target else ():
+                if not self._is_any_draining([each]):
+                    plan_id = self._context.new_uid(meta)
+                    self._put_plan(each, MovePlan(plan_id, source, target, MoveReason.COLOCATION, meta.ts))
+        return len(self.plans) > count
+
+    def _rivals(self, uid: int, target: int) -> list[int]:
+        return [each for each in self.planned_with(uid) if self.plans[each].target != target]
+
+    def _is_any_draining(self, uids: list[int]) -> bool:
+        return any(self.last(uid).phase is Phase.DRAINING for uid in uids)
+
+    def apply_cancel(self, _meta: Meta, uid: int, plan: int) -> bool:
+        planned = self.planned_with(uid)
+        if uid not in self.plans or self.plans[uid].id != plan or self._is_any_draining(planned):
+            return False
+        for each in planned:
+            self._drop_plan(each)
         return True
 
     def apply_begin(self, meta: Meta, uid: int, source: int, target: int) -> bool:
@@ -86,15 +150,21 @@ class Moves(MetadataPart):
         is_planned = uid in self.plans and self.plans[uid].target == target
         if self._context.version >= Behaviour.RELEASE_1_1 and not is_planned:
             return False
+        if self._plan_followers(meta, uid, target):
+            return False  # they have joined the group since, and must be copied first
+        uids = self.companions(uid) or [uid]
         # One source at a time: each has chosen its target without knowing of the others.
-        is_free = uid not in self.active and all(move.source == source for move in self.active.values())
+        is_free = self.active.keys().isdisjoint(uids) and all(
+            move.source == source for move in self.active.values()
+        )
         if not is_free or record.group != source or target == source:
             return False
-        self._put(uid, Move(self._context.new_uid(meta), source, target, Phase.DRAINING))
+        for each in uids:
+            self._put(each, Move(self._context.new_uid(meta), source, target, Phase.DRAINING))
         self._context.routes_version.increment()  # so that no cached route leads to the queue
         return True
 
-    def apply_switch(self, _meta: Meta, uid: int, move: int, source: int, target: int) -> Steps[bool]:
+    def apply_switch(self, meta: Meta, uid: int, move: int, source: int, target: int) -> Steps[bool]:
         """A move that is newer than the last known one was begun by an entry that a recovery has lost."""
         record, last = self._topology.queue_by_uid(uid), self.last(uid)
         is_due = move > last.id or (move == last.id and last.phase is Phase.DRAINING)
@@ -110,6 +180,8 @@ class Moves(MetadataPart):
         self._topology.replace_queue(replace(record, group=target))
         if move > last.id:
             yield from self._context.rows.sort()
+        if not self.planned_with(uid):
+            self._plan_followers(meta, uid, target)
         return True
 
     def apply_end(self, _meta: Meta, uid: int, move: int) -> bool:

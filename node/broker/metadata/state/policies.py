@@ -2,7 +2,7 @@
 
 A policy change touches no queue, because there may be very many; records resolve their policy lazily (`PolicyLookup`).
 The shards get the new arguments from the node that requested the change (`node.management.administration`), or
-failing that from the reconciler of their leader.
+failing that from the reconciler of their leader. Only a vhost that colocates by policies has an index to update.
 """
 
 # ruff: noqa: PLR0917, ARG002 - every handler takes `meta` and the fields of its command, in order
@@ -11,12 +11,14 @@ from collections.abc import Callable
 from typing import Any
 
 from cluster.replication.state_machine import Meta
+from cluster.replication.steps import Steps
 from node.broker.metadata.changes import PRIORITY_BIAS, ChangeKind
 from node.broker.metadata.effects import PolicyChanged
 from node.broker.metadata.policies.parameter import Names
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import POLICY_COMPONENT
 from node.broker.metadata.rows import RowKind
+from node.broker.metadata.state.colocation import Colocation
 from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart, check_name_size
 from node.broker.regex.automaton import decode_automaton
 from node.errors import NotFound, PreconditionFailed
@@ -28,7 +30,8 @@ POLICIES_MAX = 1000
 class Policies(MetadataPart):
     ROW_KINDS = (RowKind.POLICY,)
 
-    def __init__(self, context: MetadataContext) -> None:
+    def __init__(self, context: MetadataContext, colocation: Colocation) -> None:
+        self._colocation = colocation
         self._context = context
         self._policies: dict[str, dict[tuple[bool, str], Policy]] = {}  # by vhost, (is_operator, name)
         self.on_replaced: list[Callable[[Names], None]] = []  # told when a policy is set or deleted
@@ -57,7 +60,7 @@ class Policies(MetadataPart):
         apply_to: str,
         priority: int,
         table: bytes,
-    ) -> PolicyChanged:
+    ) -> Steps[PolicyChanged]:
         self._context.require_vhost(vhost)
         check_name_size("policy", name)
         decode_automaton(automaton)  # a corrupt table raises 406 now, and not in some later lookup
@@ -70,15 +73,18 @@ class Policies(MetadataPart):
             uid, is_operator, vhost, name, pattern, automaton, apply_to, priority - PRIORITY_BIAS, table
         )
         self._put(policy)
-        return PolicyChanged(current is None, (policy,) if current is None else (current, policy))
+        changed = (policy,) if current is None else (current, policy)
+        yield from self._colocation.follow_policies(changed)
+        return PolicyChanged(current is None, changed)
 
-    def apply_clear(self, meta: Meta, is_operator: bool, vhost: str, name: str) -> PolicyChanged:
+    def apply_clear(self, meta: Meta, is_operator: bool, vhost: str, name: str) -> Steps[PolicyChanged]:
         self._context.require_vhost(vhost)
         policy = self.get(vhost, name, is_operator=is_operator)
         if policy is None:
             raise NotFound(f"no policy '{name}' in vhost '{vhost}'")
         self._context.new_uid(meta)  # raises the revision
         self._drop(policy)
+        yield from self._colocation.follow_policies((policy,))
         return PolicyChanged(created=False, policies=(policy,))
 
     def drop_all_in(self, vhost: str) -> None:

@@ -41,6 +41,7 @@ class Topology(MetadataPart):
         self._queues: dict[int, QueueNode] = {}
         self._by_group: dict[int, dict[int, None]] = {}  # by group, uid
         self._owned: dict[int, dict[int, dict[int, QueueNode]]] = {}  # exclusive queues by node, session, uid
+        self.on_put: list[Callable[[QueueRecord], None]] = []  # each gets a new or changed queue
         self.on_dropping: list[Callable[[int], Steps[None]]] = []  # each gets the uid of a queue that will go
         self.on_drop: list[Callable[[int], None]] = []  # each gets the uid of a queue that is gone
 
@@ -252,20 +253,26 @@ class Topology(MetadataPart):
         auto_delete: bool,
         table: bytes,
         owner: Owner | None,
+        place: Callable[[QueueRecord], int] | None = None,
     ) -> QueueRecord:
+        """`place` may choose another group, by the settings that the queue will have."""
         table = intern_table(table)
         lookup = PolicyLookup(host.vhost_policies, settings_of(table).type, name)
         record = QueueRecord(uid, host.name, name, group, durable, auto_delete, table, owner, lookup)
+        if place is not None:
+            record.group = group = place(record)
         node = self._queues[uid] = host.add_queue(record)
         self._by_group.setdefault(group, {})[uid] = None
         if owner is not None:
             self._owned.setdefault(owner.node, {}).setdefault(owner.session, {})[uid] = node
+        self._report_put(record)
         return record
 
     def put_online(self, node: QueueNode, record: QueueRecord) -> None:
         self._drop_online(node.record)
         self._context.rows.put(RowKind.ONLINE, record.changed, OnlineRow(record.uid, record.online))
         self._vhosts[record.vhost].change_queue(node, record)
+        self._report_put(record)
 
     def replace_queue(self, record: QueueRecord) -> None:
         """Give a queue a record that names another group."""
@@ -274,6 +281,11 @@ class Topology(MetadataPart):
         self._by_group.setdefault(record.group, {})[record.uid] = None
         self._context.rows.put(RowKind.QUEUE, record.uid, record)
         self._vhosts[record.vhost].change_queue(node, record)
+        self._report_put(record)
+
+    def _report_put(self, record: QueueRecord) -> None:
+        for on_put in self.on_put:
+            on_put(record)
 
     def _leave_group(self, record: QueueRecord) -> None:
         uids = self._by_group[record.group]

@@ -31,6 +31,7 @@ from node.broker.metadata.policies.lookup import PolicyLookup
 from node.broker.metadata.records import RESERVED_PREFIX, ExchangeRecord, Owner, QueueRecord, Scope
 from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart
 from node.broker.metadata.state.limits import ResourceLimits
+from node.broker.metadata.state.moves import Moves
 from node.broker.metadata.state.topology import Topology
 from node.broker.metadata.vhost import Vhost
 from node.broker.version import Behaviour
@@ -40,7 +41,10 @@ from node.errors import AccessRefused, NotFound, PreconditionFailed
 class TopologyCommands(MetadataPart):
     """Validates each command by AMQP's rules, with RabbitMQ's error texts, and then changes the `Topology`."""
 
-    def __init__(self, context: MetadataContext, topology: Topology, limits: ResourceLimits) -> None:
+    def __init__(
+        self, context: MetadataContext, topology: Topology, limits: ResourceLimits, moves: Moves
+    ) -> None:
+        self._moves = moves
         self._context = context
         self._topology = topology
         self._limits = limits
@@ -221,7 +225,9 @@ class TopologyCommands(MetadataPart):
         if exclusive:
             group, durable = transient_group_of(meta.origin), False
         uid = self._context.new_uid(meta)
-        record = self._topology.add_queue(uid, host, name, group, durable, auto_delete, arguments, owner)
+        record = self._topology.add_queue(
+            uid, host, name, group, durable, auto_delete, arguments, owner, self._moves.shard_for
+        )
         return QueueDeclared(record, created=True)
 
     def apply_change_queue(self, meta: Meta, vhost: str, name: str, arguments: bytes) -> QueueRecord:

@@ -24,9 +24,15 @@ def stop_publishing(request_id: int, uid: int, move: int) -> Parts:
     return frame(CommandKind.STOP_PUBLISHING, MOVE.pack(request_id, uid, move))
 
 
-def seal_backlog(request_id: int, uid: int, move: int, target: int) -> Parts:
-    """To the source: freeze the queue (`Behaviour.RELEASE_1_1`). After that, the move cannot be aborted."""
-    return frame(CommandKind.SEAL_BACKLOG, MOVE.pack(request_id, uid, move) + U64.pack(target))
+def seal_backlog(
+    request_id: int, uid: int, move: int, target: int, others: Iterable[tuple[int, int]] = ()
+) -> Parts:
+    """To the source: freeze the queue (`Behaviour.RELEASE_1_1`). After that, the move cannot be aborted.
+
+    `others` are more queues, each with its move. Either all are sealed, or none.
+    """
+    pairs = b"".join([U64_PAIR.pack(*each) for each in others])
+    return frame(CommandKind.SEAL_BACKLOG, MOVE.pack(request_id, uid, move) + U64.pack(target) + pairs)
 
 
 def keep_queue(request_id: int, uid: int, move: int) -> Parts:
@@ -69,3 +75,10 @@ def decode_windows(rest: bytes) -> dict[int, int]:
     if len(rest) % U64_PAIR.size:
         raise MalformedCommand
     return dict(U64_PAIR.iter_unpack(rest))
+
+
+def decode_seal(rest: bytes) -> tuple[int, dict[int, int]]:
+    """The target, and the moves of the other queues by uid."""
+    if len(rest) % U64_PAIR.size != U64.size:
+        raise MalformedCommand
+    return U64.unpack_from(rest)[0], dict(U64_PAIR.iter_unpack(rest[U64.size :]))

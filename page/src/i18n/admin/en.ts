@@ -123,6 +123,7 @@ export const admin = {
       "max-age": "How long a stream keeps a message, such as 12h or 7D.",
       "order-by": "routing-key, group-id or header:NAME. The messages of one key are processed one at a time, in order.",
       "retain-acked": "How long acknowledged messages are kept for a replay, such as 24h. An operator policy only shortens it.",
+      colocate: "Queues with the same name here stay in one shard, so transactions over them are atomic.",
       "stuck-after": "Time without progress until a consumer counts as stuck. 0 means never.",
       "retain-acked-bytes": "Maximum size of the acknowledged messages that are kept.",
       "consumer-timeout": "Milliseconds that a consumer may leave a message unacked.",

@@ -125,6 +125,7 @@ export const admin: AdminTexts = {
       "max-age": "스트림이 메시지를 보관하는 기간. 예: 12h, 7D.",
       "order-by": "routing-key, group-id 또는 header:NAME. 같은 키의 메시지는 순서대로 하나씩 처리됩니다.",
       "retain-acked": "확인된 메시지를 리플레이용으로 보관하는 기간. 예: 24h. 운영자 정책은 이 기간을 줄이기만 합니다.",
+      colocate: "이 값이 같은 큐는 한 샤드에 함께 있으므로, 이 큐들에 걸친 트랜잭션은 원자적입니다.",
       "stuck-after": "진행이 없는 소비자를 멈춘 것으로 보기까지의 시간. 0이면 멈춘 것으로 보지 않습니다.",
       "retain-acked-bytes": "보관하는 확인된 메시지 전체의 최대 크기.",
       "consumer-timeout": "소비자가 메시지를 가지고 있을 수 있는 시간(밀리초).",

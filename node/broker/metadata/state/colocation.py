@@ -1,0 +1,107 @@
+"""`metadata.colocation`: the queues of a vhost that `x-colocate` keeps in one shard.
+
+It is an index without rows of its own. Its order differs after a restore, so `apply` must not depend on that.
+"""
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+
+from cluster.replication.steps import Steps
+from node.broker.metadata.policies.policy import Policy
+from node.broker.metadata.records import QueueRecord
+from node.broker.metadata.state.context import MetadataContext, MetadataPart
+from node.broker.metadata.state.topology import Topology
+from node.broker.metadata.stepping import each_in_steps
+from node.broker.queue_arguments import COLOCATE
+from node.sizes import Holder, Sizes
+
+Key = tuple[str, str]
+"""A vhost, and the name of a colocation group."""
+
+_ENCODED = COLOCATE.encode()
+
+
+class Colocation(MetadataPart):
+    """Queues that cannot move belong to no group.
+
+    Attributes:
+        groups: the uids of each group, by shard.
+        split: the groups that are in several shards.
+    """
+
+    def __init__(
+        self, context: MetadataContext, topology: Topology, *, is_bound: Callable[[int], bool]
+    ) -> None:
+        self._context = context
+        self._topology = topology
+        self._is_bound = is_bound
+        self._places: dict[int, tuple[Key, int]] = {}
+        self.groups: dict[Key, dict[int, dict[int, None]]] = {}
+        self.split: dict[Key, None] = {}
+        topology.on_put.append(self.update)
+        topology.on_drop.append(self._drop)
+
+    def key_of(self, uid: int) -> Key | None:
+        return self._places[uid][0] if uid in self._places else None
+
+    def by_shard(self, uid: int) -> Mapping[int, Collection[int]]:
+        """The group of a queue, or else the queue alone. Do not keep it."""
+        if uid in self._places:
+            return self.groups[self._places[uid][0]]
+        record = self._topology.queue_by_uid(uid)
+        return {} if record is None else {record.group: (uid,)}
+
+    def members(self, uid: int) -> list[int]:
+        return sorted([member for uids in self.by_shard(uid).values() for member in uids])
+
+    # -- for the machine
+
+    def update(self, record: QueueRecord) -> None:
+        self._drop(record.uid)
+        if (key := key_for(record)) is not None and not self._is_bound(record.uid):
+            self._places[record.uid] = (key, record.group)
+            shards = self.groups.setdefault(key, {})
+            shards.setdefault(record.group, {})[record.uid] = None
+            if len(shards) > 1:
+                self.split[key] = None
+
+    def follow_policies(self, changed: Sequence[Policy]) -> Steps[None]:
+        """Takes a policy before and after a change. One without the key matters too, if it hides one with it."""
+        host = self._context.vhosts[changed[0].vhost]
+
+        def update_if_matched(record: QueueRecord) -> None:
+            if any(policy.applies_to(record.type, record.name) for policy in changed):
+                self.update(record)
+
+        if host.vhost_policies.has_colocation or any(policy.colocates for policy in changed):
+            yield from each_in_steps(host.queues.values(), lambda node: update_if_matched(node.record))
+
+    def finish_restore(self) -> Steps[None]:
+        """The row of a policy may come after those of its queues."""
+        for host in self._context.vhosts.values():
+            if host.vhost_policies.has_colocation:
+                yield from each_in_steps(host.queues.values(), lambda node: self.update(node.record))
+
+    def count_memory(self, sizes: Sizes) -> None:
+        sizes.measure(Holder.DEFINITIONS, self._places, self.groups, self.split)
+
+    def _drop(self, uid: int) -> None:
+        if uid not in self._places:
+            return
+        key, shard = self._places.pop(uid)
+        shards = self.groups[key]
+        del shards[shard][uid]
+        if not shards[shard]:
+            del shards[shard]
+        if len(shards) <= 1:
+            self.split.pop(key, None)
+        if not shards:
+            del self.groups[key]
+
+
+def key_for(record: QueueRecord) -> Key | None:
+    """It resolves no policy in a vhost that does not colocate by policies."""
+    lookup = record.policy_lookup
+    by_policy = lookup is not None and lookup.vhost_policies.has_colocation
+    if record.exclusive or not (by_policy or _ENCODED in record.table or _ENCODED in record.online):
+        return None
+    return (record.vhost, name) if (name := record.settings.colocate) else None
