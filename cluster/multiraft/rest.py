@@ -27,6 +27,7 @@ from cluster.repair.entry_repair import EntryRepair
 from cluster.replication.envelope import (
     FREEZE_MS_MAX,
     Beat,
+    DiskReport,
     HealthReport,
     MemoryReport,
     RelayStatus,
@@ -42,7 +43,7 @@ DEEP_AFTER_MS = 10_000
 assert SETTLED_MS < DEEP_AFTER_MS, "a node that returns gets its leaderships on time"
 REVIEW_TICKS = 500 // TICK_MS
 """A deep rest has a review in each `REVIEW_MS`: for so many ticks, all periodic work runs as usual."""
-ROUTINE = frozenset((Beat, HealthReport, MemoryReport, UsageReport, StoredBytes, RelayStatus))
+ROUTINE = frozenset((Beat, HealthReport, MemoryReport, UsageReport, DiskReport, StoredBytes, RelayStatus))
 """The peer messages that idle nodes send. Any other one counts as activity."""
 
 _is_quiescent = attrgetter("is_quiescent")

@@ -221,6 +221,15 @@ class UsageReport(NamedTuple):
     shards: tuple[tuple[int, ...], ...]
 
 
+class DiskReport(NamedTuple):
+    """The sender's `Disk`, and the id, live bytes and obstacle of each shard that it leads; see `Usage`."""
+
+    stored_bytes: int
+    capacity_bytes: int
+    headroom_bytes: int
+    shards: tuple[tuple[int, ...], ...]
+
+
 class MemoryReport(NamedTuple):
     """The `Room` of the sender's memory guard (node/control/memory_reports.py)."""
 
@@ -346,13 +355,14 @@ PeerMessage = (
     | UnreadReport
     | StoredBytes
     | UsageReport
+    | DiskReport
     | MemoryReport
 )
 """All that nodes tell each other beside Raft and the command pipelines (messenger.py)."""
 
 PIGGYBACKED: dict[type, Callable[[Any, Any], PeerMessage]] = {
     Flows: lambda earlier, later: Flows(later.group, earlier.flows + later.flows),
-    **dict.fromkeys((StoredBytes, UsageReport, MemoryReport), lambda _, later: later),
+    **dict.fromkeys((StoredBytes, UsageReport, DiskReport, MemoryReport), lambda _, later: later),
 }
 """These are not worth an envelope. They wait for the next one to their peer, at most until its next health report.
 Meanwhile the function makes one message out of two of the same type and group."""

@@ -17,6 +17,7 @@ from cluster.replication.envelope import (
     BackupRequest,
     Batch,
     Beat,
+    DiskReport,
     Envelope,
     Expect,
     Flows,
@@ -197,6 +198,7 @@ _NAMES: dict[type, str] = {
     StoredBytes: "stored_bytes",
     UsageReport: "usage_report",
     MemoryReport: "memory_report",
+    DiskReport: "disk_report",
 }
 _ROW_WIDTHS = {"spans": 4, "flows": 4, "shards": 3, "counts": 2}
 """The fields that are rows of numbers."""

@@ -203,7 +203,7 @@ class Shortage(_message.Message):
     def __init__(self, node: _Optional[int] = ..., health: _Optional[int] = ...) -> None: ...
 
 class PeerMessage(_message.Message):
-    __slots__ = ("offer", "accept", "part", "part_reply", "checksum_report", "repair_request", "repair_reply", "resync_vote", "roster_proposal", "freeze", "relay_status", "relay_request", "relay_frame", "relay_note", "backup_request", "backup_reply", "invalidate", "invalidate_reply", "unread_report", "records_request", "records_reply", "flows", "flow_subscription", "stored_bytes", "usage_report", "memory_report")
+    __slots__ = ("offer", "accept", "part", "part_reply", "checksum_report", "repair_request", "repair_reply", "resync_vote", "roster_proposal", "freeze", "relay_status", "relay_request", "relay_frame", "relay_note", "backup_request", "backup_reply", "invalidate", "invalidate_reply", "unread_report", "records_request", "records_reply", "flows", "flow_subscription", "stored_bytes", "usage_report", "memory_report", "disk_report")
     OFFER_FIELD_NUMBER: _ClassVar[int]
     ACCEPT_FIELD_NUMBER: _ClassVar[int]
     PART_FIELD_NUMBER: _ClassVar[int]
@@ -230,6 +230,7 @@ class PeerMessage(_message.Message):
     STORED_BYTES_FIELD_NUMBER: _ClassVar[int]
     USAGE_REPORT_FIELD_NUMBER: _ClassVar[int]
     MEMORY_REPORT_FIELD_NUMBER: _ClassVar[int]
+    DISK_REPORT_FIELD_NUMBER: _ClassVar[int]
     offer: SnapshotOffer
     accept: SnapshotAccept
     part: SnapshotPart
@@ -256,7 +257,8 @@ class PeerMessage(_message.Message):
     stored_bytes: StoredBytes
     usage_report: UsageReport
     memory_report: MemoryReport
-    def __init__(self, offer: _Optional[_Union[SnapshotOffer, _Mapping]] = ..., accept: _Optional[_Union[SnapshotAccept, _Mapping]] = ..., part: _Optional[_Union[SnapshotPart, _Mapping]] = ..., part_reply: _Optional[_Union[SnapshotPartReply, _Mapping]] = ..., checksum_report: _Optional[_Union[ChecksumReport, _Mapping]] = ..., repair_request: _Optional[_Union[RepairRequest, _Mapping]] = ..., repair_reply: _Optional[_Union[RepairReply, _Mapping]] = ..., resync_vote: _Optional[_Union[ResyncVote, _Mapping]] = ..., roster_proposal: _Optional[_Union[RosterProposal, _Mapping]] = ..., freeze: _Optional[_Union[Freeze, _Mapping]] = ..., relay_status: _Optional[_Union[RelayStatus, _Mapping]] = ..., relay_request: _Optional[_Union[RelayRequest, _Mapping]] = ..., relay_frame: _Optional[_Union[RelayFrame, _Mapping]] = ..., relay_note: _Optional[_Union[RelayNote, _Mapping]] = ..., backup_request: _Optional[_Union[BackupRequest, _Mapping]] = ..., backup_reply: _Optional[_Union[BackupReply, _Mapping]] = ..., invalidate: _Optional[_Union[Invalidate, _Mapping]] = ..., invalidate_reply: _Optional[_Union[InvalidateReply, _Mapping]] = ..., unread_report: _Optional[_Union[UnreadReport, _Mapping]] = ..., records_request: _Optional[_Union[RecordsRequest, _Mapping]] = ..., records_reply: _Optional[_Union[RecordsReply, _Mapping]] = ..., flows: _Optional[_Union[Flows, _Mapping]] = ..., flow_subscription: _Optional[_Union[FlowSubscription, _Mapping]] = ..., stored_bytes: _Optional[_Union[StoredBytes, _Mapping]] = ..., usage_report: _Optional[_Union[UsageReport, _Mapping]] = ..., memory_report: _Optional[_Union[MemoryReport, _Mapping]] = ...) -> None: ...
+    disk_report: DiskReport
+    def __init__(self, offer: _Optional[_Union[SnapshotOffer, _Mapping]] = ..., accept: _Optional[_Union[SnapshotAccept, _Mapping]] = ..., part: _Optional[_Union[SnapshotPart, _Mapping]] = ..., part_reply: _Optional[_Union[SnapshotPartReply, _Mapping]] = ..., checksum_report: _Optional[_Union[ChecksumReport, _Mapping]] = ..., repair_request: _Optional[_Union[RepairRequest, _Mapping]] = ..., repair_reply: _Optional[_Union[RepairReply, _Mapping]] = ..., resync_vote: _Optional[_Union[ResyncVote, _Mapping]] = ..., roster_proposal: _Optional[_Union[RosterProposal, _Mapping]] = ..., freeze: _Optional[_Union[Freeze, _Mapping]] = ..., relay_status: _Optional[_Union[RelayStatus, _Mapping]] = ..., relay_request: _Optional[_Union[RelayRequest, _Mapping]] = ..., relay_frame: _Optional[_Union[RelayFrame, _Mapping]] = ..., relay_note: _Optional[_Union[RelayNote, _Mapping]] = ..., backup_request: _Optional[_Union[BackupRequest, _Mapping]] = ..., backup_reply: _Optional[_Union[BackupReply, _Mapping]] = ..., invalidate: _Optional[_Union[Invalidate, _Mapping]] = ..., invalidate_reply: _Optional[_Union[InvalidateReply, _Mapping]] = ..., unread_report: _Optional[_Union[UnreadReport, _Mapping]] = ..., records_request: _Optional[_Union[RecordsRequest, _Mapping]] = ..., records_reply: _Optional[_Union[RecordsReply, _Mapping]] = ..., flows: _Optional[_Union[Flows, _Mapping]] = ..., flow_subscription: _Optional[_Union[FlowSubscription, _Mapping]] = ..., stored_bytes: _Optional[_Union[StoredBytes, _Mapping]] = ..., usage_report: _Optional[_Union[UsageReport, _Mapping]] = ..., memory_report: _Optional[_Union[MemoryReport, _Mapping]] = ..., disk_report: _Optional[_Union[DiskReport, _Mapping]] = ...) -> None: ...
 
 class RelayStatus(_message.Message):
     __slots__ = ("group", "meta", "revision", "epoch", "sent")
@@ -364,6 +366,18 @@ class UsageReport(_message.Message):
     free_bytes: int
     shards: _containers.RepeatedCompositeFieldContainer[Numbers]
     def __init__(self, free_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[Numbers, _Mapping]]] = ...) -> None: ...
+
+class DiskReport(_message.Message):
+    __slots__ = ("stored_bytes", "capacity_bytes", "headroom_bytes", "shards")
+    STORED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    CAPACITY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    HEADROOM_BYTES_FIELD_NUMBER: _ClassVar[int]
+    SHARDS_FIELD_NUMBER: _ClassVar[int]
+    stored_bytes: int
+    capacity_bytes: int
+    headroom_bytes: int
+    shards: _containers.RepeatedCompositeFieldContainer[Numbers]
+    def __init__(self, stored_bytes: _Optional[int] = ..., capacity_bytes: _Optional[int] = ..., headroom_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[Numbers, _Mapping]]] = ...) -> None: ...
 
 class MemoryReport(_message.Message):
     __slots__ = ("free_bytes", "reserve_bytes")
