@@ -232,7 +232,10 @@ class NodeCore:
         """
         if group in self.host.open.turn.resets:
             return
-        if group == METADATA_GROUP:
+        if group <= METADATA_GROUP:
+            if group < 0:
+                self.frontend.moves.diversions.submit(group, parts)
+                return
             parts = self.auditor.attribute(parts)
         self.host.directory[group].submit(parts, is_deferred=is_deferred)
         if group in self.host.transients.proxies and (request_ids := commands.request_ids(parts)):

@@ -122,7 +122,6 @@ class SessionContext:
         )
         self.transactions: Budget[Any] = Budget(options.node_bytes_max, sessions)  # of `Transaction`
         self.memory = MemoryGuard(self.pressure, self.requests)
-        self.stream_names = StreamNames(self.requests, self.memory)
         self.metadata_sync = MetadataSync(self.requests, sessions)
         self.channel_counts: dict[str, int] = {}  # open channels of each user
         self.input_budget = InputBudget(
@@ -151,6 +150,7 @@ class SessionContext:
         self.windows = Windows(self.consumers, self.memory)
         self.successions = Successions(self.consumers, options.request_timeout_ms)
         self.moves = MovingQueues(self.requests, self.consumers)
+        self.stream_names = StreamNames(self.requests, self.memory, self.moves)
         self.cohorts = Cohorts(node)
         self.queue_creator = QueueCreator(node)
         self.queue_watchers = QueueWatchers()

@@ -350,6 +350,12 @@ class PendingRequests:
             if entry is not None:
                 self.faults.guard(entry[0].session, entry[0].expired)
 
+    def redirect(self, group: int, successor: int) -> None:
+        """The open requests to a group now go to another."""
+        self._open |= {
+            key: (waiter, successor) for key, (waiter, target) in self._open.items() if target == group
+        }
+
     def take_group(self, group: int) -> list[Waiter]:
         """Remove all requests to a group. Returns their waiters, oldest first."""
         removed = [

@@ -40,6 +40,7 @@ from node.broker.queues.commands.transactions import Delivery, prepare, unless_r
 from node.broker.queues.legacy.empty_moves import export_queue
 from node.broker.queues.moves import commands as moving
 from node.broker.queues.moves.copy_commands import drop_copy
+from node.broker.queues.moves.locating import locate_held
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.dedup import digests_of
@@ -212,6 +213,7 @@ def _move_in(rng: random.Random) -> Parts:
     queue.consumers.attach(consumer)
     queue.own_dedup_window().add(digests_of([b"id"]), [b"id"] if rng.random() < 0.5 else ())
     made = sum(small_copy(uid + 10_000)[: rng.randint(2, 5)], ()) + drop_copy(1, uid + 10_000, 2)
+    made += locate_held(1, uid, 1, [(uid, 1)])
     made += enqueue_copied(1, 1, _records(rng, 1), None)
     made += moving.import_queue(1, uid, 1, export_queue(queue)) + moving.claim_consumers(
         1, uid, 1, [(uid, 2)]

@@ -68,10 +68,10 @@ class Shell:
 class Broker(SimCluster):
     """USER and WITNESS may do everything in VHOST. Clients speak `dialect`, unless they are told otherwise."""
 
-    def __init__(self, dialect: Dialect, nodes: int, settings: dict[str, Any]) -> None:
+    def __init__(self, dialect: Dialect, nodes: int, settings: dict[str, Any], shards: int = 1) -> None:
         self.config = _config(**settings)
         self.dialect = dialect
-        super().__init__(1, nodes, 1, Limits(silent_ms_max=GRACE_MS))
+        super().__init__(1, nodes, shards, Limits(silent_ms_max=GRACE_MS))
         self.shells = {
             node: Shell(self.config, core, partial(self.world.wake, self.world.nodes[node]))
             for node, core in self.cores.items()

@@ -35,8 +35,8 @@ def start(
     brokers: list[Broker] = []
     monkeypatch.setattr(client_socket, "perf_counter", lambda: 0.0)  # a busy machine must not pause a socket
 
-    def start(nodes: int = 1, **settings: Any) -> Broker:
-        brokers.append(Broker(dialect, nodes, settings))
+    def start(nodes: int = 1, shards: int = 1, **settings: Any) -> Broker:
+        brokers.append(Broker(dialect, nodes, settings, shards))
         return brokers[-1]
 
     yield start

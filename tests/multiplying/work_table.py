@@ -38,6 +38,7 @@ from node.broker.queues.commands.transactions import Delivery, prepare, unless_r
 from node.broker.queues.legacy.empty_moves import export_queue
 from node.broker.queues.moves import commands as moves
 from node.broker.queues.moves.copy_commands import drop_copy
+from node.broker.queues.moves.locating import locate_held
 from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.replay import commands as replay
 from node.broker.queues.state.queue import Queue
@@ -277,6 +278,7 @@ SHARD_ROWS = (
     Row(K.DROP_COPY, lambda _: _COPY[0] + drop_copy(1, 9, 1)),
     Row(K.KEEP_QUEUE, lambda _: moves.keep_queue(1, MOVING, 1)),
     Row(K.IMPORT_QUEUE, lambda _: _IMPORT),
+    Row(K.LOCATE_HELD, lambda _: locate_held(1, Q, 1, [(FIRST, 1)])),
     Row(K.CLAIM_CONSUMERS, lambda _: moves.claim_consumers(1, Q, 1, [(FIRST, 2)])),
     Row(K.DROP_UNCLAIMED, lambda _: _IMPORT + moves.drop_unclaimed(1, 9, 1, 1)),
     Row(K.TRIM_MARK, lambda _: seal_queue(1, MOVING, 1, 2) + moves.trim_mark(1, MOVING, 1)),

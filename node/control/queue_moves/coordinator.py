@@ -6,16 +6,19 @@ later.
 
 The steps, each with the group whose log has it:
 1. Begin (metadata): the source's leader gives the move an id. Only one source has moves at a time.
-2. Stop publishing (source): each member says that it defers all that would name the queue. Acks go on. It first waits
-   for a sync point of the target, because the target ends the consumers of any node that has no epoch in it.
+2. Stop publishing (source): each member says that it defers all that would name the queue, and keeps back the commands
+   of its holders, such as acks. It first finishes its commits and gets. It also waits for a sync point of the target,
+   because the target ends the consumers of any node that has no epoch in it.
 3. Seal (source): once all have stopped, the queue freezes, and the last round of its copy begins.
-4. Import (target): the copy becomes the queue. Its consumers keep their order and delivery ids, but have no credit.
+4. Import (target): the copy becomes the queue. Its consumers keep their order and deliveries, but have no credit.
 5. Switch (metadata): the queue's record names the target. Only now the source drops the sealed queue.
-6. Claim (target): after the source's last effects, each member points its consumers at the target.
+6. Claim (target): after the source's last effects, each member names its holders, learns the new places of their
+   unsent messages, and submits what it has kept back. What nobody claims is ready again, as redelivered.
 7. End (metadata): the target's leader ends the move, and the members release what they have deferred.
 
 Without a seal after `DRAIN_MS_MAX`, the source's leader aborts the move. Whichever of seal and abort is first in the
-source's log counts. So at most one shard has the queue, and a sealed queue always arrives.
+source's log counts. So at most one shard has the queue, and a sealed queue always arrives. After an abort, the
+members submit to the source what they have kept back.
 
 A recovery may lose steps. A tombstone whose move the metadata has lost repeats import and switch. A target that has
 lost the import gets an empty queue. A source that has lost the seal keeps a copy that nobody uses, until the queue is

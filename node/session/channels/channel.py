@@ -223,6 +223,10 @@ class ClientChannel(Sequencer[ChannelEvent]):
             if receiver is not None:
                 leaving.setdefault(receiver.group, []).extend(receiver.leaving())
         groups, self.groups = self.groups, {}
+        session.context.moves.diversions.sessions.pop(self.id, None)
+        for stand_in in [group for group in leaving if group < 0]:
+            session.context.consumers.submit_settlements(stand_in)
+            session.node.submit(stand_in, tuple(leaving[stand_in]))
         for group in groups:
             session.context.consumers.submit_settlements(group)
             if is_awaited:
@@ -237,7 +241,8 @@ class ClientChannel(Sequencer[ChannelEvent]):
         self.answer_received()
 
     def _close_in(self, group: int, leaving: list[bytes], request_id: int) -> None:
-        self.session.node.submit(group, (*leaving, *commands.close_session(request_id, self.id)))
+        close = commands.close_session(request_id, self.id)
+        self.session.context.moves.diversions.submit_close((self.id,), group, close, tuple(leaving))
 
     def evict_holders(self) -> None:
         """Drop the holders of ended consumers, except those for which an ack is waiting or still to come."""
@@ -378,13 +383,6 @@ class ClientChannel(Sequencer[ChannelEvent]):
         if self.consumers.get(consumer.tag) is consumer and not self.is_silenced:
             self._end_forbidden(consumer, error)
 
-    def join(self, group: int) -> None:
-        self.groups[group] = None
-
-    def moved(self, consumer: ClientConsumer) -> None:
-        self.join(consumer.group)
-        self.holders[consumer.id] = self.holders[consumer.id]._replace(group=consumer.group)
-
     def remove_consumer(self, consumer: ClientConsumer) -> None:
         consumer.end()
         if self.consumers.get(consumer.tag) is consumer:
@@ -400,6 +398,28 @@ class ClientChannel(Sequencer[ChannelEvent]):
             session, charges.of_consumer(holder.options.arguments, has_own_queue=is_for_replies)
         )
         consumer_deleted(session, self.id, consumer, holder)
+
+    # As a `HoldingSession`
+
+    def join(self, group: int) -> None:
+        self.groups[group] = None
+        self.session.context.moves.diversions.sessions[self.id] = self
+
+    def holders_of(self, uid: int) -> dict[int, ClientConsumer | None]:
+        by_id = self.session.context.consumers.by_id
+        found = {number: by_id.get(number) for number, holder in self.holders.items() if holder.uid == uid}
+        if self.attaching is not None and self.attaching.uid == uid:
+            found[self.attaching.id] = self.attaching
+        return found
+
+    def redirect(self, uid: int, group: int) -> None:
+        if (getter := self.getters.get(uid)) is not None:
+            if getter.id in self.session.context.consumers.getters:
+                getter.return_read_ahead()
+            getter.group = group
+        for number, holder in self.holders.items():
+            if holder.uid == uid:
+                self.holders[number] = holder._replace(group=group)
 
     # Events
 
@@ -466,7 +486,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
             done = publish(self, runs, first_seq, self.numbering, self.outcomes, is_current=is_current)
 
     def _await_move(self) -> Script:
-        """The queue must drain to move. So acks overtake the publishes that wait for it, but never a request."""
+        """Acks overtake the publishes that wait, but never a request: release 1.0 moves only a queue that drains."""
         self._awaits_move = self.transaction is None
         waiting = list(self._waiting)
         self._waiting = ()
@@ -505,7 +525,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
 
     def _await_end(self, task: Task, record: QueueRecord) -> Script:
         self.in_flight += 1
-        yield from forget_if_ended(task, self.session.node, record)
+        yield from forget_if_ended(task, self.session, record)
         self.answer_received()
 
     def _await_in_flight(self) -> Script:

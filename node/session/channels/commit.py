@@ -13,9 +13,11 @@ one group is one round. Groups commit apart, so any other takes up to four:
 2. the messages for all groups but the pivot;
 3. the messages and the settlements of the pivot, which is a group that has both, and so stays atomic;
 4. the other settlements.
+
+A commit begins when none of its queues is in a cutover, and a cutover waits for the last round.
 """
 
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterator, Mapping
 from typing import NamedTuple
 
 from node.broker.effects import Overflowed, Rejection
@@ -53,6 +55,24 @@ class _Settlements(NamedTuple):
     holders: set[int]
 
 
+class _Queues:
+    """The uids of all queues of a commit. They are listed only during a cutover."""
+
+    __slots__ = ("_settled", "bundles")
+
+    def __init__(self, bundles: list[Bundle], settled: Settled) -> None:
+        self.bundles, self._settled = bundles, settled
+
+    def __iter__(self) -> Iterator[int]:
+        for plan in dict.fromkeys([bundle.plan for bundle in self.bundles]):
+            yield from plan.uids
+        for channel, events in self._settled.items():
+            for event in events:
+                yield from [
+                    channel.holders[each].uid for each, _, _ in event.deliveries if each in channel.holders
+                ]
+
+
 def commit(channel: ClientChannel, transaction: Transaction) -> Script:
     """It ends when every group has its part on a majority of disks.
 
@@ -65,9 +85,20 @@ def commit(channel: ClientChannel, transaction: Transaction) -> Script:
     transaction.clear()
     for count, packed in returned:
         channel.send_returned(count, packed)
+    moves, queues = channel.session.context.moves, _Queues(bundles, settled)
+    if moves.is_any_moving(queues):
+        transaction.settled = dict(settled)
+        yield from _await_moves(channel, replies, queues)
+        transaction.settled = {}
     if settled and (settlements := _by_group(settled)):
-        transaction.settled = settled  # until they are committed, so that the end of a channel finds them
-        yield from _commit_in_rounds(replies, transaction, bundles, settlements)
+        transaction.settled = dict(
+            settled
+        )  # until they are committed, so that the end of a channel finds them
+        moves.users[replies] = queues
+        try:
+            yield from _commit_in_rounds(replies, transaction, bundles, settlements)
+        finally:
+            del moves.users[replies]
     elif submit(replies, bundles, {}):
         yield
     else:
@@ -78,6 +109,18 @@ def commit(channel: ClientChannel, transaction: Transaction) -> Script:
         raise TakenBack(is_partial=replies.is_prepared)
     if replies.has_failed:
         raise PreconditionFailed("partial tx completion")
+
+
+def _await_moves(channel: ClientChannel, replies: "_Replies", queues: _Queues) -> Script:
+    session, moves = channel.session, channel.session.context.moves
+    moves.transactions[replies] = queues.bundles
+    session.charge(replies.size_bytes)
+    try:
+        while moves.is_any_moving(queues):
+            yield from channel.wait(moves.ended)
+    finally:
+        session.release(replies.size_bytes)
+        del moves.transactions[replies]
 
 
 def _by_group(settled: Settled) -> dict[int, _Settlements]:
@@ -98,25 +141,18 @@ def _by_group(settled: Settled) -> dict[int, _Settlements]:
 def _commit_in_rounds(
     replies: "_Replies", transaction: Transaction, bundles: list[Bundle], settlements: dict[int, _Settlements]
 ) -> Script:
-    node, unmovable = replies.session.node, replies.session.context.moves.transactions
-    if _has_any_moved(node, settlements):
-        replies.is_taken_back = replies.has_failed = True
-        replies.end_marks()
-        return
+    node = replies.session.node
     groups = {group for bundle in bundles for group in bundle.plan.groups}
     pivot = next((each for each in settlements if each in groups and _can_pivot(node, each, bundles)), None)
-    unmovable[replies], replies.is_last = bundles, False
-    try:
-        if len(groups.union(settlements)) > 1:
-            checks = {group: each._replace(parts=[]) for group, each in settlements.items() if each.required}
-            if submit(replies, [], checks):
-                yield
-            replies.is_prepared = not replies.has_failed
-        replies.is_last = pivot is None
-        if not replies.has_failed and submit(replies, bundles, {}, groups - {pivot}):
+    replies.is_last = False
+    if len(groups.union(settlements)) > 1:
+        checks = {group: each._replace(parts=[]) for group, each in settlements.items() if each.required}
+        if submit(replies, [], checks):
             yield
-    finally:
-        del unmovable[replies]
+        replies.is_prepared = not replies.has_failed
+    replies.is_last = pivot is None
+    if not replies.has_failed and submit(replies, bundles, {}, groups - {pivot}):
+        yield
     replies.is_last = True
     of_pivot = {} if pivot is None else {pivot: settlements.pop(pivot)}
     for messages, part in ((bundles, of_pivot), ([], settlements)):
@@ -125,16 +161,6 @@ def _commit_in_rounds(
             yield
             if not replies.has_failed:
                 _release(_take(transaction, {holder for each in part.values() for holder in each.holders}))
-
-
-def _has_any_moved(node: NodeInterface, settlements: Mapping[int, _Settlements]) -> bool:
-    """A queue moves only when no delivery is held. Later, its old shard cannot tell it from a deleted one."""
-    for group, each in settlements.items():
-        for delivery in each.required.values():
-            record = node.metadata.topology.queue_by_uid(delivery.uid)
-            if record is not None and record.group != group:
-                return True
-    return False
 
 
 def _can_pivot(node: NodeInterface, group: int, bundles: list[Bundle]) -> bool:

@@ -48,12 +48,22 @@ from node.session.interfaces import HTTP_API
 from node.session.monitoring.counters import Traffic
 from node.session.pending_requests import Script
 from node.session.topology import direct_reply
-from node.session.topology.lookup import auto_delete_record, find_queue, forget_if_ended, rejection_error
+from node.session.topology.lookup import (
+    auto_delete_record,
+    await_move,
+    find_queue,
+    forget_if_ended,
+    rejection_error,
+)
 
 NEEDS_UPGRADE = "a link can use this cluster once all of its nodes run the newest release"
 
 Got = tuple[int, GetResult, bytes, int]
 """The id of the getter that holds a message, the message, bytes with its record, and the offset of that."""
+
+
+class _GaveWay(Exception):
+    """A get that could not send its message has returned it, so that the queue can move."""
 
 
 def share_prefetch(channel: ClientChannel, prefetch: int) -> None:
@@ -107,6 +117,7 @@ def _start_consumer(
         reading = _reading(record, options, arguments)
         if reading is not None and reading.name and reading.partition is None:  # a group stores no offset
             yield from session.context.stream_names.admit(channel, record, reading.name)
+            group = (yield from await_move(channel, record)).group
     limit = channel.limit.prefetch if channel.limit is not None else 0
     no_ack = options.no_ack and not isinstance(channel.limit, ClientCredit)
     consumer = _consumer_class(channel, name, options, reading)(
@@ -249,7 +260,7 @@ def _attach_in_turn(
         while True:
             group = consumer.group
             in_turn = not channel.is_silenced and successions.must_wait(newcomer, group)
-            channel.groups[group] = None
+            channel.join(group)
             request_id = channel.request(group)
             parts = command(request_id, uid=consumer.uid, in_turn=in_turn)
             channel.attaching = consumer
@@ -276,6 +287,8 @@ def _attach_link(
     if refusal := (yield from guard.admit(channel, charges.LINK_CONSUMER)):
         raise ResourceError(refusal)
     guard.leave_behind(channel.session, charges.LINK_CONSUMER, key)
+    if (record := node.metadata.topology.queue_by_uid(consumer.uid)) is not None:
+        group = consumer.group = (yield from await_move(channel, record)).group
     channel.join(group)
     channel.session.context.consumers.submit_settlements(group)
     ids = (channel.request(group), channel.id, consumer.id, consumer.uid)
@@ -318,7 +331,7 @@ def cancel(channel: ClientChannel, tag: str) -> Script:
         record = auto_delete_record(channel.session, consumer.uid)
         yield from channel.ask(consumer.group, consumer.detaching)  # the queue may have moved
         if record is not None:
-            yield from forget_if_ended(channel, channel.session.node, record)
+            yield from forget_if_ended(channel, channel.session, record)
         channel.evict_holders()
 
 
@@ -338,7 +351,16 @@ def get(channel: ClientChannel, name: str, *, no_ack: bool) -> Generator[None, A
             return None
         record = yield from find_queue(channel, name)  # it may have moved meanwhile
         getter = _getter_of(channel, record)
-    return (yield from _take(channel, record, getter, no_ack=no_ack))
+    while True:
+        session.context.moves.users[getter] = (record.uid,)
+        try:
+            return (yield from _take(channel, record, getter, no_ack=no_ack))
+        except _GaveWay:
+            pass
+        finally:
+            del session.context.moves.users[getter]
+        record = yield from find_queue(channel, name)
+        getter = _getter_of(channel, record)
 
 
 def _take(
@@ -347,7 +369,8 @@ def _take(
     session = channel.session
     if not no_ack:
         session.context.windows.admit_get(getter)
-    channel.groups[record.group] = None
+    if record.group not in channel.groups:
+        channel.join(record.group)
     result = None
     while True:
         if result is None and (result := getter.take()) is None:
@@ -380,7 +403,7 @@ def _take(
                     channel.copy_delivered(record.name, data, offset, result.slice)
                 return getter.id, result, data, offset
             del data
-            yield from _await_output_budget(channel)
+            yield from _await_output_budget(channel, getter, result)
 
 
 def _found_nothing(channel: ClientChannel, getter: Getter) -> None:
@@ -401,7 +424,7 @@ def _getter_of(channel: ClientChannel, record: QueueRecord) -> Getter:
             f"are not supported by {settings.type} queues with single active consumer"
         )
     getter = channel.getters.get(record.uid)
-    if getter is not None and getter.group == record.group:  # after a move, the old one holds nothing
+    if getter is not None and getter.group == record.group:  # one that has taken nothing follows no move
         return getter
     if getter is None and (refusal := session.context.memory.take(session, charges.GETTER)):
         raise ResourceError(refusal)
@@ -424,8 +447,11 @@ def _is_spared(channel: ClientChannel, data: bytes, offset: int) -> bool:
     )
 
 
-def _await_output_budget(channel: ClientChannel) -> Script:
+def _await_output_budget(channel: ClientChannel, getter: Getter, result: GetResult) -> Script:
     while not (channel.is_silenced or channel.session.context.output_budget.may_send(channel.session)):
+        if channel.session.context.moves.is_moving(getter.uid):
+            getter.put_back(result)
+            raise _GaveWay
         yield from channel.wait(channel.requests.readable)
 
 

@@ -222,11 +222,13 @@ class SessionWithChannels(ClientSession, Generic[Channel, Own]):
 
     def _close_when_released(self, task: Task) -> Script:
         groups = {group: None for channel in self.channels.values() for group in channel.groups}
-        may_own = self.may_own
+        may_own, channels = self.may_own, list(self.channels)
         self._abandon()
         # A group applies the commands of a node in order, so these replies follow all that was just released.
         for group in groups:
-            self.node.submit(group, commands.sync_point(task.request(group)))
+            self.context.moves.diversions.submit_close(
+                channels, group, commands.sync_point(task.request(group))
+            )
         if may_own:
             self.close_in_metadata(task.request(METADATA_GROUP))
         for _ in range(len(groups) + may_own):

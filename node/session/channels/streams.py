@@ -33,7 +33,7 @@ from node.session.delivery.chunk_reader import ChunkReader, trimming
 from node.session.flow_control.accounting import EVENT_BYTES
 from node.session.pending_requests import NoReply, Script, Task
 from node.session.publishing.named import NamedPublisher
-from node.session.topology.lookup import find_queue, rejection_error
+from node.session.topology.lookup import await_move, find_queue, rejection_error
 
 NEEDS_UPGRADE: Final = "this request needs a cluster in which all nodes run the newest release"
 _STORE_BYTES: Final = 4 * EVENT_BYTES
@@ -61,8 +61,7 @@ def query_stream(
 ) -> Generator[None, Any, StreamFacts]:
     """It sees all that was confirmed, and all that this node has submitted."""
     yield from script.session.context.stream_names.await_offset(script, record, name)
-    script.session.node.query_stream(record.group, record.uid, script.request(record.group), name, place)
-    reply = yield
+    reply = yield from script.session.context.stream_names.query(script, record, name, place)
     if isinstance(reply, Rejection):
         raise rejection_error(script.session, reply, record.name)
     return StreamFacts.unpack(reply)
@@ -85,7 +84,8 @@ def _store(task: Task, session: ClientSession, record: QueueRecord, name: bytes,
         return
     session.charge(_STORE_BYTES)
     try:
-        reply = yield from task.ask(record.group, commands.store_last_offset, record.uid, name, latest)
+        group = session.context.moves.group_of(record)  # the next reader of the name must find the offset
+        reply = yield from task.ask(group, commands.store_last_offset, record.uid, name, latest)
     except NoReply:
         reply = None
     session.release(_STORE_BYTES)
@@ -99,6 +99,7 @@ def declare_publisher(
     """From now on, the channel publishes under this name."""
     _check_name(name)
     yield from channel.session.context.stream_names.admit(channel, record, name, is_publisher=True)
+    record = yield from await_move(channel, record)
     reply = yield from channel.ask(record.group, commands.declare_publisher, record.uid, name)
     if isinstance(reply, Rejection):
         raise rejection_error(channel.session, reply, record.name)

@@ -121,12 +121,6 @@ class DeliveryWriter(Protocol):
     def cancelled(self, consumer: "ClientConsumer") -> None:
         """Notify the client that the queue of a consumer is gone."""
 
-    def join(self, group: int) -> None:
-        """The group may hold something for the client from now on."""
-
-    def moved(self, consumer: "ClientConsumer") -> None:
-        """The consumer has another group."""
-
 
 BULK_ACKS_MIN = 4
 """The acks of so many holders share a command."""
@@ -240,7 +234,8 @@ class Consumers:
         for getter in list(self.getters.values()):
             getter.tick(now_ms)
         for group in list(self.ack_batcher.by_group):
-            self.node.submit_background(group, self.ack_batcher.take(group))
+            if group >= 0:  # those for a stand-in leave with its other commands; see diversion.py
+                self.node.submit_background(group, self.ack_batcher.take(group))
         self.resume_awaiting()
 
     def resume_awaiting(self) -> None:
@@ -670,16 +665,21 @@ class ClientConsumer:
         else:
             self.return_read_ahead(needs_reply=True)
 
-    def move_to(self, group: int) -> int:
-        """Follow the queue to another shard. Returns the window to claim there.
+    # When its queue moves
 
-        The old shard has sealed the queue, so the consumer holds nothing, and no rewind will be answered.
-        """
-        assert self.writer is not None
-        self.group = group
-        self.depth = self._low_water = self._batched_acks = self._rewinds = 0
-        self.writer.moved(self)
+    @property
+    def open_window(self) -> int:
+        """The window to claim in the next shard; 0: it is closed."""
         return 0 if self.state is NO_CREDIT else self.capped_window or commands.UNLIMITED_WINDOW
+
+    def relocate(self, places: list[Slice]) -> None:
+        """Find the unsent messages in the next shard. It may lack some, as when a stream has dropped them."""
+        if (kept := self.read_ahead.relocate(places)) < self.read_ahead.count:
+            self._submit(ClientConsumer._rewind(self, kept))  # not even a link can keep them
+
+    def forget_submitted(self) -> None:
+        """Its last commands may have come after the seal of its empty queue, so no rewind will be answered."""
+        self.depth = self._low_water = self._batched_acks = self._rewinds = 0
 
     # The end
 

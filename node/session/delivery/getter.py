@@ -68,6 +68,11 @@ class Getter:
             self._consumers.getters[self.id] = self
         return self._next()
 
+    def put_back(self, got: GetResult) -> None:
+        """Return the message for the client to its queue, with all that follow it."""
+        self._buffer.put_back(got.slice)
+        self.return_read_ahead()
+
     def fetch(self, got: GetResult) -> None:
         """The message for the client could not be read."""
         self._consumers.node.fetch_records(self.group, (got.slice, *self._buffer.peek(self._buffer.count)))

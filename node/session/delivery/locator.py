@@ -58,12 +58,13 @@ class Locator:
         """Return bytes that hold the records of a slice, and the offset of the first.
 
         Raises:
-            RepairPending: the lease has lapsed, or the entry must come from another node. Try again after a tick.
+            RepairPending: the lease has lapsed, the group is a stand-in (diversion.py), or the entry must come from
+                another node. Try again after a tick.
             LostEntry: see `NodeInterface.entry_data`.
             PartlyLost: never for a single message.
             InternalError: this node is damaged. End the connection: another node can deliver the messages.
         """
-        if group in self.lapsed or not self._lease.is_valid:
+        if group < 0 or group in self.lapsed or not self._lease.is_valid:
             raise RepairPending
         index, command_offset, record, count, _, _, attempts, _ = piece
         if group in self._node.relayed:

@@ -175,6 +175,31 @@ class ReadAheadBuffer:
         self._slices, self._arrivals = self._slices or [], ()
         return self.end_id
 
+    def relocate(self, places: Sequence[Slice]) -> int:
+        """Give the messages the places that their ids have in another log. Returns how many in a row have one.
+
+        Slices are cut only where their messages are no longer neighbours. The caller must drop those without a place.
+        """
+        old, moved, at = deque(self.peek(self.count)), list[Slice](), 0
+        end = None  # of the last new slice, while the rest of its old one follows
+        while old:
+            piece = old[0]
+            while at < len(places) and places[at].ids[1] < piece.first_id:
+                at += 1
+            if at == len(places) or places[at].first_id > piece.first_id:
+                break
+            place = places[at].split(piece.first_id - places[at].first_id)[1]
+            head, old[0] = piece.split(min(piece.count, place.count))
+            if place[:3] == end:
+                moved[-1] = moved[-1]._replace(count=moved[-1].count + head.count)
+            else:
+                moved.append(Slice(*place[:3], *head[3:]))
+            end = place.split(head.count)[1][:3] if old[0].count else None
+            if end is None:
+                old.popleft()
+        self._slices = deque([*moved, *old])
+        return sum([piece.count for piece in moved])
+
     def is_stale(self, now_ms: int) -> bool:
         """Whether a message has waited here for too long. Call this with each tick while there are messages."""
         next_id = self.next_id

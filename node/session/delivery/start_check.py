@@ -52,7 +52,12 @@ class StartCheck:
 
     def on_timer(self, _now_ms: int) -> None:
         self._requests.timers.after(AGAIN_MS, self)
-        if not self._is_asking and self._requests.node.has_version(self._reader.group, Behaviour.RELEASE_1_0):
+        group = self._reader.group  # a stand-in, while the stream moves
+        if (
+            group >= 0
+            and not self._is_asking
+            and self._requests.node.has_version(group, Behaviour.RELEASE_1_0)
+        ):
             self._requests.run(self._ask)
 
     def _ask(self, task: Task) -> Script:
@@ -63,7 +68,7 @@ class StartCheck:
         finally:
             self._is_asking = False
         if not isinstance(reply, bytes):
-            return  # the stream is deleted, and its reader ends
+            return  # the stream is deleted, or has moved
         facts, offset = StreamFacts.unpack(reply), self._offset
         if self._name:
             offset = 0 if facts.last_offset is None else facts.last_offset + 1

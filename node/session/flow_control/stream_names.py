@@ -11,12 +11,13 @@ from node.broker.effects import Rejection
 from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.streams import commands
-from node.broker.queues.streams.commands import StreamFacts
+from node.broker.queues.streams.commands import Seek, StreamFacts
 from node.broker.version import Behaviour
 from node.errors import ResourceError
 from node.session.flow_control import charges
 from node.session.flow_control.memory_guard import MemoryGuard
 from node.session.pending_requests import NoReply, PendingRequests, Script, Task
+from node.session.topology.moving_queues import MovingQueues
 
 WAITS: Final = "low on memory: an offset with a new name waits for the end of the memory alarm"
 GIVEN_UP: Final = "low on memory: an offset with a new name is not stored, because its connection has ended"
@@ -31,9 +32,10 @@ _OffsetKey = tuple[int, int, bytes]
 class StreamNames:
     """One for each node."""
 
-    __slots__ = ("_guard", "_node", "_requests", "_waiting")
+    __slots__ = ("_guard", "_moves", "_node", "_requests", "_waiting")
 
-    def __init__(self, requests: PendingRequests, guard: MemoryGuard) -> None:
+    def __init__(self, requests: PendingRequests, guard: MemoryGuard, moves: MovingQueues) -> None:
+        self._moves = moves
         self._requests = requests
         self._node = requests.node
         self._guard = guard
@@ -61,6 +63,7 @@ class StreamNames:
         if (key := (session.conn, record.uid, name)) in self._waiting:
             self._waiting[key] = offset
             return None
+        record = self._node.metadata.topology.queue_by_uid(record.uid) or record  # it may have moved
         if self._node.knows_name(record.group, record.uid, name, is_publisher=False):
             return offset
         charge = charges.READER_NAME.times(1, len(name))
@@ -94,6 +97,17 @@ class StreamNames:
                 task, record, name, is_publisher=False
             )  # its reply comes after the other's
 
+    def query(
+        self, task: Task, record: QueueRecord, name: bytes, place: Seek
+    ) -> Generator[None, Any, bytes | Rejection]:
+        """Return packed `StreamFacts`. A read has no place in the log, so a seal may overtake it."""
+        while True:
+            record = yield from self._moves.await_end(task, record, has_deadline=True)
+            self._node.query_stream(record.group, record.uid, task.request(record.group), name, place)
+            reply: bytes | Rejection = yield
+            if reply is not Rejection.NO_QUEUE or self._moves.group_of(record) == record.group:
+                return reply
+
     def _has_name(
         self, task: Task, record: QueueRecord, name: bytes, *, is_publisher: bool
     ) -> Generator[None, Any, bool]:
@@ -101,8 +115,7 @@ class StreamNames:
         node = self._node
         if not node.has_version(record.group, Behaviour.RELEASE_1_0):
             return False
-        node.query_stream(record.group, record.uid, task.request(record.group), name, commands.NEXT)
-        if isinstance(reply := (yield), Rejection):
+        if isinstance(reply := (yield from self.query(task, record, name, commands.NEXT)), Rejection):
             return False
         facts = StreamFacts.unpack(reply)
         return facts.has_publisher if is_publisher else facts.has_reader

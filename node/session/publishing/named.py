@@ -76,7 +76,7 @@ class NamedBundler(ReportingBundler):
 
     def add(
         self,
-        plan: RoutePlan,  # noqa: ARG002 - the route has only shown that the user may publish
+        plan: RoutePlan,
         count: int,
         packed: bytes,
         size_bytes: int,
@@ -88,6 +88,8 @@ class NamedBundler(ReportingBundler):
             self._outcomes.refused(self.next_seq, self.next_seq + count - 1, named.refusal)
             self._skip(count, size_bytes)
             return
+        if plan.groups != named.plan.groups and plan.uids == named.plan.uids:
+            named.plan = named.plan.following(plan.records[0])
         if not receipts or receipts[-1].bundles[0].packed_bytes + len(packed) > RUN_BYTES_MAX_DEFAULT:
             receipts.append(NumberedReceipt(self._publisher, named.plan))
             receipts[-1].bundles.append(Bundle(named.plan))

@@ -15,7 +15,7 @@ from node.broker.exchanges.exchange_type import KeyIndex
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.commands.publishing import TARGETS_BYTES_MAX
-from node.broker.queues.commands.special_ids import UNWARNED
+from node.broker.queues.commands.special_ids import IF_CONSUMED, UNWARNED
 from node.broker.version import Behaviour
 from node.session.interfaces import NodeInterface
 
@@ -98,6 +98,19 @@ class RoutePlan:
                 targets.append((group, commands.targets(left)))
         (plan.groups, plan.targets), plan.uids = _by_command(targets), self.uids - uids
         plan.records = [record for record in self.records if record.uid not in uids]
+        return plan
+
+    def following(self, record: QueueRecord) -> "RoutePlan":
+        """The same plan, after one of its queues has moved to the shard of this record."""
+        plan, targets = copy(self), []
+        plan._variants, plan._if_consumed = {}, None
+        for group, encoded in zip(self.groups, self.targets, strict=True):
+            uids = struct.unpack(f">{len(encoded) // 8}Q", encoded)
+            moved = [uid for uid in uids if uid & ~IF_CONSUMED == record.uid]
+            parts = ((group, [uid for uid in uids if uid not in moved]), (record.group, moved))
+            targets += [(each, commands.targets(part)) for each, part in parts if part]
+        plan.groups, plan.targets = _by_command(targets)
+        plan.records = [record if each.uid == record.uid else each for each in self.records]
         return plan
 
     def if_consumed(self, is_optional: Callable[[int], bool]) -> "RoutePlan":

@@ -12,7 +12,6 @@ from node.broker.metadata.records import Owner, QueueRecord
 from node.errors import AccessRefused, AmqpError, InternalError, NotFound, PreconditionFailed
 from node.session.clients.client import ClientSession
 from node.session.clients.sequencer import Sequencer
-from node.session.interfaces import NodeInterface
 from node.session.pending_requests import Script, Task
 
 RANDOM_BYTES = 17
@@ -32,17 +31,16 @@ def await_metadata(script: Task) -> Script:
 
 def await_move(script: Sequencer[Any], record: QueueRecord) -> Generator[None, Any, QueueRecord]:
     """Wait while a queue moves between shards. Returns its present record, or its last if it was deleted."""
-    session = script.session
-    while session.context.moves.is_moving(record.uid):
-        yield from script.wait(session.context.moves.ended, has_deadline=True)
-    return session.node.metadata.topology.queue_by_uid(record.uid) or record
+    return script.session.context.moves.await_end(script, record, has_deadline=True)
 
 
 def query_state(script: Sequencer[Any], group: int, uid: int) -> Generator[None, Any, QueueState | None]:
     """Query a queue in its group, or where it has moved meanwhile. None: the group does not have it."""
     node = script.session.node
-    node.query_queue(group, uid, script.request(group))
-    value = yield
+    value: object = Rejection.MOVED
+    if group >= 0:  # or it is a stand-in
+        node.query_queue(group, uid, script.request(group))
+        value = yield
     while value is Rejection.MOVED:
         yield from script.barrier()
         record = node.metadata.topology.queue_by_uid(uid)
@@ -60,12 +58,13 @@ def auto_delete_record(session: ClientSession, uid: int) -> QueueRecord | None:
     return record if record is not None and record.auto_delete else None
 
 
-def forget_if_ended(script: Task, node: NodeInterface, record: QueueRecord) -> Script:
+def forget_if_ended(script: Task, session: ClientSession, record: QueueRecord) -> Script:
     """If a consumer has just ended its auto-delete queue, wait until no node routes to that any more.
 
     Otherwise a client could know that the queue is gone, and still lose a message to it that should be unroutable.
     """
-    node.query_queue(record.group, record.uid, script.request(record.group))
+    record = yield from session.context.moves.await_end(script, record)
+    session.node.query_queue(record.group, record.uid, script.request(record.group))
     if (yield) is Rejection.NO_QUEUE:
         yield from script.ask(METADATA_GROUP, delete_ended, record)
 

@@ -1,18 +1,23 @@
 """Every node's part in the move of a queue between shards; see node/control/queue_moves/coordinator.py.
 
-While a queue moves, whatever would name it waits: publishes, requests, dead letters and events. Acks go on, so that the
-queue drains. Invariant: from `stop_publishing` to the end of the move, this node submits none to either shard.
+During a cutover, whatever would name the queue waits: publishes, requests, commits, dead letters and events. What names
+one of its holders is diverted (node/session/delivery/diversion.py). Invariant: from `stop_publishing` on, this node
+submits neither kind to the source, unless the cutover is aborted.
+
+A leader of release 1.0 moves a queue without a plan, and only if it drains. So then nothing is diverted.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Generator, Iterable
 from dataclasses import dataclass
 from enum import Enum, auto
 from functools import partial
+from typing import Any
 
-from node.broker.metadata.records import Move, Phase
+from node.broker.metadata.records import Move, Phase, QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.moves import commands as moving
 from node.session.delivery.consumer import ClientConsumer, Consumers
+from node.session.delivery.diversion import Diversion, Diversions
 from node.session.pending_requests import PendingRequests, Script, Signal, Task
 from node.session.publishing.bundle import Bundle
 from node.session.worker import Worker
@@ -35,13 +40,15 @@ class _LocalMove:
     move: Move
     worker: Worker
     progress: Progress = Progress.NOTHING
+    diversion: Diversion | None = None
 
 
 class MovingQueues:
     """Follows the state of the metadata, and not its changes: a snapshot may skip any of them.
 
     Attributes:
-        transactions: the bundles of each open transaction. They have their routes, so their queues cannot move.
+        transactions: the bundles of each open transaction. Their routes follow a queue that moves.
+        users: the uids of the queues of each running commit or basic.get. A cutover waits for them.
         ended: some move has ended. A script that has waited for it looks its queues up again.
         has_work: `step` is due even if the metadata has no active move. It is also due while scripts wait.
     """
@@ -52,9 +59,11 @@ class MovingQueues:
         "_local",
         "_node",
         "_requests",
+        "diversions",
         "ended",
         "has_work",
         "transactions",
+        "users",
     )
 
     def __init__(self, requests: PendingRequests, consumers: Consumers) -> None:
@@ -64,6 +73,8 @@ class MovingQueues:
         self._local: dict[int, _LocalMove] = {}
         self.ended = Signal()
         self.transactions: dict[object, list[Bundle]] = {}
+        self.users: dict[object, Iterable[int]] = {}
+        self.diversions = Diversions(requests, consumers)
         self.has_work = self._is_retry_due = False
 
     def is_moving(self, uid: int) -> bool:
@@ -71,6 +82,21 @@ class MovingQueues:
 
     def is_any_moving(self, uids: Iterable[int]) -> bool:
         return bool(self._local or self._node.metadata.moves.active) and any(map(self.is_moving, uids))
+
+    def await_end(
+        self, task: Task, record: QueueRecord, *, has_deadline: bool = False
+    ) -> Generator[None, Any, QueueRecord]:
+        """Wait while a queue moves. Returns its present record, or its last if it was deleted."""
+        while self.is_moving(record.uid):
+            yield from task.wait(self.ended, has_deadline=has_deadline)
+        return self._node.metadata.topology.queue_by_uid(record.uid) or record
+
+    def group_of(self, record: QueueRecord) -> int:
+        """Where to submit a command that must keep its place among those of the queue's holders."""
+        local = self._local.get(record.uid)
+        if local is not None and local.diversion is not None:
+            return local.diversion.group
+        return (self._node.metadata.topology.queue_by_uid(record.uid) or record).group
 
     def retry_soon(self, ticks: int = 1) -> None:
         """Fire `ended` after so many ticks, for a message that waits for no move. Its attempts take long turns."""
@@ -93,9 +119,17 @@ class MovingQueues:
         ended = [uid for uid, local in list(self._local.items()) if self._advance(uid, local)]
         for uid in ended:
             del self._local[uid]
+            self._reroute(uid)
         if ended or not (self._local or self._is_retry_due):
             self.ended.fire()
         self.has_work = bool(self._local)
+
+    def _reroute(self, uid: int) -> None:
+        if (record := self._node.metadata.topology.queue_by_uid(uid)) is not None:
+            bundles = [each for held in self.transactions.values() for each in held if uid in each.plan.uids]
+            plans = {plan: plan.following(record) for plan in dict.fromkeys([each.plan for each in bundles])}
+            for bundle in bundles:
+                bundle.plan = plans[bundle.plan]
 
     def _advance(self, uid: int, local: _LocalMove) -> bool:
         """Take the next step. Returns whether the queue may be used again."""
@@ -108,6 +142,7 @@ class MovingQueues:
             return False
         is_ended = last.id != move.id or last.phase is Phase.ENDED
         if local.progress is Progress.CLAIMED or (record is not None and record.group == move.source):
+            self._end_diversion(local, move.source)
             return is_ended
         if not may_submit:
             return False
@@ -119,26 +154,46 @@ class MovingQueues:
             for consumer in self._consumers_of(uid):
                 assert consumer.writer is not None
                 consumer.writer.cancelled(consumer)
+            self._end_diversion(local, move.source)
             return True
         return False
 
     def _stop_publishing(self, uid: int, local: _LocalMove) -> None:
         move = local.move
-        if any(uid in bundle.plan.uids for bundles in self.transactions.values() for bundle in bundles):
-            return
         if local.progress is Progress.NOTHING:
             local.worker.run(self._reach, local, Progress.JOINED, move.target, commands.sync_point)
             return
-        for consumer in self._consumers_of(uid):
-            assert consumer.writer is not None
-            consumer.writer.join(move.target)  # the end of this node's epoch there ends the consumer
+        if any(uid in uids for uids in self.users.values()):
+            return
+        if local.diversion is None:
+            holders = self.diversions.find(uid, move)
+            holders.join(move.target)  # the end of this node's epoch there ends them
+            if uid in self._node.metadata.moves.plans:
+                self.diversions.begin(holders)
+                local.diversion = holders
         command = partial(moving.stop_publishing, uid=uid, move=move.id)
         local.worker.run(self._reach, local, Progress.STOPPED, move.source, command)
 
     def _claim(self, uid: int, local: _LocalMove, group: int) -> None:
-        windows = [(consumer.id, consumer.move_to(group)) for consumer in self._consumers_of(uid)]
-        command = partial(moving.claim_consumers, uid=uid, move=local.move.id, windows=windows)
+        command = (
+            local.diversion.claim if local.diversion else self._follow_undiverted(uid, local.move, group)
+        )
         local.worker.run(self._reach, local, Progress.CLAIMED, group, command)
+
+    def _follow_undiverted(self, uid: int, move: Move, group: int) -> Callable[[int], commands.Parts]:
+        """Make the claim for a queue that was sealed empty."""
+        holders, consumers = self.diversions.find(uid, move), self._consumers_of(uid)
+        holders.join(group)
+        holders.redirect(group)
+        for consumer in consumers:
+            consumer.forget_submitted()
+        windows = [(consumer.id, consumer.open_window) for consumer in consumers]
+        return partial(moving.claim_consumers, uid=uid, move=move.id, windows=windows)
+
+    def _end_diversion(self, local: _LocalMove, group: int) -> None:
+        diversion, local.diversion = local.diversion, None
+        if diversion is not None:
+            self.diversions.end(diversion, group)
 
     def _consumers_of(self, uid: int) -> list[ClientConsumer]:
         return [
@@ -155,5 +210,12 @@ class MovingQueues:
     ) -> Script:
         """If the command is lost with its epoch, a later step repeats it."""
         self._consumers.submit_settlements(group)
-        yield from task.ask(group, command)
+        self._node.submit(group, command(task.request(group)))
+        claimed = local.diversion if goal is Progress.CLAIMED else None
+        if claimed is not None:
+            self.diversions.send(claimed, group)
+        reply = yield
+        if claimed is not None:  # only now the ends of sessions follow, so that a repeated claim revives none
+            claimed.relocate(reply)
+            self._end_diversion(local, group)
         local.progress = goal

@@ -26,6 +26,7 @@ from node.broker.queues.commands.transactions import Delivery, prepare, unless_r
 from node.broker.queues.legacy.empty_moves import export_queue
 from node.broker.queues.moves import commands as moving
 from node.broker.queues.moves.copy_commands import drop_copy
+from node.broker.queues.moves.locating import locate_held
 from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.replay import commands as replay
 from node.broker.queues.state.queue import Queue
@@ -91,6 +92,7 @@ VALID = [
     enqueue_copied(5, 1, packed(1), None),
     moving.keep_queue(REQUEST_ID, 7, 5),
     moving.import_queue(REQUEST_ID, 9, 5, export_queue(Queue(9, commands.QueueConfig()))),
+    locate_held(REQUEST_ID, 7, 5, [(1, 1)]),
     moving.claim_consumers(REQUEST_ID, 7, 5, [(1, 4)]),
     moving.drop_unclaimed(REQUEST_ID, 7, 5, 2),
     moving.trim_mark(REQUEST_ID, 7, 5),

@@ -7,6 +7,7 @@ import pytest
 from cluster.types import METADATA_GROUP
 from node.broker.events import EVENT_EXCHANGE
 from node.broker.metadata import changes
+from node.broker.metadata.records import MoveReason
 from node.protocols.amqp091.wire import methods as m
 from tests.amqp_client import Received
 from tests.protocols.mqtt.session.fleet import Fleet
@@ -99,7 +100,9 @@ def test_sender_does_not_create_a_queue_that_moves(send: Callable[[Client], obje
     audit.change(changes.bind_queue(0, "/", "target", EVENT_EXCHANGE, "exchange.*", {}, 0))
     record = broker.metadata.topology.queue("/", "target")
     assert record is not None
-    audit.change(changes.begin_move(0, record.uid, source=record.group, target=3 - record.group))
+    places = {"source": record.group, "target": 3 - record.group}
+    audit.change(changes.plan_move(0, record.uid, **places, reason=MoveReason.OPERATOR))
+    audit.change(changes.begin_move(0, record.uid, **places))
     send(client)
     broker.tick(50)
     assert not broker.machines[record.group].has_queue(record.uid)

@@ -193,6 +193,7 @@ def test_queue_goes_on_although_a_living_node_never_claims_its_consumer(monkeypa
     cluster, client = with_queue()
     consumer = client_of(cluster, 2)
     consumer.amqp.consume(1, "q", "c")
+    consumer.amqp.publish(1, "", "q", b"held")
     step(cluster, consumer, 100)
     stalled, claim = cluster.cores[2].frontend.moves, MovingQueues._claim
     monkeypatch.setattr(MovingQueues, "_claim", lambda node, *rest: node is stalled or claim(node, *rest))
@@ -204,6 +205,9 @@ def test_queue_goes_on_although_a_living_node_never_claims_its_consumer(monkeypa
     monkeypatch.undo()
     wait(cluster, 300)
     assert isinstance(consumer.events[-1].method, methods.BasicCancel)
+    client.amqp.get(1, "q")
+    step(cluster, client, 100)
+    assert (client.events[-1].body, client.events[-1].method.redelivered) == (b"held", True)
 
 
 @pytest.mark.parametrize("cut_ms", [300, 1_500], ids=["delayed", "aborted"])
@@ -240,38 +244,6 @@ def test_followers_end_a_move_whose_leader_takes_no_step(monkeypatch):
     wait(cluster, STANDBY_MS + 1_000)
     assert is_at_rest(cluster) and sum(core.mover.aborted for core in cluster.cores.values()) == 1
     stream.check()
-
-
-def test_queue_with_a_backlog_stays_and_its_publishers_go_on():
-    cluster, client = with_queue()
-    client.amqp.publish(1, "", "q", b"1")
-    step(cluster, client, 100)
-    source, _ = begin(cluster)
-    wait(cluster, 300)
-    client.amqp.publish(1, "", "q", b"2")
-    step(cluster, client, 300)
-    assert len(client.events) == 1
-    wait(cluster, 700)
-    assert [event.ok for event in client.events] == [True, True]
-    assert holders(cluster) == {source} and sum(core.mover.aborted for core in cluster.cores.values()) == 1
-
-
-@pytest.mark.parametrize("open_ms", [300, 2_000])
-def test_open_transaction_delays_the_move_or_aborts_it(open_ms):
-    cluster, client = with_queue()
-    consumer = client_of(cluster, 2)
-    consumer.amqp.consume(1, "q", "c", no_ack=True)
-    client.amqp.open_channel(2)
-    client.amqp.send(2, methods.TxSelect())
-    client.amqp.publish(2, "", "q", b"x")
-    consumer.flush()
-    step(cluster, client, 100)
-    source, target = begin(cluster)
-    wait(cluster, open_ms)
-    client.amqp.send(2, methods.TxCommit())
-    step(cluster, client, 500)
-    assert isinstance(client.events[-1].method, methods.TxCommitOk) and consumer.events[-1].body == b"x"
-    assert holders(cluster) == {target if open_ms < 1_000 else source}
 
 
 def test_requests_wait_for_the_move():

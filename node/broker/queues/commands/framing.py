@@ -113,6 +113,7 @@ class CommandKind(IntEnum):
     ENQUEUE_COPIED = 84
     SEAL_BACKLOG = 85
     IMPORT_COPY = 86
+    LOCATE_HELD = 87
 
 
 # Read for each command. A constant is faster than an attribute of an enum.

@@ -143,20 +143,24 @@ def end_sessions(engine: Engine, sessions: list[ConsumerKey], now: int, *, faile
         touched.setdefault(queue.uid, []).append(consumer)
     for uid in sorted(touched):
         yield
-        queue = engine.queues[uid]
-        had_consumers = queue.consumers.attached_count > 0
-        runs: list[Run] = []
-        for consumer in touched[uid]:
-            if consumer.attached:
-                queue.consumers.detach(consumer)
-            if not try_reserve(engine, consumer, queue, now):
-                runs += queue.release(consumer, 1, consumer.next_id)
-                engine.consumers.remove(consumer, queue)
-        queue.kind.take_back(queue, engine, runs, failed=failed)
-        engine.dirty.touch(uid)
-        if not (had_consumers and engine.auto_delete(queue)):
-            queue.consumers.activate_next()
-            engine.follow_up(queue)
+        end_consumers(engine, engine.queues[uid], touched[uid], now, failed=failed)
+
+
+def end_consumers(engine: Engine, queue: Queue, consumers: list[Consumer], now: int, *, failed: bool) -> None:
+    """An auto-delete queue may end with them."""
+    had_consumers = queue.consumers.attached_count > 0
+    runs: list[Run] = []
+    for consumer in consumers:
+        if consumer.attached:
+            queue.consumers.detach(consumer)
+        if not try_reserve(engine, consumer, queue, now):
+            runs += queue.release(consumer, 1, consumer.next_id)
+            engine.consumers.remove(consumer, queue)
+    queue.kind.take_back(queue, engine, runs, failed=failed)
+    engine.dirty.touch(queue.uid)
+    if not (had_consumers and engine.auto_delete(queue)):
+        queue.consumers.activate_next()
+        engine.follow_up(queue)
 
 
 def serve_or_remove(engine: Engine, consumer: Consumer, queue: Queue) -> None:

@@ -7,6 +7,7 @@ from node.broker.effects import Cancelled
 from node.broker.queues.commands import UNLIMITED_WINDOW, CommandKind
 from node.broker.queues.commands.framing import decode_one
 from node.broker.queues.engine import Engine
+from node.broker.queues.handlers.consuming import end_consumers
 from node.broker.queues.legacy import empty_moves
 from node.broker.queues.moves.commands import decode_windows
 from node.broker.queues.moves.marks import MoveMark, MoveMarks, Stage
@@ -39,6 +40,8 @@ def seal_backlog(marks: MoveMarks, _origin: int, uid: int, move: int, rest: byte
         node not in (NO_NODE, *mark.nodes) for node, _ in queue.consumers.by_key
     ):
         return  # a range of this log means nothing in the next, and a node that has not stopped would not follow
+    if queue.consumers.pending_gets:
+        return  # the reply would name a place in the next log
     for _, consumer in sorted(queue.consumers.by_key.items()):
         if consumer.attached:
             queue.consumers.drop_read_ahead(consumer)
@@ -124,14 +127,30 @@ def _serve(marks: MoveMarks, queue: Queue, move: int) -> None:
         engine.upgraded_to = 0
     engine.add_target(queue, queue.sources)
     nodes = tuple(sorted({origin for origin, _ in queue.consumers.by_key} - {NO_NODE}))
+    marks.put(uid, MoveMark(move, Stage.STAYING, nodes))
+    _adopt_consumers(engine, queue)
+    if uid in engine.queues:
+        _changed(engine, queue)
+
+
+def _adopt_consumers(engine: Engine, queue: Queue) -> None:
+    """One whose key is taken here ends: its node has restarted, and given the id to another."""
+    registry, namesakes = engine.consumers, []
     for key, consumer in sorted(queue.consumers.by_key.items()):
-        if key in engine.consumers.by_key:  # its node has restarted, and given the id to another
+        if key not in registry.by_key:
+            registry.add(consumer, queue)
+        elif engine.version < Behaviour.RELEASE_1_1:
             queue.consumers.detach(consumer)
             queue.consumers.remove(consumer)
-        else:
-            engine.consumers.add(consumer, queue)
-    marks.put(uid, MoveMark(move, Stage.STAYING, nodes))
-    _changed(engine, queue)
+        else:  # it borrows the key, so that it ends as any other does
+            namesakes.append(registry.by_key[key])
+            registry.forget(namesakes[-1][0])
+            registry.add(consumer, queue)
+    if namesakes:
+        ended = [queue.consumers.by_key[namesake.key] for namesake, _ in namesakes]
+        end_consumers(engine, queue, ended, engine.now, failed=False)
+    for namesake in namesakes:
+        registry.add(*namesake)
 
 
 def claim(marks: MoveMarks, origin: int, uid: int, move: int, rest: bytes) -> None:
@@ -161,13 +180,12 @@ def _end_unclaimed(marks: MoveMarks, node: int, uid: int, move: int, claimed: Co
     ended = [
         consumer
         for (origin, number), consumer in sorted(queue.consumers.by_key.items())
-        if origin == node and number not in claimed and consumer.attached and not consumer.unacked
+        if origin == node and number not in claimed
     ]
-    for consumer in ended:
-        queue.consumers.detach(consumer)
-        marks.engine.consumers.remove(consumer, queue)
-    if ended and not marks.engine.auto_delete(queue):
-        _changed(marks.engine, queue)
+    if marks.engine.version < Behaviour.RELEASE_1_1:
+        ended = [each for each in ended if each.attached and not each.unacked]
+    if ended:
+        end_consumers(marks.engine, queue, ended, marks.engine.now, failed=False)
 
 
 def _changed(engine: Engine, queue: Queue) -> None:

@@ -6,11 +6,12 @@ from functools import partial
 
 from cluster.replication.state_machine import Meta, Row
 from cluster.replication.steps import Steps
-from node.broker.queues.commands.framing import decode_head
+from node.broker.queues.commands.framing import CommandKind, decode_head
 from node.broker.queues.engine import Engine
 from node.broker.queues.moves import copy_handlers, incoming
 from node.broker.queues.moves.commands import MOVE
 from node.broker.queues.moves.handlers import STEPS, Step
+from node.broker.queues.moves.locating import apply_locate
 from node.broker.queues.moves.marks import MoveMark, MoveMarks, Stage
 from node.broker.queues.part import Handler, ShardPart, StoredRows
 from node.broker.version import Behaviour
@@ -33,6 +34,7 @@ class MovePart(ShardPart):
         return {
             **{kind: partial(self._apply, step) for kind, step in STEPS.items()},
             **{kind: partial(self._copy, kind) for kind in copy_handlers.HANDLERS},
+            CommandKind.LOCATE_HELD: partial(apply_locate, self._engine),
         }
 
     def _copy(self, kind: int, meta: Meta, data: bytes, body: int, end: int) -> Steps[None] | None:

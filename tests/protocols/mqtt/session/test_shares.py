@@ -2,8 +2,10 @@
 
 import pytest
 
+from node.broker.topics.subscriptions import share_queue_name
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet
+from tests.sim.cutovers import EACH_HALT, counts_of, cutover
 
 SHARE = "$share/g/t/+"
 
@@ -70,3 +72,37 @@ def test_absent_kept_member_keeps_its_messages(fleet: Fleet) -> None:
     fleet.wait(4_000)
     fleet.connect().publish("t/1", qos=1)
     assert fleet.kept("a", node=2).messages() == [("t/1", b"x")]
+
+
+def uid_of_share(fleet: Fleet) -> int:
+    return fleet.cluster.cores[1].metadata.topology.queue("/", share_queue_name(SHARE)).uid
+
+
+@EACH_HALT
+def test_member_that_has_left_acknowledges_while_the_queue_moves(fleet: Fleet, halt: str) -> None:
+    first, publisher = fleet.subscriber(SHARE, 1, node=2), fleet.connect()
+    for topic in ("t/1", "t/2"):
+        publisher.publish(topic, qos=1)
+    second, (acked, _) = fleet.subscriber(SHARE, 1), first.take()
+    first.send(wire.unsubscribe(2, SHARE))
+    with cutover(fleet.cluster, uid_of_share(fleet), halt):
+        first.send(wire.ack("PUBACK", acked.packet_id))
+        first.drop()
+    assert second.messages() == [("t/2", b"x")]
+
+
+@pytest.mark.parametrize("is_kept", [False, True])
+def test_qos_2_arrives_once_while_the_queue_moves(fleet: Fleet, is_kept: bool) -> None:
+    member = (fleet.kept if is_kept else fleet.connect)("a", properties={"receive_maximum": 1})
+    member.subscribe((SHARE, 2))
+    publisher, uid = fleet.connect(), uid_of_share(fleet)
+    for number in range(1, 4):
+        publisher.publish(f"t/{number}", qos=2, packet_id=number)
+    early = []
+    for number in range(1, 4):
+        (packet,) = early + member.take()
+        assert packet.topic == f"t/{number}"
+        with cutover(fleet.cluster, uid, "before the claim"):
+            member.send(wire.ack("PUBREC", packet.packet_id))
+            early = member.send(wire.ack("PUBCOMP", packet.packet_id))
+    assert (early, member.take(), counts_of(fleet.cluster, uid)) == ([], [], (0, 0, 1))

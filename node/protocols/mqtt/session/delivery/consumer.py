@@ -171,12 +171,6 @@ class QueueConsumer(ClientConsumer, ABC):
         self.end()
         self._on_cancel(self)
 
-    def join(self, group: int) -> None:
-        raise AssertionError(group)  # the queue of a session does not move
-
-    def moved(self, consumer: ClientConsumer) -> None:
-        raise AssertionError(consumer)
-
     # What differs between the two kinds
 
     _repeats_ids = False

@@ -13,7 +13,7 @@ from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.options import Options, size_of
 from node.protocols.mqtt.session.delivery.outbound import Outbound
-from node.session.delivery.consumer import UNLIMITED, ClientConsumer
+from node.session.delivery.consumer import UNLIMITED
 from node.session.pending_requests import Script, Task
 
 SHARE_WINDOW_MAX: Final = 100
@@ -37,7 +37,6 @@ class ShareConsumer(QueueConsumer):
 
     __slots__ = (
         "_extra_window",
-        "_groups",
         "_returned_count",
         "_settling",
         "_withheld",
@@ -51,23 +50,17 @@ class ShareConsumer(QueueConsumer):
         queue: QueueRecord,
         on_cancel: Callable[[QueueConsumer], None],
         subscription: Subscription,
-        groups: dict[int, None],
     ) -> None:
-        """Args: groups: gets the shards in which the consumer is, or was."""
         super().__init__(outbound, queue, min(outbound.window, SHARE_WINDOW_MAX), on_cancel)
         outbound.has_shares = True
         self.subscription = subscription
-        self._groups = groups
         self._settling = 0  # messages on their way to the backlog
         self._withheld: list[tuple[int, int]] = []
         self._withheld_count = self._returned_count = self._extra_window = 0
-        self.join(queue.group)
 
-    def join(self, group: int) -> None:
-        self._groups[group] = None
-
-    def moved(self, consumer: ClientConsumer) -> None:
-        self.join(consumer.group)
+    @property
+    def open_window(self) -> int:
+        return self.window + self._extra_window if self._extra_window else super().open_window
 
     def _options(self, _header: Header, _payloads: list[bytes], _index: int, _first_id: int) -> Subscription:
         return self.subscription

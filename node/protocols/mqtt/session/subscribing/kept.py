@@ -109,7 +109,7 @@ class KeptSubscriptions(Subscriptions):
     def rejoin_shares(self) -> Script:
         if self._share_count:
             for share in list(filter(is_shared, self.filters)):
-                yield from self.shares.join(share, self.filters[share])
+                yield from self.shares.subscribe(share, self.filters[share])
             self.begin()
 
     def declare_queue(self) -> Script:

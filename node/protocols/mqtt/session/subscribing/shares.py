@@ -15,6 +15,7 @@ from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.delivery.share_consumer import ShareConsumer
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.reasons import Reason
+from node.session.delivery.consumer import ClientConsumer
 from node.session.flow_control import charges
 from node.session.pending_requests import Script
 
@@ -23,17 +24,28 @@ DELETION_MS_MAX: Final = 500
 
 
 class Shares:
-    """Attributes: groups: the shards that may hold something for the connection."""
+    """A `HoldingSession`. `groups` are the shards that may hold something for the connection."""
 
-    __slots__ = ("_outbound", "_session", "by_filter", "groups")
+    __slots__ = ("_left", "_outbound", "_session", "by_filter", "groups")
 
     def __init__(self, outbound: Outbound) -> None:
         self._session = outbound.session
         self._outbound = outbound
         self.by_filter: dict[str, ShareConsumer] = {}
         self.groups: dict[int, None] = {}
+        self._left: list[ShareConsumer] = []  # ended ones, whose messages the client may still acknowledge
 
-    def join(self, share: str, subscription: Subscription) -> Script:
+    def join(self, group: int) -> None:
+        self.groups[group] = None
+        self._session.context.moves.diversions.sessions[self._session.id] = self
+
+    def holders_of(self, uid: int) -> dict[int, ClientConsumer | None]:
+        return {each.id: each for each in (*self.by_filter.values(), *self._left) if each.uid == uid}
+
+    def redirect(self, uid: int, group: int) -> None:
+        """Only the consumers know their group."""
+
+    def subscribe(self, share: str, subscription: Subscription) -> Script:
         """Attach a consumer, which is held. The queue may end just then, with its last member: then declare it anew."""
         session = self._session
         if share in self.by_filter:
@@ -44,7 +56,8 @@ class Shares:
             yield from session.admit(charges.QUEUE.times(1, len(share)))
         while share not in self.by_filter:
             record = yield from self._declare(share)
-            consumer = ShareConsumer(self._outbound, record, self._on_cancel, subscription, self.groups)
+            consumer = ShareConsumer(self._outbound, record, self._on_cancel, subscription)
+            self.join(record.group)
             self.by_filter[share] = consumer
             session.context.queue_creator.ensure(record)
             rejection = yield from session.script.ask(
@@ -83,6 +96,7 @@ class Shares:
         session, consumer = self._session, self.by_filter.pop(share, None)
         if consumer is not None:
             consumer.end()
+            self._left = [each for each in (*self._left, consumer) if each.unacked]
             session.context.memory.release(session, charges.CONSUMER.times(1, len(share)))
             yield from session.script.ask(consumer.group, consumer.detaching)
             session.service.queue_expiry.suspect(consumer.uid)
@@ -93,7 +107,8 @@ class Shares:
         self._session.leave(Refusal(Reason.ADMINISTRATIVE_ACTION, text))
 
     def close(self) -> None:
-        session = self._session
+        session, diversions = self._session, self._session.context.moves.diversions
+        diversions.sessions.pop(session.id, None)
         for group in self.groups:
             session.context.consumers.submit_settlements(group)
         for consumer in self.by_filter.values():
@@ -101,5 +116,6 @@ class Shares:
             session.node.submit(consumer.group, consumer.leaving())
             session.service.queue_expiry.suspect(consumer.uid)
         self.by_filter.clear()  # each refers to this object
+        self._left.clear()
         for group in self.groups:
-            session.node.submit(group, commands.close_session(0, session.id))
+            diversions.submit_close((session.id,), group, commands.close_session(0, session.id))

@@ -71,7 +71,7 @@ class Subscriptions(ABC):
         ]
         yield from self._add(added, retained)
         for share in filter(is_shared, added):
-            yield from self.shares.join(share, added[share])
+            yield from self.shares.subscribe(share, added[share])
         self.session.mqtt.send_suback(packet.packet_id, reasons)
         if self._system is not None:
             self._system.send_retained(retained)

@@ -1,0 +1,191 @@
+"""What consumers and getters hold stays theirs while their queue moves."""
+
+import pytest
+
+from cluster.types import METADATA_GROUP
+from node.broker.metadata import changes
+from node.protocols.amqp091.wire import methods
+from tests.amqp_client import ChannelGone, ConnectionGone, Received, Replied
+from tests.sim.cluster import SimClient, SimCluster
+from tests.sim.cutovers import EACH_HALT, counts_of, cutover
+from tests.sim.scenarios.test_backlog_moves import arrive
+from tests.sim.scenarios.test_cluster import step
+from tests.sim.scenarios.test_partitions import client_of, declare, started, wait
+from tests.sim.scenarios.test_queue_moves import begin, record_of, until
+
+
+def filled(count: int, arguments: dict | None = None, nodes: int = 3) -> tuple[SimCluster, int]:
+    cluster = started(nodes, 2)
+    until(cluster, cluster.is_placed)
+    client = client_of(cluster, 1)
+    declare(cluster, client, "q", arguments or {}, durable=True)
+    client.amqp.bind(1, "q", "amq.fanout", "")
+    for number in range(count):
+        client.amqp.publish(1, "amq.fanout", f"k{number % 7}", b"%d" % number)
+        if number % 50 == 0:
+            step(cluster, client, 5)
+    step(cluster, client, 100)
+    return cluster, record_of(cluster).uid
+
+
+def received(client: SimClient) -> list[tuple[int, bool]]:
+    return [(int(each.body), each.method.redelivered) for each in client.events if isinstance(each, Received)]
+
+
+def rest_of(cluster: SimCluster) -> list[tuple[int, bool]]:
+    client = client_of(cluster, 1)
+    client.amqp.consume(1, "q", "c", no_ack=True)
+    step(cluster, client, 200)
+    return received(client)
+
+
+def holding_three(cluster: SimCluster, holder: str = "consumer") -> SimClient:
+    client = client_of(cluster, 2)
+    client.amqp.qos(1, 3)
+    if holder == "getter":
+        for _ in range(3):
+            client.amqp.get(1, "q")
+    else:
+        client.amqp.consume(1, "q", "c")
+    if holder == "cancelled":
+        client.amqp.cancel(1, "c")
+    step(cluster, client, 100)
+    assert len(received(client)) == 3
+    return client
+
+
+@EACH_HALT
+@pytest.mark.parametrize("holder", ["consumer", "cancelled", "getter"])
+def test_close_in_a_cutover_overtakes_no_ack(holder, halt):
+    cluster, uid = filled(5)
+    client = holding_three(cluster, holder)
+    with cutover(cluster, uid, "before the claim"):
+        pass
+    with cutover(cluster, uid, halt):
+        client.amqp.ack(1, 1)
+        client.amqp.reject(1, 3, requeue=False)
+        client.amqp.close()
+        step(cluster, client, 100)
+        assert client.is_open
+    assert not client.is_open and rest_of(cluster) == [(1, True), (3, False), (4, False)]
+
+
+@EACH_HALT
+def test_requeue_and_cancel_in_a_cutover_take_effect_after_it(halt):
+    cluster, uid = filled(3)
+    client = holding_three(cluster)
+    with cutover(cluster, uid, halt):
+        client.amqp.cancel(1, "c")
+        client.amqp.nack(1, 2)
+        step(cluster, client, 100)
+    assert isinstance(client.events[-1].method, methods.BasicCancelOk)
+    assert (counts_of(cluster, uid), rest_of(cluster)) == ((1, 2, 0), [(1, True)])
+
+
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_messages_of_a_node_that_dies_before_its_claim_are_redelivered(is_restarted):
+    cluster, uid = filled(4)
+    holding_three(cluster)
+    with cutover(cluster, uid, "before the claim"):
+        cluster.crash(2)
+        if is_restarted:
+            cluster.world.start(2)
+    assert rest_of(cluster) == [(0, True), (1, True), (2, True), (3, False)]
+
+
+@EACH_HALT
+def test_queue_that_is_deleted_in_its_cutover_cancels_its_consumers(halt):
+    cluster, uid = filled(6)
+    staying, leaving = holding_three(cluster), holding_three(cluster)
+    with cutover(cluster, uid, halt):
+        leaving.amqp.close()
+        step(cluster, leaving, 50)
+        cluster.cores[2].submit(METADATA_GROUP, changes.delete_queue(0, uid))
+        wait(cluster, 200)
+    staying.amqp.ack(1, 3, multiple=True)
+    step(cluster, staying, 200)
+    assert isinstance(staying.events[-1].method, methods.BasicCancel) and not leaving.is_open
+
+
+def work(client: SimClient, style: str, got: list[int]) -> None:
+    """It needs a millisecond for each message."""
+    world, amqp, free_ms = client.cluster.world, client.amqp, 0
+
+    def finish(tag: int) -> None:
+        amqp.ack(1, tag)
+        if style == "get":
+            amqp.get(1, "q")
+        client.flush()
+
+    def on_event(event) -> None:
+        nonlocal free_ms
+        assert not isinstance(event, ChannelGone | ConnectionGone)
+        if isinstance(event, Received):
+            assert not event.method.redelivered
+            got.append(int(event.body))
+            free_ms = max(free_ms, world.now_ms) + 1
+            world.after(free_ms - world.now_ms, lambda: finish(event.method.delivery_tag))
+
+    client.on_event = on_event
+    amqp.qos(1, 5, is_global=style == "shared prefetch")
+    if style == "get":
+        amqp.get(1, "q")
+    else:
+        amqp.consume(1, "q", "a", arguments={"x-stream-offset": "first"} if style == "stream" else {})
+    if style == "shared prefetch":
+        amqp.consume(1, "q", "b")
+    client.flush()
+
+
+STYLES = {
+    "read-ahead": {},
+    "get": {},
+    "shared prefetch": {},
+    "single active": {"x-single-active-consumer": True},
+    "ordered": {"x-order-by": "routing-key"},
+    "stream": {"x-queue-type": "stream"},
+}
+
+
+@pytest.mark.parametrize("nodes", [3, pytest.param(5, marks=pytest.mark.long)])
+@pytest.mark.parametrize("style", STYLES)
+def test_busy_workers_get_each_message_once(style, nodes):
+    count, got, moves = 600, [], 0
+    cluster, uid = filled(count, STYLES[style], nodes)
+    for client in [client_of(cluster, node) for node in ((nodes,) if style == "stream" else (1, nodes))]:
+        work(client, style, got)
+    while len(got) < count and moves < 4:
+        wait(cluster, 30)
+        arrive(cluster, begin(cluster)[1])
+        moves += 1
+    until(cluster, lambda: len(got) >= count)
+    wait(cluster, 300)
+    assert (got if style in ("single active", "stream") else sorted(got)) == list(range(count))
+    assert moves > 1 and counts_of(cluster, uid)[1] == 0
+    assert style != "ordered" or sorted(got, key=lambda n: n % 7) == sorted(range(count), key=lambda n: n % 7)
+
+
+def test_worker_that_always_has_a_transaction_open_aborts_no_cutover():
+    cluster, uid = filled(60)
+    client = client_of(cluster, 2)
+    declare(cluster, client, "out", durable=True)
+
+    def forward(event) -> None:
+        assert isinstance(event, Received | Replied)
+        if isinstance(event, Received):
+            client.amqp.ack(2, event.method.delivery_tag)
+            client.amqp.publish(2, "", "out", event.body)
+            client.amqp.send(2, methods.TxCommit())
+
+    client.on_event = forward
+    client.amqp.open_channel(2)
+    client.amqp.send(2, methods.TxSelect())
+    client.amqp.qos(2, 3)
+    client.amqp.consume(2, "q", "c")
+    for _ in range(3):
+        step(cluster, client, 20)
+        assert counts_of(cluster, uid)[0]
+        arrive(cluster, begin(cluster)[1])
+    until(cluster, lambda: counts_of(cluster, uid) == (0, 0, 1))
+    assert counts_of(cluster, record_of(cluster, "out").uid)[0] == 60
+    assert not any(core.mover.aborted for core in cluster.cores.values())
