@@ -12,6 +12,7 @@ from node.protocols.amqp10.wire.types import Described, Symbol, Ubyte
 from node.session.delivery import client_credit
 from tests.protocols.amqp10.client import Link
 from tests.protocols.amqp10.session.simulated import Q, Site, numbered, numbers
+from tests.sim.cutovers import EACH_HALT, cutover
 
 WINDOW_CLOSED_MS = 4 * client_credit.POLL_MS
 QUORUM = {"x-queue-type": "quorum"}
@@ -424,6 +425,19 @@ def test_links_follow_a_queue_that_moves() -> None:
     site.fill(*map(numbered, range(3)))
     site.drain(idle, 9)
     assert (numbers(eager), numbers(idle)) == ([0], [1, 2])
+
+
+@EACH_HALT
+def test_drain_in_a_cutover_gets_the_backlog(halt: str) -> None:
+    site = Site(1, shards=2)
+    site.declare(count=4)
+    link = site.receiver(1)
+    with cutover(site, site.core.metadata.topology.queue("/", "q").uid, halt):
+        link.flow(9, drain=True)
+        site.wait(300)
+        assert link.credit == 9
+    site.wait(300)
+    assert (numbers(link), link.credit) == ([0, 1, 2, 3], 0)
 
 
 def test_drain_outlasts_the_death_of_the_leader() -> None:
