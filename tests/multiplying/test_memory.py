@@ -35,6 +35,7 @@ WITHOUT_A_ROW = {
             RowKind.UID_GAP,
             RowKind.MOVE,
             RowKind.MOVE_PLAN,
+            RowKind.PLACED_QUEUE,
             RowKind.HOME_SHARDS,
             RowKind.SUBSCRIBER_NODE,
         ),

@@ -61,6 +61,7 @@ class RowKind(IntEnum):
     TOMBSTONE = 15
     TRACING = 16
     MOVE_PLAN = 17
+    PLACED_QUEUE = 19
     POLICY = 32
     PARAMETER = 33
     AUTHOR = 34
@@ -89,6 +90,7 @@ BOOKKEEPING = frozenset(
         RowKind.UID_GAP,
         RowKind.MOVE,
         RowKind.MOVE_PLAN,
+        RowKind.PLACED_QUEUE,
         RowKind.TOMBSTONE,
         RowKind.LINK_PROGRESS,
         RowKind.AUDIT_SECTION,
@@ -204,6 +206,7 @@ FIELDS: dict[int, str] = {
     RowKind.UID_GAP: "Q",
     RowKind.MOVE: "QQQQ",
     RowKind.MOVE_PLAN: "QQQQQ",
+    RowKind.PLACED_QUEUE: "QQ",
     RowKind.TOMBSTONE: "QssQxx",
     RowKind.TRACING: "s",
     RowKind.POLICY: "BsssxsQx",
@@ -292,6 +295,7 @@ _VALUES: dict[int, Callable[[Any], tuple[Any, ...]]] = {
 _SIZES: dict[int, tuple[Holder, int]] = {
     RowKind.ONLINE: (Holder.QUEUES, 300),
     RowKind.MOVE: (Holder.QUEUES, 500),
+    RowKind.PLACED_QUEUE: (Holder.QUEUES, 300),
     RowKind.MOVE_PLAN: (Holder.QUEUES, 500),
     RowKind.TOMBSTONE: (Holder.QUEUES, 900),
     RowKind.EXCHANGE: (Holder.BINDINGS, 1_400),

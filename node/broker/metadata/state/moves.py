@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import replace
 from heapq import nsmallest
-from typing import Any
+from typing import Any, NamedTuple
 
 from cluster.replication.state_machine import Meta
 from cluster.replication.steps import Steps
@@ -21,8 +21,14 @@ TOGETHER_MAX = 32
 """Queues of a colocation group that move at once, also beyond `PLANS_MAX`. A larger group moves in waves."""
 
 
+class Placed(NamedTuple):
+    id: int
+    since_ms: int
+
+
 class Moves(MetadataPart):
     """`plans` and `active`, the cutovers that have not ended, are by the uid of their queue. Plans are oldest first.
+    `placed` has the queues that are where an operator has put them.
 
     A colocation group moves as one: to plan, cancel or begin the move of a member does the same for the others.
 
@@ -30,7 +36,7 @@ class Moves(MetadataPart):
         is_bound: whether a queue must stay with other state of its shard.
     """
 
-    ROW_KINDS = (RowKind.MOVE, RowKind.MOVE_PLAN)
+    ROW_KINDS = (RowKind.MOVE, RowKind.MOVE_PLAN, RowKind.PLACED_QUEUE)
 
     def __init__(
         self,
@@ -46,8 +52,9 @@ class Moves(MetadataPart):
         self._is_bound = is_bound
         self._last: dict[int, Move] = {}
         self.active: dict[int, Move] = {}
+        self.placed: dict[int, Placed] = {}
         self.plans: dict[int, MovePlan] = {}
-        topology.on_drop += [self._drop, self._drop_plan]
+        topology.on_drop += [self._drop, self._drop_plan, self._drop_placed]
 
     def last(self, uid: int) -> Move:
         return self._last.get(uid, NO_MOVE)
@@ -98,7 +105,13 @@ class Moves(MetadataPart):
         if record is None or not self.is_movable(uid) or record.group != source or target in (0, source):
             return False
         if plan is not None and (plan.target == target or reason != MoveReason.OPERATOR):
+            if reason == MoveReason.OPERATOR:  # the balancer may no longer cancel it
+                self._put_plan(uid, plan._replace(reason=MoveReason.OPERATOR))
             return plan.target == target
+        if reason in (MoveReason.LOAD, MoveReason.DISK) and any(
+            each.reason == reason and each.source != source for each in self.plans.values()
+        ):
+            return False  # each leader has chosen its targets without knowing of the other
         last = self.last(uid)
         if last.target != target if last.phase is Phase.DRAINING else len(self.plans) >= PLANS_MAX:
             return False
@@ -176,6 +189,9 @@ class Moves(MetadataPart):
         ):
             return False
         self._put(uid, Move(move, source, target, Phase.SWITCHED))
+        self._drop_placed(uid)
+        if uid in self.plans and not self.plans[uid].is_automatic:
+            self._put_placed(uid, Placed(self._context.new_uid(meta), meta.ts))
         self._drop_plan(uid)
         self._topology.replace_queue(replace(record, group=target))
         if move > last.id:
@@ -192,6 +208,9 @@ class Moves(MetadataPart):
         return True
 
     def restore_row(self, kind: RowKind, move: int, fields: list[Any]) -> None:
+        if kind is RowKind.PLACED_QUEUE:
+            self._put_placed(fields[0], Placed(move, fields[1]))
+            return
         if kind is RowKind.MOVE_PLAN:
             uid, source, target, reason, since_ms = fields
             self._put_plan(uid, MovePlan(move, source, target, MoveReason(reason), since_ms))
@@ -221,3 +240,11 @@ class Moves(MetadataPart):
     def _drop_plan(self, uid: int) -> None:
         if (plan := self.plans.pop(uid, None)) is not None:
             self._context.rows.drop(RowKind.MOVE_PLAN, plan.id)
+
+    def _put_placed(self, uid: int, placed: Placed) -> None:
+        self._context.rows.put(RowKind.PLACED_QUEUE, placed.id, (uid, placed.since_ms))
+        self.placed[uid] = placed
+
+    def _drop_placed(self, uid: int) -> None:
+        if (placed := self.placed.pop(uid, None)) is not None:
+            self._context.rows.drop(RowKind.PLACED_QUEUE, placed.id)
