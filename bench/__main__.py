@@ -9,7 +9,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
-from bench import growth, large, machine, micro, page, perftest, report
+from bench import growth, large, machine, micro, moves, page, perftest, report
 from bench.clusters import ClusterError
 from bench.generator import LoadError
 from bench.mqtt import loads
@@ -22,7 +22,7 @@ from bench.workloads import WORKLOADS
 AD_HOC = Part(0, Plan(), measure_workloads, report.workload_table)
 """What runs without `--part` and `--publish`."""
 NAMES = [workload.name for workload in WORKLOADS] + [*growth.GROWTH, *loads.NAMES, *large.CASES]
-NAMES += [*compared.CASES, *sizes.CASES]
+NAMES += [*compared.CASES, *sizes.CASES, *moves.CASES]
 BEGAN_S = time.monotonic()
 
 
