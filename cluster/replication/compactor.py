@@ -29,7 +29,8 @@ CHECKPOINT_TICKS = 5 * 60_000 // TICK_MS
 """The same for a quiet log. Else a new replica would replay hours of entries, of all groups at once, and keep the
 memory of that peak."""
 QUIET_ENTRIES_MIN = 100
-"""A shorter log is not compacted for its age, so an idle group writes nothing."""
+QUIET_BYTES_MIN = 1024 * 1024
+"""A log below both is not compacted for its age, so an idle group writes nothing."""
 IDLE_BYTES = 256 * 1024
 """An idle group gets a checkpoint only if this much was applied since the last one: less is replayed in no time."""
 TRIMS_MAX = 512
@@ -72,6 +73,7 @@ class Compactor:
         self._touch = touch
         self.checkpoint = self._compactable = SnapshotMeta(0, 0, 0, raft.configuration, machine.version)
         self.applied_bytes = self._checkpoint_at_bytes = self._compacted_at_bytes = 0
+        self._first_at_bytes = 0  # `applied_bytes` at the beginning of the log
         self._budget = budget
         self.is_gathering = self.is_saving = self.is_writing = False
         self.checkpoint_pins: set[object] = set()
@@ -199,7 +201,8 @@ class Compactor:
     def check_age(self, applied: int) -> None:
         """A log that grows slowly is compacted by time."""
         is_old = self._raft.clock.ticks - self._compacted_at_tick >= CHECKPOINT_TICKS
-        if is_old and applied - self._first_index() >= QUIET_ENTRIES_MIN:
+        is_large = self.applied_bytes - self._first_at_bytes >= QUIET_BYTES_MIN
+        if is_old and (is_large or applied - self._first_index() >= QUIET_ENTRIES_MIN):
             self.request()
 
     def step(self, applied: int, term: int, ts: int, output: GroupOutput) -> None:
@@ -298,6 +301,7 @@ class Compactor:
         previous, self._compactable = self._compactable, self.checkpoint
         if previous.index >= self._first_index():
             write.compact_to, write.compact_term = previous.index, previous.term
+        self._first_at_bytes = self._compacted_at_bytes
         self._compacted_at_bytes, self._is_requested = self.applied_bytes, False
         self._compacted_at_tick = self._raft.clock.ticks
         self._find_trims(previous.index)

@@ -128,6 +128,13 @@ class UnflushedDeltas:
         """Whether the oldest delta ends with this record, or with an earlier one."""
         return bool(self._deltas) and self._deltas[0].sequence <= sequence
 
+    def has_deletions(self) -> bool:
+        return any(
+            each.trims or each.skipped or each.replaced
+            for delta in self._deltas
+            for each in delta.groups.values()
+        )
+
     def take(self) -> Delta:
         """Remove the oldest delta and return it. Later writes do not change it any more."""
         return self._deltas.popleft()

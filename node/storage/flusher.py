@@ -98,6 +98,11 @@ class Flusher:
                 self._segment = segment
                 self._wake.notify()
 
+    def has_deletions(self) -> bool:
+        """Whether a flush would free the space of some entries."""
+        with self._lock:
+            return self._unflushed.has_deletions()
+
     def flush_until(self, sequence: int) -> None:
         """Flush the records up to this one now. The segment of the last one must be closed."""
         with self._wake:

@@ -22,6 +22,10 @@ from node.storage.log_store import LmdbStore
 
 RECORD_BYTES_MAX = 1 << 20
 """Turns are joined until they have this many bytes of values. A single turn is never divided."""
+QUIET_BYTES_MAX = 1 << 20
+QUIET_CALLS_MIN = 3
+"""The journal is quiet after so many calls of `flush_deletions`, with no more bytes between two. A busier one soon
+turns its ring, and an early flush would write messages into LMDB that are about to be trimmed."""
 
 
 _NextRecord = tuple[int, Sequence[GroupWrite], Body]
@@ -61,6 +65,10 @@ class Writer:
         self._is_flush_requested = False
         self._has_failed = False
         self._begun_s = 0.0
+        self._quiet_calls = 0
+        self._old_bytes = (
+            0  # `Journal.unflushed_bytes` at the last of these calls, less what was flushed since
+        )
         self.flushes_ms = Histogram(LATENCIES_MS)
         self._flusher = Flusher(
             store.environment,
@@ -90,8 +98,12 @@ class Writer:
         self._begin()
 
     def flush_deletions(self) -> None:
-        """Have deleted replicas free their space, also on an idle node. Call this about once a second."""
-        if self._store.has_unflushed_deletion and not self._space.stalled:
+        """Have deleted replicas and entries free their space, also on a quiet node. Call this about once a second."""
+        new_bytes = self._journal.unflushed_bytes - self._old_bytes
+        self._old_bytes += new_bytes
+        self._quiet_calls = self._quiet_calls + 1 if new_bytes <= QUIET_BYTES_MAX else 0
+        is_due = self._quiet_calls >= QUIET_CALLS_MIN and self._flusher.has_deletions()
+        if (is_due or self._store.has_unflushed_deletion) and not self._space.stalled:
             self.flush_soon()
 
     def close(self) -> None:
@@ -190,7 +202,9 @@ class Writer:
 
     def _on_flushed(self, delta: Delta) -> None:
         self._store.flushed(delta.writes, delta.groups)
+        before_bytes = self._journal.unflushed_bytes
         self._journal.release(delta.segment)
+        self._old_bytes -= before_bytes - self._journal.unflushed_bytes
         self._space.update()
         self._begin()
 

@@ -64,6 +64,27 @@ def test_trims_make_space_for_the_records_before_them(harness: Harness) -> None:
     again.close()
 
 
+def test_trims_free_their_space_once_the_journal_is_quiet(
+    harness: Harness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(writer, "QUIET_BYTES_MAX", 1_000)
+    harness.write(GroupWrite(1, entries=entries(1, 21, BODY)))
+    harness = harness.reopen()
+    journal, free_bytes = harness.environment.journal, harness.environment.free_bytes()
+    harness.write(GroupWrite(1, compact_to=20, compact_term=1, trims=list(range(1, 21))))
+    for index in range(21, 26):
+        harness.write(GroupWrite(1, entries=[entry(index)]))
+        harness.writer.flush_deletions()
+    assert journal.segment == 0
+    for _ in range(writer.QUIET_CALLS_MIN):
+        harness.writer.flush_deletions()
+    assert journal.segment == 1
+    while journal.unflushed_bytes:
+        harness.run()
+    assert harness.environment.free_bytes() >= free_bytes + 20 * len(BODY)
+    harness.close()
+
+
 def test_store_is_full_by_what_only_the_journal_has(harness: Harness) -> None:
     """Nobody measures in between: each record counts at once."""
     space = harness.environment.space
