@@ -30,6 +30,7 @@ from node.management.administration import Administration
 from node.management.alarms import LocalAlarm
 from node.management.api.request import ManagedNode, OpenPort
 from node.management.backups import Backups
+from node.management.disks import DiskUse, answer_disk_use
 from node.management.http.server import AdminServer, build, build_metrics
 from node.management.memory_holders import MemoryHolders
 from node.management.queries import Queries
@@ -351,6 +352,7 @@ class Node:
             refusals=self._network.refusals,
             cluster_id=self._resources.directory.identity.cluster_id,
             flushes_ms=self._writer.flushes_ms,
+            reclaimable_bytes=lambda: self._environment.space.reclaimable_bytes,
             holders=self._holders,
             warnings=lambda: [
                 *self._guest.active(),
@@ -390,6 +392,7 @@ class Node:
 
     def _build_local_stats(self) -> LocalStats:
         config, core = self._config, self._core
+        self._queries.serve(DiskUse, partial(answer_disk_use, self._environment.space, self._writer))
         process = ProcessStats(
             config.name,
             core,

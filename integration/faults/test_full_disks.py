@@ -80,6 +80,40 @@ def test_node_starts_purges_and_recovers_without_a_free_byte(tmp_path: Path, sma
 
 
 @pytest.mark.long
+@not_relayed("it fills the disk under the replica on the client's own node")
+def test_full_disk_gets_unused_space_back_and_its_node_survives_the_next_time(
+    tmp_path: Path, small_disk: Path
+) -> None:
+    """In the end, the store has more holes than the disk has space, and must use its own pages again and again."""
+    subprocess.run(["mount", "-o", "remount,size=800m", str(small_disk)], check=True)
+    cluster = Cluster(tmp_path / "cluster", nodes=1, settings=SETTINGS)
+    (node,) = cluster.nodes
+    (node.home / "data").symlink_to(small_disk)
+
+    def purge(count: int) -> None:
+        with connected(node) as channel:
+            assert channel.queue_purge("bulk").method.message_count == count
+        assert wait_for(lambda: node.api("GET", "cluster/disks")[0]["used_bytes"] < 20 << 20, ANSWER_S_MAX)
+        assert wait_for(lambda: not disk_alarm(node), ANSWER_S_MAX), node.log()
+
+    with cluster:
+        publish(node, 1_100)
+        purge(1_100)
+        fill_up(small_disk)
+        assert main(["disks", "shrink", "--url", api_url(node)]) == 0
+        assert shutil.disk_usage(small_disk).free > 400 << 20
+        publish(node, 300)
+        for count in (300, 130, 130):
+            node.kill()
+            fill_up(small_disk)
+            cluster.restart(node)
+            purge(count)
+            publish(node, 130)
+        assert node.stop() == 0
+        assert "Traceback" not in node.log()
+
+
+@pytest.mark.long
 def test_node_that_has_missed_more_than_it_can_hold_lives_and_recovers(
     tmp_path: Path, small_disk: Path
 ) -> None:

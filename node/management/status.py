@@ -78,6 +78,7 @@ class CoreStatus:
         refusals: Callable[[], Mapping[int, str]],
         flushes_ms: Histogram,
         warnings: Callable[[], list[WarningStatus]] = list,
+        reclaimable_bytes: Callable[[], int] = int,
         cluster_id: str = "",
         holders: MemoryHolders | None = None,
     ) -> None:
@@ -93,6 +94,7 @@ class CoreStatus:
         self._stats = stats
         self._siblings = siblings
         self._log_bytes = log_bytes
+        self._reclaimable_bytes = reclaimable_bytes
         self._refusals = refusals
         self._warnings = warnings
         self._holders = holders or MemoryHolders(core)
@@ -277,7 +279,9 @@ class CoreStatus:
         return self._health.unstoppable_reason()
 
     def metrics(self) -> list[Metric | HistogramMetric]:
-        return [*self._metrics.collect(), self._holders.metric()]
+        text = "Unused space that `warren disks shrink` would give back to the file system."
+        reclaimable = Metric.gauge("store_reclaimable_bytes", text, self._reclaimable_bytes())
+        return [*self._metrics.collect(), self._holders.metric(), reclaimable]
 
     async def identify(self, user: str, password: str, address: str) -> Identity | str:
         identity = await self._login(user, password, address)

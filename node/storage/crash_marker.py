@@ -13,7 +13,7 @@ import re
 import shutil
 from pathlib import Path
 
-from node.storage.disk_space import LEFT_BYTES
+from node.storage.allocation import LEFT_BYTES
 from node.storage.errors import damaged
 
 FAULTS = "faults"

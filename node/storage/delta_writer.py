@@ -100,20 +100,29 @@ class DeltaWriter:
         return bool(self._trims or self._environment.deleted)
 
     def flush_all(self, unflushed: UnflushedDeltas) -> None:
-        """Flush all deltas into LMDB, and do some trims. If space is short, all trims go first."""
+        """Flush all deltas into LMDB, and do some trims. If space is short, all trims go first.
+
+        After an error it may be called again.
+        """
         while unflushed:
-            delta = unflushed.take()
             try:
-                self.flush(delta)
+                self._flush_oldest(unflushed)
             except Exception as error:
                 if not lacks_space(error):
                     raise
-                unflushed.put_back(delta)
                 self.trim_early(unflushed.trims())
-                self.flush(unflushed.take())
+                self._flush_oldest(unflushed)
         self.shed_trims()
         while self.has_trims:
             self.flush(None)
+
+    def _flush_oldest(self, unflushed: UnflushedDeltas) -> None:
+        delta = unflushed.take()
+        try:
+            self.flush(delta)
+        except Exception:
+            unflushed.put_back(delta)
+            raise
 
     def shed_trims(self) -> None:
         """Forget the trims that would delay a stop or a start."""

@@ -2,29 +2,29 @@
 
 The reserve is disk space that is allocated behind the end of LMDB's file. LMDB grows into it, and no other program can
 take it. The files of the journal are allocated, too. So on a disk without a free byte a node can still start, flush its
-journal into LMDB, and store acks and purges.
+journal into LMDB, and store acks and purges. A store that has been shrunk keeps its reserve elsewhere
+(sparse_file.py).
 """
 
-import ctypes
 import os
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from node.storage.allocation import LEFT_BYTES, allocate, allocated_bytes, available_bytes, opened
 from node.storage.errors import DiskFull
 from node.storage.journal.journal import SEGMENTS, Journal
+from node.storage.lmdb.meta_table import MetaTable
+from node.storage.sparse_file import SparseFile
 
 RESERVE_SEGMENTS = SEGMENTS + 6
 """Size of the reserve, 128 MiB: the whole journal, and what is written until space is freed."""
-LEFT_BYTES = 4 << 20
-"""The reserve leaves this much of the disk to small files and to the log."""
 SMALL_FILES_BYTES = 1 << 20
 """Enough for LMDB's lock file and its first pages."""
-
-_KEEP_SIZE = 1  # FALLOC_FL_KEEP_SIZE of linux/falloc.h
-_fallocate = ctypes.CDLL(None).fallocate
-_fallocate.argtypes = (ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64)
+FREE_LIST_SHARE = 256
+"""LMDB's list of free pages takes up to a byte for so many free ones."""
 
 
 class DiskSpace:
@@ -36,6 +36,8 @@ class DiskSpace:
 
     Attributes:
         free_bytes: what the store can still take.
+        allocated_bytes, used_bytes: what LMDB's file takes on the disk, and how much of that holds data.
+        reclaimable_bytes: about what `shrink` would give back.
         is_full: the rest of the space must be kept for the writes that make space.
         on_full: gets each new value of `is_full`, on the thread that has changed it.
         low_bytes: with less free space, publishers must wait, whatever the configuration allows.
@@ -50,7 +52,13 @@ class DiskSpace:
         *,
         used_bytes: Callable[[], int],
         journal: Journal,
+        meta: MetaTable,
     ) -> None:
+        self._meta = meta
+        self._sparse = SparseFile(path, environment)
+        self._is_sparse = bool(meta.get(b"sparse"))
+        self._unlocked_at = 0  # the id of a transaction
+        self.allocated_bytes = self.used_bytes = self.reclaimable_bytes = 0
         self._file = path / "data.mdb"
         self._lmdb = environment
         self._reserve_bytes = RESERVE_SEGMENTS * segment_bytes
@@ -86,26 +94,60 @@ class DiskSpace:
         info = self._lmdb.info()
         map_bytes = int(info["map_size"])
         end = (int(info["last_pgno"]) + 1) * int(self._lmdb.stat()["psize"])
-        self._allocate(end, min(self._reserve_bytes, map_bytes - end))
+        if not self._is_sparse:
+            self._allocate(end, min(self._reserve_bytes, map_bytes - end))
+        elif not self.stalled:  # or it would undo `unlock_free_pages`
+            self._sparse.fill_reserve(self._reserve_bytes)
         disk = os.statvfs(self._file)
-        owned = max(end, self._allocated_bytes())
-        self._capacity_bytes = min(map_bytes, owned + disk.f_bavail * disk.f_frsize) - self._used_bytes()
+        self.allocated_bytes, self.used_bytes = allocated, used = (
+            allocated_bytes(self._file),
+            self._used_bytes(),
+        )
+        self.reclaimable_bytes = max(
+            0, allocated - used - self._reserve_bytes - (end - used) // FREE_LIST_SHARE
+        )
+        owned = max(used if self._is_sparse else end, allocated)
+        self._capacity_bytes = min(map_bytes, owned + disk.f_bavail * disk.f_frsize) - used
         journal_bytes = self._reserve_bytes // RESERVE_SEGMENTS * SEGMENTS
         largest = min(map_bytes, max(0, disk.f_blocks * disk.f_frsize - journal_bytes))
         self.low_bytes = min(self._reserve_bytes, largest // 4)
         self.update()
 
+    def shrink(self) -> Iterator[int]:
+        """Give the unused space back, except for the reserve. See `SparseFile.punch`; it also raises StoreError."""
+        self.refresh()
+        if self.reclaimable_bytes < self._reserve_bytes // RESERVE_SEGMENTS:
+            return
+        self._sparse.check_support()
+        self._meta.put(
+            {b"sparse": "yes"}
+        )  # this commit also makes the pages reusable that the last one has freed
+        self._is_sparse = True
+        for released_bytes in self._sparse.punch(self._reserve_bytes):
+            self.refresh()
+            yield released_bytes
+
+    def unlock_free_pages(self) -> bool:
+        """Call this when LMDB lacks space. Returns whether it may have some now.
+
+        LMDB insists on filling the holes before it takes pages that were freed later. On a full disk, only the blocks
+        of those pages can fill them.
+        """
+        transaction = int(self._lmdb.info()["last_txnid"])
+        is_disk_full = available_bytes(self._file) < self._reserve_bytes
+        if self._is_sparse and is_disk_full and transaction != self._unlocked_at:
+            self._unlocked_at = transaction
+            with suppress(OSError):  # even a hole may need space
+                return sum(self._sparse.punch(self._reserve_bytes // RESERVE_SEGMENTS)) > 0
+        return False
+
     def _allocate(self, end: int, target_bytes: int) -> None:
         """Allocate up to `target_bytes` bytes behind `end`. A file system that cannot do that has no reserve."""
-        held = max(0, self._allocated_bytes() - end)
-        length = min(target_bytes, held + _available_bytes(self._file) - LEFT_BYTES)
+        held = max(0, allocated_bytes(self._file) - end)
+        length = min(target_bytes, held + available_bytes(self._file) - LEFT_BYTES)
         if length - held > self._reserve_bytes // 64:
-            fd = os.open(self._file, os.O_WRONLY | os.O_CLOEXEC)
-            _fallocate(fd, _KEEP_SIZE, end, length)  # what it has achieved is measured afterwards
-            os.close(fd)
-
-    def _allocated_bytes(self) -> int:
-        return self._file.stat().st_blocks * 512
+            with opened(self._file) as fd:
+                allocate(fd, offset=end, length=length)  # what it has achieved is measured afterwards
 
 
 def check_space_to_open(path: Path, segment_bytes: int) -> None:
@@ -119,7 +161,7 @@ def check_space_to_open(path: Path, segment_bytes: int) -> None:
     if (path / "data.mdb").exists():
         return
     needed = SMALL_FILES_BYTES + SEGMENTS * segment_bytes
-    if (available := _available_bytes(path)) < needed:
+    if (available := available_bytes(path)) < needed:
         sizes = f"{available >> 20} MiB are free, and a start needs {needed >> 20} MiB"
         raise DiskFull(f"disk of data directory {path} is full: {sizes}")
 
@@ -128,8 +170,3 @@ def release_reserve(path: Path) -> None:
     """Free the reserve of a store that is not open. Raises OSError."""
     file = path / "data.mdb"
     os.truncate(file, file.stat().st_size)
-
-
-def _available_bytes(path: Path) -> int:
-    disk = os.statvfs(path)
-    return disk.f_bavail * disk.f_frsize

@@ -21,12 +21,13 @@ import lmdb
 from cluster.types import Configuration, HardState, SnapshotMeta
 from node.storage.crash_marker import CrashMarker
 from node.storage.disk_space import DiskSpace, check_space_to_open
-from node.storage.errors import StoreError, damaged, described, lacks_space, unknown_version
+from node.storage.errors import DiskFull, StoreError, damaged, described, lacks_space, unknown_version
 from node.storage.journal.journal import SEGMENT_BYTES, Journal
 from node.storage.live_sizes import LiveSizes, page_bytes
 from node.storage.lmdb import integrity, schema
 from node.storage.lmdb.meta_table import JournalProgress, MetaTable
 from node.storage.migration import migrate
+from node.storage.sparse_file import SparseFile
 
 FORMAT = 6
 OLDER_FORMATS = ("3", "4", "5")
@@ -90,7 +91,12 @@ class Environment:
                 self.journal = self._open_journal(segment_bytes)
                 opened.callback(self.journal.close)
                 self.space = DiskSpace(
-                    self.path, self.lmdb, segment_bytes, used_bytes=self.used_bytes, journal=self.journal
+                    self.path,
+                    self.lmdb,
+                    segment_bytes,
+                    used_bytes=self.used_bytes,
+                    journal=self.journal,
+                    meta=self.meta,
                 )
             except (lmdb.Error, OSError) as error:
                 raise described(error, self.path) from error
@@ -266,7 +272,13 @@ class Environment:
         self.live_sizes = LiveSizes(self.lmdb, self.tables[b"live"])
         self.deleted = frozenset(map(int, (self.meta.get(b"deleted") or "").split()))  # see `FlushTarget`
         self.boot = _boot_after(int(self.meta.require(b"boot")))
-        self.meta.put({b"boot": str(self.boot)} | ({} if self.sync else {b"unsynced": "yes"}))
+        start = {b"boot": str(self.boot)} | ({} if self.sync else {b"unsynced": "yes"})
+        try:
+            self.meta.put(start)
+        except DiskFull:  # see `DiskSpace.unlock_free_pages`
+            if not (self.meta.get(b"sparse") and sum(SparseFile(self.path, self.lmdb).punch(0))):
+                raise
+            self.meta.put(start)
         self.uuid = self.meta.require(b"uuid")
 
     def _open_tables(self) -> None:

@@ -2,11 +2,13 @@
 
 import errno
 import os
+from contextlib import suppress
 from pathlib import Path
 
 import lmdb
 
 from cluster.interfaces import DamagedRow
+from node.storage.allocation import LEFT_BYTES, available_bytes
 
 DAMAGE = (lmdb.CorruptedError, lmdb.InvalidError, lmdb.PageNotFoundError)
 """LMDB raises these if a page has changed."""
@@ -64,6 +66,17 @@ def lacks_space(error: Exception) -> bool:
     return is_named or isinstance(error, lmdb.MapFullError | lmdb.DiskError | DiskFull)
 
 
+def lmdb_lacks_space(error: Exception, path: Path) -> bool:
+    """LMDB also reports a write that has fitted only in part as EIO (mdb.c: `mdb_page_flush`).
+
+    To mistake a real EIO on a full disk does no harm: the transaction has failed, and a retry writes its pages anew.
+    """
+    if isinstance(error, lmdb.Error) and os.strerror(errno.EIO) in str(error):
+        with suppress(OSError):
+            return available_bytes(path) < LEFT_BYTES
+    return lacks_space(error)
+
+
 def described(error: Exception, path: Path) -> StoreError:
     """Convert any error of a read or write into a `StoreError` of one line."""
     if isinstance(error, StoreError):
@@ -75,7 +88,7 @@ def described(error: Exception, path: Path) -> StoreError:
         failure = unknown_version(path, f"files of another version of LMDB ({error})")
     elif isinstance(error, lmdb.MapFullError):
         failure = DiskFull(f"data directory {path} has reached store_size_bytes_max: {error}")
-    elif lacks_space(error):
+    elif lmdb_lacks_space(error, path):
         failure = DiskFull(f"disk of data directory {path} is full (ENOSPC): {error}")
     else:
         failure = StoreError(f"data directory {path} could not be written: {type(error).__name__}: {error}")

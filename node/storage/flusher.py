@@ -11,9 +11,10 @@ from collections.abc import Callable, Iterable
 from node.storage.delta import Delta, UnflushedDeltas
 from node.storage.delta_writer import DeltaWriter
 from node.storage.environment import Environment
-from node.storage.errors import described, lacks_space
+from node.storage.errors import described, lmdb_lacks_space
 from node.storage.journal.journal import SEGMENT_BYTES, SEGMENT_ENTRIES_MAX, SEGMENTS
 from node.storage.journal.record import Journaled
+from node.storage.shrinker import Shrinker
 
 UNFLUSHED_MAX = SEGMENTS - 2
 """Segments that may wait, with the one being written. Of the two others, one is being flushed or released, and one is
@@ -36,17 +37,24 @@ def replay_wal(environment: Environment) -> None:
     for sequence, segment, writes in journal.records():
         unflushed.add(segment, sequence, writes)
         last = sequence
-    try:
-        writer = DeltaWriter(environment, journal.read)
-        # The records may need the pages of dead rows.
-        if environment.free_bytes() < 2 * SEGMENTS * SEGMENT_BYTES:
-            writer.trim_early(unflushed.trims())
-        writer.flush_all(unflushed)
-        # Each start skips one sequence. A torn record may have had it, and must never count.
-        with environment.lmdb.begin(write=True) as txn:
-            environment.put_flushed(txn, last + 1)
-    except Exception as error:
-        raise described(error, environment.path) from error
+    writer = DeltaWriter(environment, journal.read)
+    is_tight = environment.space.free_bytes < 2 * SEGMENTS * SEGMENT_BYTES
+    for retries_left in reversed(range(SEGMENTS)):
+        try:
+            if is_tight:  # the records may need the pages of dead rows
+                writer.trim_early(unflushed.trims())
+            writer.flush_all(unflushed)
+            # Each start skips one sequence. A torn record may have had it, and must never count.
+            with environment.lmdb.begin(write=True) as txn:
+                environment.put_flushed(txn, last + 1)
+            break
+        except Exception as error:
+            if not (
+                retries_left
+                and lmdb_lacks_space(error, environment.path)
+                and environment.space.unlock_free_pages()
+            ):
+                raise described(error, environment.path) from error
     journal.begin(last + 1)
     environment.space.refresh()
 
@@ -79,7 +87,9 @@ class Flusher:
     ) -> None:
         self._delta_writer = DeltaWriter(environment, environment.journal.read)
         self._journal = environment.journal
+        self._path = environment.path
         self._space = environment.space
+        self.shrinker = Shrinker(self._space)
         self._on_flushed = on_flushed
         self._on_failure = on_failure
         self._unflushed = UnflushedDeltas()
@@ -109,6 +119,11 @@ class Flusher:
             self._due_until = sequence
             self._wake.notify()
 
+    def shrink(self) -> None:
+        with self._wake:
+            self.shrinker.begin()
+            self._wake.notify()
+
     def close(self) -> None:
         """Flush all that was added, as far as the disk has space, then end the thread."""
         with self._wake:
@@ -134,6 +149,8 @@ class Flusher:
                 elif self._flush(delta) and delta is not None:
                     self._journal.drop_pages(delta.segment)
                     self._on_flushed(delta)
+                if not (self._is_closing or self._is_aborted):
+                    self.shrinker.step()
         except Exception as error:  # noqa: BLE001 - task root: whatever failed, nothing may be promised any more
             self._on_failure(error)
 
@@ -142,7 +159,7 @@ class Flusher:
         try:
             self._delta_writer.flush(delta)
         except Exception as error:
-            if not lacks_space(error):
+            if not lmdb_lacks_space(error, self._path):
                 raise
             self._make_space(delta)
             return False
@@ -161,19 +178,24 @@ class Flusher:
                 return
             trims = self._unflushed.trims()
         try:
+            self._space.unlock_free_pages()
             self._delta_writer.trim_early(trims)
         except Exception as error:
-            if not lacks_space(error):
+            if not lmdb_lacks_space(error, self._path):
                 raise
         else:
             if delta is None:  # only trims had failed, and they are done now
                 self._space.resume("flusher")
 
     def _take(self) -> Delta | None:
-        """The next delta. None if only trims are left to do, or if nothing is left at the end."""
+        """The next delta. None if only trims or a shrink are left to do, or if nothing is left at the end."""
         with self._wake:
             while not (
-                self._is_due() or self._delta_writer.has_trims or self._is_closing or self._is_aborted
+                self._is_due()
+                or self._delta_writer.has_trims
+                or self.shrinker.is_running
+                or self._is_closing
+                or self._is_aborted
             ):
                 self._wake.wait()
             return self._unflushed.take() if self._is_due() and not self._is_aborted else None

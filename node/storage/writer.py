@@ -75,6 +75,7 @@ class Writer:
             lambda delta: loop.call_soon_threadsafe(self._on_flushed, delta),
             lambda error: loop.call_soon_threadsafe(self._fail, error),
         )
+        self.shrinker = self._flusher.shrinker
         loop.add_reader(self._journal.fileno(), self._advance)
 
     def submit(self, number: int, writes: Sequence[GroupWrite]) -> None:
@@ -105,6 +106,10 @@ class Writer:
         is_due = self._quiet_calls >= QUIET_CALLS_MIN and self._flusher.has_deletions()
         if (is_due or self._store.has_unflushed_deletion) and not self._space.stalled:
             self.flush_soon()
+
+    def shrink(self) -> None:
+        """Begin to give unused space back to the file system. `shrinker` has the progress."""
+        self._flusher.shrink()
 
     def close(self) -> None:
         """Append what was submitted, flush it into LMDB, then stop the flusher."""

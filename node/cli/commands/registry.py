@@ -10,6 +10,7 @@ from node.cli.commands.browse import add_browse
 from node.cli.commands.completion import add_completion
 from node.cli.commands.connections import add_connections
 from node.cli.commands.definitions import add_definitions
+from node.cli.commands.disks import add_disks
 from node.cli.commands.exchanges import add_bindings, add_exchanges
 from node.cli.commands.limits import add_limits
 from node.cli.commands.links import add_links
@@ -32,7 +33,7 @@ from node.cli.commands.vhosts import add_vhosts
 from node.cli.migrate.command import add_migrate
 
 COMMANDS = (
-    *(add_members, add_queues, add_streams, add_exchanges, add_bindings),
+    *(add_members, add_disks, add_queues, add_streams, add_exchanges, add_bindings),
     *(add_messages, add_browse, add_trace, add_message_ops, add_replay),
     *(add_connections, add_mqtt, add_top, add_users, add_permissions, add_vhosts, add_limits, add_policies),
     *(

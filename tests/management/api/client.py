@@ -21,6 +21,7 @@ from node.links.manager import LinkManager, ManagerOptions
 from node.management.administration import Administration
 from node.management.api.request import ManagedNode, OpenPort
 from node.management.backups import Backups
+from node.management.disks import DiskUse, StoreSpace
 from node.management.http.server import build
 from node.management.queries import Queries
 from node.management.served_queries import serve_queries
@@ -136,6 +137,7 @@ class ApiDriver:
             links=LinkManager(self.core, cast("Any", None), ManagerOptions("warren"), lambda _report: None),
         )
         serve_queries(self.node, self.alone.turn)
+        queries.serve(DiskUse, lambda query: [StoreSpace(9, 2, 6, 0, "running" if query.shrinks else "idle")])
 
     def connect(self, user: str = "guest", vhost: str = "/") -> Client:
         """A client over AMQP with channel 1. The name of its connection is `client NUMBER`, from 0."""

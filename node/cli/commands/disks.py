@@ -1,0 +1,80 @@
+"""`warren disks`: the space that the stores take, and giving the unused part back to the file system."""
+
+import argparse
+import time
+from itertools import chain
+
+from node.cli.api_client import ApiClient
+from node.cli.arguments import Commands, add_command, add_group, complete
+from node.cli.http_client import RequestError
+from node.cli.listing import show_fields
+from node.cli.moves import REPORT_S
+from node.cli.output import Item, print_line, print_note
+
+_SIZES = ("allocated", "used", "reclaimable")
+_COLUMNS = {field.upper(): field for field in ("name", *_SIZES, "shrink", "error")}
+
+
+def add_disks(commands: Commands) -> None:
+    group = add_group(
+        commands, "disks", _list, "list the sizes of the stores, or shrink them", "warren disks"
+    )
+    shrink = add_command(
+        group, "shrink", _shrink, "give unused space back to the file system", "warren disks shrink n1"
+    )
+    complete(
+        shrink.add_argument("names", nargs="*", metavar="NAME", help="the nodes; by default all"), "members"
+    )
+    shrink.add_argument("--no-wait", action="store_true", help="return once it has begun")
+
+
+def _list(api: ApiClient, options: argparse.Namespace) -> None:
+    rows = api.get("cluster", "disks")
+    if not options.json:
+        rows = [row | {size: _in_mib(row[f"{size}_bytes"]) for size in _SIZES} for row in rows]
+    show_fields(options, rows, _COLUMNS, of="disks")
+
+
+def _shrink(api: ApiClient, options: argparse.Namespace) -> None:
+    names = [name for word in options.names for name in word.split(",")]
+    rows = api.post("cluster", "disks", "shrink", body={"names": names})
+    if options.no_wait:
+        for row in rows:
+            if not row["error"]:
+                print_line(f"{row['name']} has begun: `warren disks` shows the progress")
+    else:
+        try:
+            rows = _wait(api, rows)
+        except KeyboardInterrupt:
+            print_note("the nodes go on: `warren disks` shows the progress")
+            raise
+    failures = [
+        f"{row['name']} has not finished: {row['error'] or 'it has restarted, so run this again'}"
+        for row in rows
+        if row["error"] or row["shrink"] == "idle"
+    ]
+    if failures:
+        raise RequestError("; ".join(failures))
+
+
+def _wait(api: ApiClient, begun: list[Item]) -> list[Item]:
+    """Returns the last row of each node."""
+    running, ended, due_s = {row["name"] for row in begun}, [], 0.0
+    for rows in chain([begun], api.poll("cluster", "disks", report=print_note)):
+        if is_due := time.monotonic() >= due_s:
+            due_s = time.monotonic() + REPORT_S
+        watched = [row for row in rows if row["name"] in running]
+        for row in watched:
+            text = f"{row['name']} has given back {_in_mib(row['released_bytes'])}"
+            if row["shrink"] == "done":
+                print_line(f"{text}, and its store now takes {_in_mib(row['allocated_bytes'])}")
+            elif row["shrink"] == "running" and is_due:
+                print_line(f"{text} of {_in_mib(row['released_bytes'] + row['reclaimable_bytes'])}")
+        ended += [row for row in watched if row["shrink"] != "running"]
+        if not (running := {row["name"] for row in watched if row["shrink"] == "running"}):
+            break
+    return ended
+
+
+def _in_mib(size_bytes: int | None) -> str | None:
+    return None if size_bytes is None else f"{size_bytes >> 20:,} MiB"

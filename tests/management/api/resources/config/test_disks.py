@@ -1,0 +1,25 @@
+"""`/api/cluster/disks` has a row for each node, whatever its processes answer."""
+
+import json
+from dataclasses import replace
+
+from cluster.roster import member_name
+from tests.management.api.client import ApiDriver
+
+
+def test_a_shrink_reaches_all_processes_of_the_named_nodes_and_no_other() -> None:
+    peers, asked = [member_name("n1", 2), "old", "silent"], []
+
+    async def send(node: int, _query: bytes) -> list[bytes] | None:
+        asked.append(node)
+        return {2: [json.dumps([[1, 1, 0, 5, "done", None]]).encode()], 3: []}.get(node)
+
+    api = ApiDriver(*peers, send=send)
+    api.node = replace(api.node, names=dict(enumerate(["n1", *peers], start=1)))
+    api.add_user("watcher", "monitoring")
+    assert api("POST", "cluster/disks/shrink", {}, user="watcher").status == 401
+    assert api("POST", "cluster/disks/shrink", {"names": ["n1", "n9"]}).status == 400
+    (row,) = api("POST", "cluster/disks/shrink", {"names": ["n1"]}).json
+    assert (asked, row["shrink"], row["allocated_bytes"]) == ([2], "running", 10)
+    _, old, silent = api("GET", "cluster/disks", user="watcher").json
+    assert "older release" in old["error"] and "does not answer" in silent["error"]

@@ -1,0 +1,134 @@
+"""A store gives its free pages back to the file system while it is in use, and keeps a reserve among them."""
+
+import errno
+import os
+import random
+from pathlib import Path
+
+import lmdb
+import pytest
+from lmdb.verify import verify
+
+from cluster.interfaces import GroupWrite
+from node.storage import sparse_file
+from node.storage.allocation import allocated_bytes, opened
+from node.storage.disk_space import RESERVE_SEGMENTS
+from node.storage.lmdb.free_list import FreeList
+from node.storage.sparse_file import SparseFile
+from tests.storage.conftest import SEGMENT_BYTES, Harness, entries, entry
+
+BODY = b"x" * 50_000
+COUNT = 200
+KEPT = range(20, COUNT + 1, 20)
+RESERVE_BYTES = RESERVE_SEGMENTS * SEGMENT_BYTES
+
+
+def emptied(harness: Harness) -> Harness:
+    harness.write(GroupWrite(1, entries=entries(1, COUNT + 1, BODY)))
+    harness = harness.reopen()
+    trims = [index for index in range(1, COUNT) if index not in KEPT]
+    harness.write(GroupWrite(1, compact_to=COUNT, compact_term=1, trims=trims))
+    return harness.reopen()
+
+
+def shrink(harness: Harness) -> str:
+    harness.writer.shrink()
+    while harness.writer.shrinker.is_running and not harness.failures:
+        harness.run()
+    return harness.writer.shrinker.state
+
+
+def test_it_gives_back_what_it_has_announced_and_loses_nothing(harness: Harness) -> None:
+    harness = emptied(harness)
+    announced_bytes = harness.environment.space.reclaimable_bytes
+    assert shrink(harness) == "done"
+    assert harness.writer.shrinker.released_bytes == pytest.approx(announced_bytes, rel=0.03)
+    harness.crash()
+    again = Harness(harness.path)
+    assert allocated_bytes(again.path / "data.mdb") < 2 * RESERVE_BYTES
+    assert [again.store.entry(1, index) for index in KEPT] == [entry(index, BODY) for index in KEPT]
+    again.close()
+
+
+def test_holes_are_no_free_space_of_a_full_disk(harness: Harness, monkeypatch: pytest.MonkeyPatch) -> None:
+    harness = emptied(harness)
+    shrink(harness)
+    disk = os.statvfs(harness.path)
+    monkeypatch.setattr(os, "statvfs", lambda _: os.statvfs_result((*disk[:3], 0, 0, *disk[5:])))
+    harness = harness.reopen()
+    assert harness.environment.free_bytes() == pytest.approx(RESERVE_BYTES, rel=0.2)
+    harness.close()
+
+
+def test_the_next_writes_that_fit_fall_into_the_reserve(
+    harness: Harness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Also when the holes are used up, and the file grows again."""
+    monkeypatch.setattr(sparse_file, "REFILL_TRANSACTIONS", 1)
+    harness = emptied(harness)
+    shrink(harness)
+    environment, file = harness.environment, harness.path / "data.mdb"
+    for number in range(COUNT + 50):
+        environment.space.refresh()
+        before_bytes = allocated_bytes(file)
+        environment.meta.put({b"%d %d" % (number, page): "x" * 4_000 for page in range(13)})
+        assert allocated_bytes(file) - before_bytes < len(BODY) // 2, number
+    harness.close()
+
+
+def test_a_file_system_without_holes_refuses(harness: Harness, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: object, **__: object) -> None:
+        raise OSError(errno.EOPNOTSUPP, os.strerror(errno.EOPNOTSUPP))
+
+    monkeypatch.setattr(sparse_file, "punch_hole", refuse)
+    harness = emptied(harness)
+    assert shrink(harness) == "failed"
+    assert "drain the node" in harness.writer.shrinker.error
+    assert not harness.environment.meta.get(b"sparse") and not harness.failures
+    harness.close()
+
+
+@pytest.mark.parametrize("engine", [0, 1])
+def test_no_step_harms_the_file_or_a_reader(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, engine: int
+) -> None:
+    """Writes come between the steps. The file after each step is what a crash would leave."""
+    monkeypatch.setattr(sparse_file, "STEP_PAGES_MAX", 150)
+    chance, rows = random.Random(engine), {}
+
+    def change(keys: list[int], sizes: list[int]) -> None:
+        with environment.begin(write=True) as txn:
+            for key in [b"%d" % each for each in keys]:
+                rows[key] = chance.randbytes(chance.choice(sizes))
+                txn.put(key, rows[key])
+
+    with lmdb.open(str(tmp_path), map_size=1 << 28, sync=False, lib_version=engine) as environment:
+        change(list(range(700)), [100, 5_000, 60_000])
+        with environment.begin():
+            for key in range(400):
+                change([key], [1])
+            change(list(range(400, 600)), [1])
+        with environment.begin() as reader, opened(tmp_path / "data.mdb") as fd:
+            seen = dict(rows)
+            change(list(range(600, 700)), [1])
+            change([0], [1])
+            assert FreeList(tmp_path, fd)._depth > 1
+            released_bytes = 0
+            for size_bytes in SparseFile(tmp_path, environment).punch(0):
+                released_bytes += size_bytes
+                assert verify(str(tmp_path)) == []
+                change(chance.sample(range(700), 20), [100, 5_000, 60_000])
+            assert dict(reader.cursor()) == seen
+        with environment.begin() as txn:
+            assert dict(txn.cursor()) == rows
+        assert released_bytes > 4 << 20
+
+
+def test_a_damaged_list_of_free_pages_is_not_followed(tmp_path: Path) -> None:
+    with lmdb.open(str(tmp_path), sync=False) as environment, opened(tmp_path / "data.mdb") as fd:
+        for value in (BODY, b"", b"kept"):
+            with environment.begin(write=True) as txn:
+                txn.put(b"key", value)
+        os.pwrite(fd, b"\xff" * 8, (FreeList(tmp_path, fd)._root + 1) * environment.stat()["psize"] - 8)
+        with pytest.raises(ValueError, match="damaged"):
+            sum(SparseFile(tmp_path, environment).punch(0))
