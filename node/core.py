@@ -32,6 +32,7 @@ from node.broker.queues.transient import TransientQueueMachine, decode_rejection
 from node.broker.queues.witness import Sightings
 from node.broker.version import Behaviour
 from node.control.alarms import propagate_alarms
+from node.control.arrival_times import ArrivalTimes
 from node.control.auditor import Auditor
 from node.control.drain import drain_clients
 from node.control.exit_counts import ExitCounts
@@ -139,6 +140,7 @@ class NodeCore:
             budget_bytes=lambda: self.frontend.context.memory.own_room.budget_bytes,
         )
         self.hollower = Hollower(self.host.groups, store, self.host.clock, write=self.host.open.write)
+        self.arrival_times = ArrivalTimes(self.host.directory, store, self.metadata)
         self.sightings = SightingReader(
             self._sightings, self.host.directory, store, self.frontend.context.tracer
         )
@@ -527,6 +529,7 @@ class NodeCore:
             self.leader_tasks.run()
             if self.metadata.moves.active or frontend.moves.has_work or frontend.moves.ended.waits:
                 self.move_policy.watch()
+                self._quotas.watch_moves()
                 frontend.moves.step()
                 self.mover.step()
             if self.metadata.moves.plans or self.transfers.running or self.transfers.has_more:

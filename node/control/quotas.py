@@ -3,7 +3,7 @@
 A node counts in its own replicas. For the other shards it has what their leaders have counted last.
 """
 
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Container, Mapping
 from itertools import chain
 
@@ -20,6 +20,8 @@ COUNTED_MAX = 4096
 """A check begins no further group after so many queues with messages. The others keep their counts until their turn."""
 EMPTY_PER_COUNTED = 8
 """So many empty queues cost as much as one of those."""
+SETTLING_CHECKS = 4
+"""For so long, the counts of two shards may have a queue that has moved between them twice, or not at all."""
 
 
 class StorageQuotas:
@@ -37,10 +39,30 @@ class StorageQuotas:
         self._reported: dict[int, Counter[str]] = {}  # by shard and vhost
         # By group, the oldest first: the state that was counted, and its bytes by vhost.
         self._counted: dict[int, tuple[object, Counter[str]]] = {}
+        self._found: deque[dict[str, int]] = deque(maxlen=SETTLING_CHECKS)  # by the last checks
+        self._full: dict[str, int] = {}
+        self._unsettled_checks = 0
         messenger.on(StoredBytes, self._receive)
+
+    def watch_moves(self) -> None:
+        """Call this in each turn with a cutover."""
+        if self._metadata.moves.active:
+            self._unsettled_checks = SETTLING_CHECKS
 
     def check(self) -> dict[str, int]:
         """The vhosts that are full, with their quotas. As a leader, tell the gateways what is stored here."""
+        self._found.append(full := self._find_full())
+        if self._unsettled_checks:  # only what all recent checks have found changes a verdict
+            self._unsettled_checks -= 1
+            full = {
+                vhost: quota
+                for vhost, quota in (self._full | full).items()
+                if (any if vhost in self._full else all)(vhost in each for each in self._found)
+            }
+        self._full = full
+        return full
+
+    def _find_full(self) -> dict[str, int]:
         limited = {
             vhost: limits
             for vhost, limits in self._metadata.limits.all(Scope.VHOST).items()

@@ -1,0 +1,40 @@
+"""Tells when waiting messages came into their queues, for statistics."""
+
+from typing import Final
+
+from cluster.interfaces import DamagedRow, LogStore
+from cluster.multiraft.directory import GroupDirectory
+from node.broker.metadata.machine import MetadataMachine
+from node.broker.metadata.records import NO_MOVE
+from node.broker.queues import commands
+from node.broker.queues.commands.publishing import arrival_ms
+from node.broker.queues.state.runs import Run
+
+KEPT_MAX: Final = 16_384
+
+
+class ArrivalTimes:
+    """A message that has moved with its queue is older than its entry, and only the entry's data has its time."""
+
+    def __init__(self, directory: GroupDirectory, store: LogStore, metadata: MetadataMachine) -> None:
+        self._directory = directory
+        self._store = store
+        self._metadata = metadata
+        self._kept: dict[int, tuple[tuple[int, ...], int]] = {}  # by uid: the command read last, and its time
+
+    def of(self, group: int, uid: int, run: Run) -> int:
+        """0: it is unreadable here, or in a transient group."""
+        index, command_offset, record = run[:3]
+        ts = self._directory.entry_time(group, index)
+        if not ts or self._metadata.moves.last(uid) is NO_MOVE:
+            return ts
+        command = (group, index, command_offset, ts)
+        if uid not in self._kept or self._kept[uid][0] != command:
+            try:
+                found = commands.find(self._store.data(group, index), command_offset, record, 1)
+            except (KeyError, DamagedRow):
+                return 0
+            if len(self._kept) >= KEPT_MAX:
+                self._kept.clear()
+            self._kept[uid] = command, arrival_ms(found.data, found.command_offset, ts) if found.data else 0
+        return self._kept[uid][1]
