@@ -207,6 +207,21 @@ class UnreadReport(NamedTuple):
     counts: tuple[tuple[int, ...], ...]
 
 
+class PublishLimit(NamedTuple):
+    """How fast the receiver may publish to a queue, or with uid 0 to the shard (node/control/copy_pacing.py)."""
+
+    group: int
+    uid: int
+    bytes_per_s: int
+
+
+class ColocatedBytes(NamedTuple):
+    """Each a uid, and the bytes of its colocation group in this shard (node/control/queue_moves/gathering.py)."""
+
+    group: int
+    counts: tuple[tuple[int, ...], ...]
+
+
 class StoredBytes(NamedTuple):
     """What the vhosts with a quota have in a shard. The receiver can look a vhost up, but cannot list them."""
 
@@ -353,6 +368,8 @@ PeerMessage = (
     | Flows
     | FlowSubscription
     | UnreadReport
+    | PublishLimit
+    | ColocatedBytes
     | StoredBytes
     | UsageReport
     | DiskReport

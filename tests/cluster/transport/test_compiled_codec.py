@@ -11,11 +11,13 @@ from cluster.replication.checksums import ChecksumReport
 from cluster.replication.envelope import (
     Batch,
     Beat,
+    ColocatedBytes,
     Envelope,
     Expect,
     Health,
     HealthReport,
     Invalidate,
+    PublishLimit,
     RelayFrame,
     RelayStatus,
     SnapshotPart,
@@ -48,7 +50,7 @@ CONFIGURATIONS = st.builds(Configuration, NODES, NODES, NODES, NODES, FLAG)
 STATUSES = st.builds(
     RelayStatus, U32, st.builds(SnapshotMeta, U64, U64, U64, CONFIGURATIONS, U32), U64, U64, U64
 )
-WITHOUT_SHAPE = (SnapshotPart, ChecksumReport, UnreadReport)
+WITHOUT_SHAPE = (SnapshotPart, ChecksumReport, UnreadReport, PublishLimit, ColocatedBytes)
 ENVELOPES = st.builds(
     Envelope,
     st.just(1),
