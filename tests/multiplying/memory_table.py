@@ -486,6 +486,7 @@ QUEUES: dict[str, dict[str, Any]] = {
     "queue": {},
     "stream": STREAM | {"x-max-age": "1h"},
     "priority queue": {"x-max-priority": 255},
+    "colocated queue": {"x-colocate": "shop"},
     "ordered queue": {"x-order-by": "routing-key"},
     "queue that retains": {"x-retain-acked": "1h", "x-retain-acked-bytes": 1_000_000, "x-stuck-after": 0},
     "queue with limits": {
