@@ -30,7 +30,7 @@ class PlaceTable:
         self.blocks: list[bytes] = []
         self.end: Place = (0, 0, 0)
         self._starts: list[list[int]] = []
-        self._hint = 0  # the position that was found last. Mostly the next run is there, or right behind it
+        self._hint = 0  # the position that was found last. Mostly the next run is there, or beside it
 
     def add(self, block: bytes) -> None:
         self.blocks.append(block)
@@ -56,7 +56,7 @@ class PlaceTable:
             return None
         block = self.blocks[following - 1]
         positions = range(columns.length(block))
-        for guess in (self._hint + 1, self._hint, None):
+        for guess in (self._hint + 1, self._hint, self._hint - 1, None):
             at = bisect_right(positions, place, key=partial(_place_at, block)) - 1 if guess is None else guess
             row = columns.record(block, at % len(positions))
             if row[:2] == place[:2] and row[2] <= first <= row[2] + row[_COUNT] - count:
