@@ -139,7 +139,14 @@ class NodeCore:
             on_records=self.frontend.on_records,
             budget_bytes=lambda: self.frontend.context.memory.own_room.budget_bytes,
         )
-        self.hollower = Hollower(self.host.groups, store, self.host.clock, write=self.host.open.write)
+        self.hollower = Hollower(
+            self.host.groups,
+            store,
+            self.host.clock,
+            write=self.host.open.write,
+            metadata=self.metadata,
+            free_bytes=disk.free_bytes,
+        )
         self.arrival_times = ArrivalTimes(self.host.directory, store, self.metadata)
         self.sightings = SightingReader(
             self._sightings, self.host.directory, store, self.frontend.context.tracer
@@ -422,10 +429,9 @@ class NodeCore:
         except Exception as error:  # noqa: BLE001 - the boundary
             self._faults.contain(None, error)
         if not host.is_resting:
-            freed_bytes = self.hollower.freed_bytes
-            self.hollower.tick()  # it rewrites the storage, so it has no boundary
+            is_freeing = self.hollower.tick()  # it rewrites the storage, so it has no boundary
             try:
-                self._run_control_loops(host.clock.ticks, has_freed=self.hollower.freed_bytes > freed_bytes)
+                self._run_control_loops(host.clock.ticks, is_freeing=is_freeing)
             except Exception as error:  # noqa: BLE001 - the boundary
                 self._faults.contain(None, error)
         return host.rest.is_on
@@ -451,9 +457,9 @@ class NodeCore:
         if has_news or self.relay.is_busy:
             self.relay.tick()
 
-    def _run_control_loops(self, ticks: int, *, has_freed: bool) -> None:
+    def _run_control_loops(self, ticks: int, *, is_freeing: bool) -> None:
         self._flows.tick()
-        has_tasks = self.leader_tasks.tick() or has_freed
+        has_tasks = self.leader_tasks.tick() or is_freeing
         self._changed.clear()
         if ticks % QUOTA_CHECK_TICKS == 0:
             self.frontend.context.pressure.set_full(self._quotas.check())

@@ -2,7 +2,8 @@
 
 A round chooses entries, takes a census of their live messages, and reads them one by one. Only reading shows how much
 of an entry is dead. So reading is rationed, and bytes that are freed pay for more of it: a backlog of full entries
-costs little, and the work speeds up with the share of dead bytes.
+costs little, and the work speeds up with the share of dead bytes. After queues have moved away, a thorough pass
+also replaces entries that are mostly live; see vacated_space.py.
 """
 
 from collections import deque
@@ -15,11 +16,14 @@ from cluster.replication.group import Group
 from cluster.replication.origin import BATCH_BYTES_MAX
 from cluster.replication.turn import GroupOutput
 from cluster.types import Entry, EntryKind
+from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues.commands.hollow import hollowed
 from node.broker.queues.hollowing.candidates import Candidates
 from node.broker.queues.hollowing.census import Census
 from node.broker.queues.machine import QueueMachine
+from node.broker.queues.moves.marks import MoveMarks
 from node.broker.version import Behaviour
+from node.control.vacated_space import ThoroughPass, VacatedSpace
 
 KEPT_PERCENT_MAX = 50
 FREED_BYTES_MIN = 256
@@ -31,18 +35,23 @@ REST_MS_PER_QUEUE = 20
 FREED_BYTES_PER_REST_MS = 64
 """A round that frees much has been worth its census, and shortens that wait."""
 ROUND_MS_MAX = 10_000
-ROUND_BYTES_MAX = 16 << 20
-"""A round ends when it has read for so long, or made so much. The next one waits for the disk."""
+"""A round ends when it has read for so long."""
+UNWRITTEN_BYTES_MAX = 16 << 20
+"""After so many new bytes, a round waits for a checkpoint, and so for the disk."""
+TRIM_MS = 3_000
+"""A dead entry waits so long for a checkpoint, at least. Acks may be too small ever to bring one."""
 ALLOWANCE_BYTES = (1 << 20) * TICK_MS // 1000
 """What a node may read in a tick without freeing anything."""
-CREDIT_PER_FREED_BYTE = 4
+CREDIT_PER_REPLACED_BYTE = 2
+"""What an entry earns that is just dead enough to be replaced. One with more dead bytes earns more."""
 CREDIT_BYTES_MAX = 256 << 20
 ENTRY_COST_BYTES = 512
 """Charged for each entry, beside its size."""
 STEP_BYTES_MAX = 8 << 20
 STEP_ENTRIES_MAX = 256
+STEP_SPANS_MAX = 4_096
 STEP_RUNS_MAX = 16_384
-"""What one tick reads, or scans."""
+"""What one tick reads, copies, or scans."""
 
 
 @dataclass(slots=True)
@@ -53,6 +62,7 @@ class _Round:
     uses: dict[int, int]
     census: Census
     unread: deque[int]
+    thorough: set[int]  # the entries that the thorough pass has yet to examine
     ends_ms: int = 0
     made: list[tuple[Entry, int]] = field(default_factory=list)  # each with the bytes that it frees
     made_bytes: int = 0
@@ -65,11 +75,18 @@ class _Replica:
     group: Group
     machine: QueueMachine
     installs: int
+    vacated: VacatedSpace
+    thorough: ThoroughPass = field(default_factory=ThoroughPass)
     candidates: Candidates = field(default_factory=Candidates)
     round: _Round | None = None
     stop: int = 0
     credit_bytes: int = 0
     rests_until_ms: int = 0
+    checkpoint: int = 0  # its index at `checked_ms`
+    checked_ms: int = 0
+
+    def earn(self, size_bytes: int) -> None:
+        self.credit_bytes += max(0, min(size_bytes, CREDIT_BYTES_MAX - self.credit_bytes))
 
 
 class Hollower:
@@ -82,7 +99,11 @@ class Hollower:
         clock: Clock,
         *,
         write: Callable[[Group, GroupOutput], None],
+        metadata: MetadataMachine,
+        free_bytes: Callable[[], int],
     ) -> None:
+        self._metadata = metadata
+        self._free_bytes = free_bytes
         self._groups = groups
         self._store = store
         self._clock = clock
@@ -92,40 +113,69 @@ class Hollower:
         self._listed_ms = 0
         self.read_bytes = self.freed_bytes = 0
 
-    def tick(self) -> None:
+    def tick(self) -> bool:
+        """Returns whether the node should stay awake for this work."""
         if self._clock.now_ms - self._listed_ms >= ROUND_MS:
             self._list_replicas()
         if not self._active or self._store.is_full:
-            return
+            return False
         replica = self._active.popleft()
         if not self._is_current(replica):
-            return
+            return False
         if replica.group.is_amid_entry:
             self._active.append(replica)
-            return
+            return False
         if replica.round is None:
             replica.round = self._begin(replica)
-        read_bytes = self.read_bytes
+        read_bytes, freed_bytes = self.read_bytes, self.freed_bytes
         if replica.round is None or not self._step(replica, replica.round):
             replica.round = None
         elif self.read_bytes > read_bytes and replica.round.made:
             self._active.appendleft(replica)  # or its pace would fall with the number of shards
         else:
             self._active.append(replica)
+        is_thorough = replica.round is not None and bool(replica.round.thorough)
+        return self.freed_bytes > freed_bytes or (is_thorough and replica.credit_bytes > STEP_BYTES_MAX)
 
     def _list_replicas(self) -> None:
         self._listed_ms = self._clock.now_ms
         self._replicas = {gid: each for gid, each in self._replicas.items() if self._is_current(each)}
         active = {each.group for each in self._active}
+        sources = {plan.source for plan in self._metadata.moves.plans.values()}
         for gid, group in self._groups.items():
             machine = group.machine
             if isinstance(machine, QueueMachine) and machine.version >= Behaviour.RELEASE_0_5:
                 if gid not in self._replicas:
-                    self._replicas[gid] = _Replica(group, machine, group.installs)
+                    vacated = VacatedSpace(machine, self._clock.now_ms)
+                    self._replicas[gid] = _Replica(group, machine, group.installs, vacated)
                 replica = self._replicas[gid]
+                if not group.installing:
+                    self._follow_moves(replica, is_source=gid in sources)
+                    self._trim_dead(replica)
                 stop, replica.stop = replica.stop, group.raft.log.first_index
                 if replica.candidates.advance(applied=group.applied, stop=stop) and group not in active:
                     self._active.append(replica)
+
+    def _follow_moves(self, replica: _Replica, *, is_source: bool) -> None:
+        log = range(replica.group.raft.log.first_index, replica.group.applied + 1)
+        due = replica.vacated.take_pass(
+            self._clock.now_ms, log=log, is_source=is_source, free_bytes=self._free_bytes()
+        )
+        if due is not None:
+            replica.thorough, replica.candidates, replica.round = due, Candidates(), None
+            # In advance, or the full entries of other queues would hold the pass up.
+            replica.credit_bytes += _credit_for(due.vacated_bytes, KEPT_PERCENT_MAX)
+        if log.start < replica.thorough.stop:
+            replica.group.compact_soon()
+
+    def _trim_dead(self, replica: _Replica) -> None:
+        if self._clock.now_ms - replica.checked_ms < TRIM_MS:
+            return
+        compactor, dead = replica.group.compactor, replica.machine.live().dead
+        is_overdue = replica.checkpoint == compactor.checkpoint.index
+        if is_overdue and dead and min(dead) < replica.group.raft.log.first_index:
+            compactor.request_checkpoint()
+        replica.checkpoint, replica.checked_ms = compactor.checkpoint.index, self._clock.now_ms
 
     def _is_current(self, replica: _Replica) -> bool:
         group = replica.group
@@ -139,9 +189,15 @@ class Hollower:
         if self._clock.now_ms < replica.rests_until_ms or replica.machine.is_counting:
             return None
         uses = replica.candidates.choose(replica.machine.live())
+        if pinned := replica.machine.state_of(MoveMarks).incoming.pinned_among(uses):
+            replica.candidates.mark_examined({index: uses.pop(index) for index in pinned})
         if not uses:
             return None
-        return _Round(replica.group.applied, uses, Census(replica.machine.stored_queues(), uses), deque(uses))
+        census = Census(replica.machine.stored_queues(), uses)
+        thorough = replica.candidates.never_examined([each for each in uses if each < replica.thorough.stop])
+        if not thorough:
+            replica.credit_bytes = min(replica.credit_bytes, CREDIT_BYTES_MAX)
+        return _Round(replica.group.applied, uses, census, deque(uses), thorough)
 
     def _step(self, replica: _Replica, work: _Round) -> bool:
         """Returns whether the round goes on."""
@@ -156,9 +212,11 @@ class Hollower:
                 return True
             self._replace(replica, work)
         work.ends_ms = work.ends_ms or self._clock.now_ms + ROUND_MS_MAX
-        if self._clock.now_ms >= work.ends_ms or work.made_bytes >= ROUND_BYTES_MAX:
+        if self._clock.now_ms >= work.ends_ms:
             return False
-        replica.credit_bytes = min(replica.credit_bytes + ALLOWANCE_BYTES, CREDIT_BYTES_MAX)
+        if work.made_bytes >= UNWRITTEN_BYTES_MAX:
+            work.made_bytes = 0
+        replica.earn(ALLOWANCE_BYTES)
         self._read_more(replica, work)
         return bool(work.unread or work.made)
 
@@ -166,6 +224,7 @@ class Hollower:
         live, until_bytes = replica.machine.live(), self.read_bytes + STEP_BYTES_MAX
         examined: dict[int, int] = {}
         pending: list[int] = []  # requested together, or a cold store would give one entry a tick
+        spans_left = STEP_SPANS_MAX
         for _ in range(min(STEP_ENTRIES_MAX, len(work.unread))):
             pending_bytes = len(pending) * BATCH_BYTES_MAX
             if pending_bytes >= min(replica.credit_bytes, STEP_BYTES_MAX) or self.read_bytes >= until_bytes:
@@ -179,25 +238,30 @@ class Hollower:
             except (KeyError, DamagedRow):
                 entry = None  # whoever needs its messages has it repaired
             if entry is not None:
-                self._examine(replica, work, entry)
+                spans_left -= self._examine(replica, work, entry)
             examined[index] = work.uses[index]
+            if spans_left <= 0:
+                break
         work.unread.extendleft(reversed(pending))
         replica.candidates.mark_examined(examined)
 
-    def _examine(self, replica: _Replica, work: _Round, entry: Entry) -> None:
+    def _examine(self, replica: _Replica, work: _Round, entry: Entry) -> int:
+        """Returns how many spans it has handled."""
         size_bytes = len(entry.data)
         self.read_bytes += size_bytes
         replica.credit_bytes -= size_bytes + ENTRY_COST_BYTES
         spans = work.census.spans(entry.index) if size_bytes > FREED_BYTES_MIN else None
-        bytes_max = min(size_bytes * KEPT_PERCENT_MAX // 100, size_bytes - FREED_BYTES_MIN)
-        data = hollowed(entry.data, spans, as_of=work.as_of, bytes_max=bytes_max) if spans else None
-        if data is None:
-            return
-        if not work.made_bytes:
-            replica.group.compactor.request_checkpoint()
-        work.made.append((entry._replace(kind=EntryKind.HOLLOW, data=data), size_bytes - len(data)))
-        work.made_bytes += len(data)
-        replica.credit_bytes += CREDIT_PER_FREED_BYTE * (size_bytes - len(data))
+        if not spans:
+            return 0
+        percent = replica.thorough.kept_percent_max if entry.index in work.thorough else KEPT_PERCENT_MAX
+        bytes_max = min(size_bytes * percent // 100, size_bytes - FREED_BYTES_MIN)
+        if (data := hollowed(entry.data, spans, as_of=work.as_of, bytes_max=bytes_max)) is not None:
+            if not work.made_bytes:
+                replica.group.compactor.request_checkpoint()
+            work.made.append((entry._replace(kind=EntryKind.HOLLOW, data=data), size_bytes - len(data)))
+            work.made_bytes += len(data)
+            replica.earn(_credit_for(size_bytes - len(data), percent))
+        return len(spans)
 
     def _replace(self, replica: _Replica, work: _Round) -> None:
         live, write = replica.machine.live(), GroupWrite(replica.group.id)
@@ -211,3 +275,7 @@ class Hollower:
         if write.live_rows:
             replica.group.compactor.marks.note_entries(hollowed=write.replaced)
             self._write(replica.group, GroupOutput(write=write))
+
+
+def _credit_for(freed_bytes: int, kept_percent_max: int) -> int:
+    return CREDIT_PER_REPLACED_BYTE * freed_bytes * 100 // max(100 - kept_percent_max, 1)

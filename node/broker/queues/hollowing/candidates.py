@@ -5,7 +5,7 @@ stored: a new process examines everything again.
 """
 
 import heapq
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from node.broker.queues.state import columns
 from node.broker.queues.state.refcounts import EntryRefCounts
@@ -55,6 +55,9 @@ class Candidates:
                 if len(chosen) >= ENTRIES_MAX or uses >= USES_MAX:
                     return chosen
         return chosen
+
+    def never_examined(self, indexes: Collection[int]) -> set[int]:
+        return set(indexes).difference(*map(self._known, {index >> PAGE_SHIFT for index in indexes}))
 
     def mark_examined(self, uses: Mapping[int, int]) -> None:
         by_page: dict[int, dict[int, int]] = {}

@@ -21,6 +21,10 @@ class Census:
     Entries may be applied between two visits. A reference never passes to another queue, and a dead message never
     revives. So the census has every message that is live at the last visit.
 
+    The exception is an entry that an incoming copy pins: its messages are in no queue, and enter one at the import.
+    Equal sums do not rule that out, because the readers of a stream take further references. So no such entry may be
+    wanted. An entry gets its pins while it is applied, and never later.
+
     Args:
         uses: the reference counts of the wanted entries, at this moment.
 
@@ -65,6 +69,6 @@ class Census:
         return not self._blocks
 
     def spans(self, index: int) -> list[Span] | None:
-        """The live messages of an entry. None: its count differs, so some have died, or something else refers to it."""
+        """The live messages of an entry. None: its count differs, so it is changing."""
         spans = self._spans[index]
         return spans if sum([count for _, _, count in spans]) == self._uses[index] else None

@@ -6,7 +6,7 @@ C uid 2 key            a row of the queue, with the places of this shard
 """
 
 import struct
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
@@ -91,6 +91,11 @@ class IncomingCopies:
 
     def pins(self, uid: int) -> list[Run]:
         return list(map(pin_of, self.by_uid[uid].places.blocks))
+
+    def pinned_among(self, indexes: Collection[int]) -> set[int]:
+        return {
+            index for copy in self.by_uid.values() for index in filter(copy.places.has_copies_in, indexes)
+        }
 
     # --- checkpoints ---
 

@@ -42,16 +42,19 @@ NO_MARK = MoveMark(0, Stage.STAYING)
 class MoveMarks:
     """`by_uid` has the marks, and `dirty` the uids whose marks have changed since the last checkpoint.
 
+    `vacated_bytes` counts what has left with queues since this state was loaded. It is not replicated.
+
     Invariant: `Engine.departed` has the uids of the sealed marks, and `Engine.sealed` no others.
     """
 
-    __slots__ = ("by_uid", "dirty", "engine", "incoming")
+    __slots__ = ("by_uid", "dirty", "engine", "incoming", "vacated_bytes")
 
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
         self.by_uid: dict[int, MoveMark] = {}
         self.incoming = IncomingCopies(engine)
         self.dirty: set[int] = set()
+        self.vacated_bytes = 0
 
     def get(self, uid: int) -> MoveMark:
         return self.by_uid.get(uid, NO_MARK)
@@ -67,7 +70,10 @@ class MoveMarks:
 
     def drop_sealed(self, uid: int) -> None:
         if (queue := self.engine.sealed.get(uid)) is not None:
-            self.engine.dirty.is_save_due |= not queue.is_drained()  # only a checkpoint frees its entries
+            if not queue.is_drained():
+                self.engine.dirty.is_save_due = True  # only a checkpoint frees its entries
+                history_bytes = queue.kind.history.size_bytes if queue.kind.history is not None else 0
+                self.vacated_bytes += max(queue.stored_bytes + history_bytes, 1)  # bodies may be empty
             self.engine.drop(queue)
 
     def drop(self, uid: int) -> None:

@@ -4,6 +4,7 @@ Spans are copied in the order of their places, so sorted runs stay sorted. Spans
 dead message never revives, so each live run lies within one span.
 """
 
+from array import array
 from bisect import bisect_right
 from functools import partial
 from typing import Final
@@ -24,19 +25,25 @@ _COUNT, _NEW_INDEX = 3, 4
 class PlaceTable:
     """`blocks` has one for each command `copy_messages`, and `end` is the place behind the last span."""
 
-    __slots__ = ("_hint", "_starts", "blocks", "end")
+    __slots__ = ("_hint", "_indexes", "_starts", "blocks", "end")
 
     def __init__(self) -> None:
         self.blocks: list[bytes] = []
         self.end: Place = (0, 0, 0)
         self._starts: list[list[int]] = []
+        self._indexes = array("Q")  # of the entries with the copies, ascending
         self._hint = 0  # the position that was found last. Mostly the next run is there, or beside it
 
     def add(self, block: bytes) -> None:
         self.blocks.append(block)
+        self._indexes.append(columns.bounds(block, _NEW_INDEX)[0])
         self._starts.append(_place_at(block, 0))
         index, offset, first, count, *_ = columns.record(block, columns.length(block) - 1)
         self.end = (index, offset, first + count)
+
+    def has_copies_in(self, index: int) -> bool:
+        following = bisect_right(self._indexes, index)
+        return following > 0 and self._indexes[following - 1] == index
 
     def translate(self, run: Run) -> Run:
         """A run whose messages were not copied, because they had died, gets the log index `NO_ENTRY`."""

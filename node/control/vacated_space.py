@@ -1,0 +1,67 @@
+"""Decides when a replica frees the space of queues that have moved to other shards.
+
+Queues share their entries, so a move leaves each entry a little dead, and the usual rule of hollower.py keeps it. A
+thorough pass rewrites such entries too. It writes several bytes for each that it frees, so one pass serves a whole
+series of moves.
+"""
+
+from typing import NamedTuple
+
+from node.broker.queues.machine import QueueMachine
+from node.broker.queues.moves.marks import MoveMarks
+
+KEPT_PERCENT_MAX = 90
+TIGHT_KEPT_PERCENT_MAX = 98
+"""On a tight disk, the next queue may be unable to move until the last one has freed its space."""
+SERIES_GAP_MS = 3_000
+"""A series of moves has ended when none was planned for so long."""
+DELAY_MS_MAX = 60_000
+"""After the last departure. A move that does not get on may wait for this very space."""
+
+
+class ThoroughPass(NamedTuple):
+    """It examines each entry below `stop` once. `vacated_bytes`: what it may find, as far as this process knows."""
+
+    stop: int = 0
+    kept_percent_max: int = 0
+    vacated_bytes: int = 0
+
+
+class VacatedSpace:
+    """Nothing is stored. A replica that begins with a tombstone makes a pass, in case one was cut short."""
+
+    def __init__(self, machine: QueueMachine, now_ms: int) -> None:
+        marks = machine.state_of(MoveMarks)
+        self._machine = machine
+        self._is_inherited = self._is_owed = bool(marks.engine.departed)
+        self._seen_bytes = self._passed_bytes = 0  # values of `MoveMarks.vacated_bytes`
+        self._departed_ms = self._planned_ms = now_ms
+
+    def take_pass(self, now_ms: int, *, log: range, is_source: bool, free_bytes: int) -> ThoroughPass | None:
+        """The pass that is due now, if any.
+
+        Args:
+            log: the applied entries that are not compacted.
+            is_source: of a planned move.
+            free_bytes: until the disk alarm.
+        """
+        total_bytes = self._machine.state_of(MoveMarks).vacated_bytes
+        if total_bytes != self._seen_bytes:
+            self._seen_bytes, self._departed_ms, self._is_owed = total_bytes, now_ms, True
+        if is_source:
+            self._planned_ms = now_ms
+        due_ms = min(
+            max(self._planned_ms, self._departed_ms) + SERIES_GAP_MS, self._departed_ms + DELAY_MS_MAX
+        )
+        if not self._is_owed or now_ms < due_ms:
+            return None
+        self._is_owed = False
+        vacated_bytes, kept_bytes = (
+            total_bytes - self._passed_bytes,
+            sum(self._machine.stored_by_uid().values()),
+        )
+        if 100 * vacated_bytes < kept_bytes and not self._is_inherited:
+            return None  # not worth reading all the rest yet
+        self._passed_bytes, self._is_inherited = total_bytes, False
+        percent = TIGHT_KEPT_PERCENT_MAX if free_bytes < 2 * vacated_bytes else KEPT_PERCENT_MAX
+        return ThoroughPass(log.stop if vacated_bytes else log.start, percent, vacated_bytes)
