@@ -3,7 +3,7 @@
 Reading does not end such a message. So these have a table of their own, and push out no message that waits in a queue.
 """
 
-from bisect import bisect_left
+from bisect import bisect_left, insort
 from collections import deque
 from dataclasses import dataclass
 from operator import attrgetter
@@ -41,12 +41,12 @@ class StreamTimelines:
         self._by_age: tuple[deque[Stored], ...] = (deque(), deque())  # by `Mark.is_sampled`
 
     def add(self, message: Stored) -> None:
-        """It must have the highest offset of its stream."""
+        """It has the highest offset of its stream, unless it comes from a replica that lags behind a move."""
         by_age = self._by_age[message.mark.is_sampled]
         if len(by_age) >= STORED_MAX:
             self._remove(by_age.popleft())
         by_age.append(message)
-        self.by_uid.setdefault(message.name[0], []).append(message)
+        insort(self.by_uid.setdefault(message.name[0], []), message, key=_offset_of)
 
     def within(self, uid: int, start: int, stop: int) -> list[Stored]:
         messages = self.by_uid[uid]
@@ -55,12 +55,21 @@ class StreamTimelines:
         ]
 
     def drop_group(self, group: int) -> None:
-        for uid in [uid for uid, messages in self.by_uid.items() if messages[0].group == group]:
-            del self.by_uid[uid]
-        self._by_age = tuple([deque([each for each in old if each.group != group]) for old in self._by_age])
+        self._drop([each for by_age in self._by_age for each in by_age if each.group == group])
+
+    def drop_stream(self, group: int, uid: int) -> int:
+        """Returns how many messages that were."""
+        self._drop(dropped := [each for each in self.by_uid.get(uid, ()) if each.group == group])
+        return len(dropped)
+
+    def _drop(self, messages: list[Stored]) -> None:
+        for message in messages:
+            self._remove(message)
+        if gone := set(messages):
+            self._by_age = tuple([deque([each for each in old if each not in gone]) for old in self._by_age])
 
     def _remove(self, message: Stored) -> None:
         messages = self.by_uid[message.name[0]]
-        del messages[bisect_left(messages, message.offset, key=_offset_of)]
+        del messages[messages.index(message, bisect_left(messages, message.offset, key=_offset_of))]
         if not messages:
             del self.by_uid[message.name[0]]

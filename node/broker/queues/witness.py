@@ -182,12 +182,21 @@ class Witness:
         """The state is replaced, so any step may have been missed."""
         self.streams.drop_group(self.group)
         for uid in list(self.followed):
-            self.give_up(uid)
+            for message in self._all_of(uid):
+                self._give_up(message)
 
     def give_up(self, uid: int) -> None:
-        """Follow the messages of a queue no further."""
-        for message in [each for same in self.followed.get(uid, {}).values() for each in same.values()]:
+        """The queue leaves for another shard, where nobody knows the marks of its messages."""
+        for message in self._all_of(uid):
+            self._release(message, "")
+            if not message.has_left:
+                self._report(message, "queue_moved", {})
             self._give_up(message)
+        if (count := self.streams.drop_stream(self.group, uid)) and self.sightings is not None:
+            self.sightings.skip(uid, count)
+
+    def _all_of(self, uid: int) -> list[_Message]:
+        return [each for same in self.followed.get(uid, {}).values() for each in same.values()]
 
     def marks_in(self, uid: int, run: Run) -> Marks:
         """For the next hop of dead letters."""

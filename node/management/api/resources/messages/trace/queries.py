@@ -17,7 +17,7 @@ from node.message.ids import ids_of
 from node.session.clients.client import Row
 from node.session.tracing.notes import Note
 from node.session.tracing.ring import Kept, NoteRing, Source
-from node.system.cooperative import map_cooperatively, yield_if_due
+from node.system.cooperative import filter_cooperatively, map_cooperatively, yield_if_due
 
 SEARCH_S: Final = 1.0
 """A node searches its queues for so long, the shortest first. That is half the timeout of a query."""
@@ -127,7 +127,12 @@ async def _search(core: NodeCore, query: FindMessage) -> AsyncIterator[list[Row]
         found_count += len(found)
         if found:
             yield [{"waiting": (uid, *each)} for each in found]
-    yield [{"searched": searched}]
+    groups, moves = {uid: group for _, group, uid in queues}, core.frontend.moves
+
+    def has_stayed(uid: int) -> bool:
+        return not moves.is_moving(uid) and uid in core.metadata.topology.uids_in(groups[uid])
+
+    yield [{"searched": await filter_cooperatively(has_stayed, searched)}]
 
 
 async def _search_queue(
