@@ -37,8 +37,11 @@ def verify(target: Target, manifest: Manifest, progress: Progress, identities: I
     _require_key(manifest, identities)
     progress.begin("verifying", manifest.size_bytes)
     reader = PartReader(target, progress.advance, identities)
-    contents = [_verify_group(reader, number, group) for number, group in enumerate(manifest.groups)]
-    return Contents(sum(each.queues for each in contents), sum(each.messages for each in contents))
+    queues: dict[int, int] = {}  # by uid, because two shards have a queue during its cutover
+    ended = sum(
+        [_verify_group(reader, number, group, queues) for number, group in enumerate(manifest.groups)]
+    )
+    return Contents(len(queues), sum(queues.values()) + ended)
 
 
 def _require_key(manifest: Manifest, identities: Identities) -> None:
@@ -53,7 +56,8 @@ def _require_key(manifest: Manifest, identities: Identities) -> None:
     raise BackupError(f"{needed}: give its file with --identity (in the chart: restore.identitySecret)")
 
 
-def _verify_group(reader: PartReader, number: int, group: Group) -> Contents:
+def _verify_group(reader: PartReader, number: int, group: Group, queues: dict[int, int]) -> int:
+    """Enters the messages of its queues into `queues`. Returns those of the queues that have ended."""
     machine = MetadataMachine(0) if number == METADATA_GROUP else QueueMachine(0)
     machine.version = group.version
     rows = list(reader.rows(group.rows))
@@ -68,10 +72,11 @@ def _verify_group(reader: PartReader, number: int, group: Group) -> Contents:
     if missing := len(live) - found - sum(index in live for index in group.lost):
         raise Damaged(f"group {number} lacks {missing} of the log entries that hold its messages")
     if isinstance(machine, MetadataMachine):
-        return Contents(0, 0)
-    uids = machine.queue_uids()
-    counts = [sum(machine.counts(uid)[:2] + machine.waiting(uid)) for uid in (*uids, *machine.ended_uids())]
-    return Contents(len(uids), sum(counts))
+        return 0
+    sealed = [uid for uid in machine.stored_queues() if machine.is_sealed(uid) and uid not in queues]
+    for uid in (*machine.queue_uids(), *sealed):
+        queues[uid] = sum(machine.counts(uid)[:2] + machine.waiting(uid))
+    return sum([sum(machine.waiting(uid)) for uid in machine.ended_uids()])
 
 
 def verify_files(target: Target, manifest: Manifest, progress: Progress, intact: Set[str]) -> None:

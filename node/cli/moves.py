@@ -12,6 +12,7 @@ REPORT_S = 1.0
 BAR_WIDTH = 20
 
 _ACTIONS = {"join": "is joining", "drain": "is being drained", "replace": "is being replaced"}
+_STATES = {"switching": ", switching", "throttling": ", its publishers are slowed"}
 _REASONS = {
     "operator": "on request",
     "load": "to balance the load",
@@ -25,7 +26,8 @@ def moves_of(cluster: Item) -> list[Item]:
     return [*cluster["moves"], *cluster.get("queue_moves", ())]
 
 
-def describe_move(move: Item) -> str:
+def describe_move(move: Item, *, has_bar: bool = False) -> str:
+    """That of a queue always has a progress bar."""
     if "queue" in move:
         return _describe_queue_move(move)
     text = (
@@ -40,6 +42,8 @@ def describe_move(move: Item) -> str:
         text += f", {move['copied_bytes'] / (1 << 20):.1f} MiB" + (
             "" if move["kind"] == "join" else " copied"
         )
+    if has_bar and move["groups_done"] is not None and move["groups"]:
+        text += f" {_bar(move['groups_done'], move['groups'])}"
     return _with_wait(text, move)
 
 
@@ -55,7 +59,7 @@ def describe_progress(move: Item) -> str:
     text = _bar(move["percent"] or 0, 100)
     if move["percent"] is not None:
         text += f" {move['percent']}%, {move['copied_bytes'] / (1 << 20):.1f} MiB copied"
-    return _with_wait(text + ", switching" * (move["state"] == "switching"), move)
+    return _with_wait(text + _STATES.get(move["state"], ""), move)
 
 
 def _bar(done: int, total: int) -> str:

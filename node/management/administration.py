@@ -31,7 +31,7 @@ from node.errors import AmqpError, PreconditionFailed, ResourceError
 from node.limits import REQUEST_TIMEOUT_MS
 from node.management.awaiting import NO_QUORUM, Replies, run_script
 from node.management.drain_watch import DrainWatch
-from node.management.interfaces import Caller, Command, RetiredError, UnansweredError
+from node.management.interfaces import Caller, Command, QueueMovedError, RetiredError, UnansweredError
 from node.management.links import await_stopped
 from node.management.queries import Queries
 from node.session.access.token_scopes import Identity
@@ -278,6 +278,7 @@ class Administration:
         *,
         subject: Detail = NO_SUBJECT,
         count: Count | None = None,
+        queue: QueueRecord | None = None,
     ) -> object:
         """Commit a command in any group, and return its reply once the audit trail has the change.
 
@@ -285,8 +286,11 @@ class Administration:
             change: describes it in words.
             subject: what the command does to what. The metadata sees that by itself, if it changes audited rows.
             count: tells from the reply how many messages the command has affected.
+            queue: the one that the command names; see `check_place`.
         """
         await self._confirm_rights(caller)
+        if queue is not None:
+            self.check_place(queue)
 
         def change_and_record(task: Task) -> Generator[None, Any, object]:
             """The shard may apply the command after the request has timed out."""
@@ -346,6 +350,7 @@ class Administration:
             lambda request_id: before + command(request_id),
             subject=subject,
             count=count,
+            queue=record,
         )
 
     async def submit_to_queues(
@@ -363,20 +368,19 @@ class Administration:
         A command whose reply is bytes has more to do, and is sent again with these as `resume`.
         """
 
-        async def finish(record: QueueRecord) -> object:
-            own = partial(command, uid=record.uid)
-            while isinstance(reply := await self._request(record.group, own, caller.name), bytes):
-                own = partial(command, uid=record.uid, resume=reply)
-            return reply
+        async def finish(uid: int) -> object:
+            own = partial(command, uid=uid)
+            while (record := await self.settled_queue(uid)) is not None:
+                if not isinstance(reply := await self._request(record.group, own, caller.name), bytes):
+                    return reply
+                own = partial(command, uid=uid, resume=reply)
+            return Rejection.NO_QUEUE
 
         await self._confirm_rights(caller)
         await self.record(caller, detail)
         replies: list[object] = []
         for start in range(0, len(uids), at_once):
-            batch = uids[start : start + at_once]
-            await self.await_moves(batch)
-            records = filter(None, map(self._core.metadata.topology.queue_by_uid, batch))
-            replies += await asyncio.gather(*map(finish, records))
+            replies += await asyncio.gather(*map(finish, uids[start : start + at_once]))
             self.check_service(caller)
         return replies
 
@@ -467,6 +471,21 @@ class Administration:
         """Wait while one of these queues moves between shards. Look its record up afterwards."""
         while self._core.frontend.moves.is_any_moving(uids):
             await self.run(lambda task: task.wait(self._core.frontend.moves.ended, has_deadline=True))
+
+    async def settled_queue(self, uid: int) -> QueueRecord | None:
+        """Its record once it is in no cutover. None: it is deleted."""
+        await self.await_moves([uid])
+        return self._core.metadata.topology.queue_by_uid(uid)
+
+    def check_place(self, record: QueueRecord) -> None:
+        """Raises QueueMovedError unless the shard of a settled record still serves the queue.
+
+        No queue is sealed before this node has agreed. So all that was read until now is right, and a command that is
+        submitted now comes in time.
+        """
+        present = self._core.metadata.topology.queue_by_uid(record.uid) or record
+        if present.group != record.group or self._core.frontend.moves.is_moving(record.uid):
+            raise QueueMovedError(f"queue '{record.name}' is switching to another shard: repeat the request")
 
     async def query_queue(self, record: QueueRecord) -> object:
         """Wait until this node has applied all earlier operations on a queue; returns the queue's state."""

@@ -287,3 +287,7 @@ class RetiredError(Exception):
 
 class UnansweredError(Exception):
     """No quorum responded in time. The change may still be applied."""
+
+
+class QueueMovedError(UnansweredError):
+    """A cutover has overtaken a request before it changed anything. The server runs its handler again."""

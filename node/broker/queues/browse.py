@@ -19,7 +19,6 @@ from node.broker.queues.state.queue import TIME_MAX, Queue
 from node.broker.queues.state.runs import (
     COUNT,
     FIRST,
-    LOG_INDEX,
     Run,
     expiry_of,
     first_part,
@@ -97,14 +96,15 @@ def browse(queue: Queue, state: MessageState, start: Position) -> Iterator[list[
         yield batch
 
 
-def first_waiting(queue: Queue) -> int:
-    """Return the log index of the oldest message at the head of a lane. 0: no message waits.
+def first_waiting(queue: Queue) -> Run | None:
+    """Return the oldest run at the head of a lane. None: no message waits.
 
     Read-ahead was in the queue a moment ago. So it counts only if nothing else waits.
     """
     if queue.ready_count:
-        return min([index for lane in queue.fronts if (index := lane.first_index)])
-    return min([_first_ahead(consumer)[1] for consumer in queue.consumers.reading_ahead.values()], default=0)
+        return min([run for lane in queue.fronts if (run := lane.first_run)])
+    ahead = [run for consumer in queue.consumers.reading_ahead.values() if (run := _first_ahead(consumer)[1])]
+    return min(ahead, default=None)
 
 
 def _browsed(position: Position, state: MessageState, run: Run, since_ms: int = 0) -> BrowsedRun:
@@ -214,15 +214,15 @@ def _since(consumer: Consumer, delivery_id: int) -> int:
     return consumer.assigned_at[index - 1][1] if index else 0
 
 
-def _first_ahead(consumer: Consumer) -> tuple[int, int]:
-    """Return the first delivery id of a consumer's read-ahead (its newest messages), and that message's log index."""
+def _first_ahead(consumer: Consumer) -> tuple[int, Run | None]:
+    """Return the first delivery id of a consumer's read-ahead (its newest messages), and that message's run."""
     left = read_ahead_count([consumer])
     for chunk in reversed(consumer.chunks.values()):
         for run_id, run in reversed(chunk):
             if left <= run[COUNT]:
-                return run_id + run[COUNT] - left, run[LOG_INDEX]
+                return run_id + run[COUNT] - left, run
             left -= run[COUNT]
-    return 0, 0
+    return 0, None
 
 
 # --- dead letters ------------------------------------------------------------------------------------

@@ -50,7 +50,7 @@ from node.broker.queues.state.dead_letter_outbox import DeadLetter
 from node.broker.queues.state.history import History
 from node.broker.queues.state.queue import TIME_MAX, Queue
 from node.broker.queues.state.refcounts import EntryRefCounts, LiveSnapshot
-from node.broker.queues.state.runs import COUNT, LOG_INDEX
+from node.broker.queues.state.runs import COUNT, LOG_INDEX, Run
 from node.broker.queues.streams import forgetting
 from node.broker.queues.streams.commands import Seek
 from node.broker.queues.streams.handlers import facts_of
@@ -324,13 +324,17 @@ class QueueMachine:
         exported = uid in self._engine.departed and self.state_of(MoveMarks).get(uid).exported
         return import_queue(uid, exported) if exported else self._engine.sealed.get(uid)
 
+    def _readable(self, uid: int) -> Queue | None:
+        """Also while it is sealed with its messages."""
+        return self._queues.get(uid) or self._engine.sealed.get(uid)
+
     def is_sealed(self, uid: int) -> bool:
         """See `Engine.sealed`."""
         return uid in self._engine.sealed
 
     def export_rows(self, uid: int) -> dict[bytes, bytes]:
         """See `moves.rows.export_rows`. Empty: the queue is not here."""
-        queue = self._queues.get(uid) or self._engine.sealed.get(uid)
+        queue = self._readable(uid)
         return export_rows(queue, self.version) if queue is not None else {}
 
     def is_empty(self, uid: int) -> bool:
@@ -340,21 +344,21 @@ class QueueMachine:
 
     def stream(self, uid: int) -> Stream | None:
         """None: there is no such stream here. Do not change it, or keep it."""
-        return stream_of(self._queues.get(uid))
+        return stream_of(self._readable(uid))
 
     def history(self, uid: int) -> History | None:
         """Like `stream`, for any queue that keeps messages."""
-        queue = self._queues.get(uid)
+        queue = self._readable(uid)
         return queue.kind.history if queue is not None else None
 
     def last_uses(self, uid: int, what: Remembered, after: bytes) -> tuple[dict[bytes, int], bytes]:
         """See `forgetting.last_uses`."""
-        stream = self.stream(uid)
+        stream = stream_of(self._queues.get(uid))
         return forgetting.last_uses(self._queues[uid], stream, what, after) if stream else ({}, b"")
 
     def attached_readers(self, uid: int) -> list[AttachedReader]:
         stream = self.stream(uid)
-        return attached_readers(self._queues[uid], stream) if stream is not None else []
+        return attached_readers(self._engine.stored[uid], stream) if stream is not None else []
 
     def history_summary(self, uid: int) -> HistorySummary | None:
         queue = self._queues.get(uid) or self._sealed(uid)
@@ -414,14 +418,14 @@ class QueueMachine:
 
     def waiting(self, uid: int) -> tuple[int, int]:
         """Return the numbers of (delayed messages, dead letters that are not forwarded yet) of a queue."""
-        queue = self._queues.get(uid) or self._engine.ended.get(uid)
+        queue = self._readable(uid) or self._engine.ended.get(uid)
         if queue is None:
             return 0, 0
         return queue.delayed.count, queue.outbox.message_count
 
     def stored_bytes(self, uid: int) -> int:
         """Return the bytes of all messages of a queue, wherever they wait, as far as it knows them."""
-        queue = self._queues.get(uid) or self._engine.ended.get(uid)
+        queue = self._readable(uid) or self._engine.ended.get(uid)
         if queue is None:
             return 0
         return queue.stored_bytes + (queue.kind.history.size_bytes if queue.kind.history is not None else 0)
@@ -430,7 +434,7 @@ class QueueMachine:
         """The `stored_bytes` of the queues that may have some."""
         return {
             uid: queue.stored_bytes if queue.kind.history is None else self.stored_bytes(uid)
-            for queues in (self._queues, self._engine.ended)
+            for queues in (self._queues, self._engine.ended, self._engine.sealed)
             for uid, queue in queues.items()
             if queue.stored_bytes or queue.kind.history is not None
         }
@@ -465,10 +469,10 @@ class QueueMachine:
                 counts[uid] = count
         return counts
 
-    def first_waiting(self, uid: int) -> int:
-        """The log index of the oldest message that waits in a queue. 0: there is none."""
-        queue = self._queues.get(uid)
-        return first_waiting(queue) if queue is not None and not stream_of(queue) else 0
+    def first_waiting(self, uid: int) -> Run | None:
+        """The run of the oldest message that waits in a queue."""
+        queue = self._readable(uid)
+        return first_waiting(queue) if queue is not None and not stream_of(queue) else None
 
     def pause(self, uid: int) -> Pause | None:
         """Since when the consumers of a queue are paused, and by whom. None: they are not."""
@@ -488,7 +492,7 @@ class QueueMachine:
         return queue.consumers.sole() if queue is not None else None
 
     def browse(self, uid: int, state: MessageState, start: Position) -> Iterator[list[BrowsedRun]]:
-        queue = self._queues.get(uid)
+        queue = self._readable(uid)
         return browse(queue, state, start) if queue is not None else iter(())
 
     def take_enqueued(self) -> int:

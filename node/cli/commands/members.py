@@ -54,7 +54,7 @@ def _nodes(api: ApiClient, options: argparse.Namespace) -> None:
     for member in cluster["members"]:
         if member["note"]:
             print_line(f"{member['name']} {member['note']}")
-    moves = list(map(describe_move, moves_of(cluster))) or ["no moves"]
+    moves = [describe_move(move, has_bar=True) for move in moves_of(cluster)] or ["no moves"]
     for line in (*cluster.get("why_no_moves", ()), *moves):
         print_line(line)
 

@@ -8,6 +8,7 @@ A resource is a subclass of `Resource` in resources/; resources/topology/pause.p
   tests/management/api/test_audited_routes.py.
 - `request.client` opens an internal client with the caller's permissions, for queues, exchanges and messages.
 - The node may have no replica of a queue. So use `read_queues`, `count_shards` or `search_in`, and never read a shard.
+- A queue may move at any `await`. Get it by `open_queue` or `find_settled`, and call `check_place` after reading.
 - Return a JSON value, `Created` or None. A `Listing` adds paging, sorting, filters and columns.
 - Raise an error of errors.py. What the node's parts raise gets its status from `REFUSALS`.
 - Do work that grows with the number of queues, bindings or connections through node/system/cooperative.py, and return

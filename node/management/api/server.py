@@ -1,7 +1,7 @@
 """Dispatches HTTP requests to resources: authentication, authorization by tag, and response encoding."""
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import replace
 from functools import partial
@@ -47,7 +47,7 @@ from node.management.api.responses.json_writer import encode_json, gather, strea
 from node.management.api.responses.pagination import Listing, columns_of, is_whole
 from node.management.api.responses.server_sent_events import stream_events
 from node.management.definitions.section import InvalidDefinitions
-from node.management.interfaces import RetiredError, UnansweredError
+from node.management.interfaces import QueueMovedError, RetiredError, UnansweredError
 from node.session.access.remote_grant import UNANSWERED
 from node.session.access.token_scopes import TryLater
 from node.session.faults import REQUEST
@@ -248,8 +248,10 @@ def _segments(raw_path: str, query: Mapping[str, str]) -> list[str]:
 
 async def _call_handler(resource: Resource, request: ApiRequest) -> Result:
     await request.decide_vhosts()
-    result: Result = await getattr(resource, request.method.lower())(request)
-    return result
+    handler: Callable[[ApiRequest], Awaitable[Result]] = getattr(resource, request.method.lower())
+    with suppress(QueueMovedError):
+        return await handler(request)
+    return await handler(request)
 
 
 async def _list_response(listing: Listing[Any], query: Mapping[str, str]) -> web.Response:

@@ -62,6 +62,7 @@ class ShardLevels:
         """None wherever the caller may pause, and then the result."""
         core, groups = self._core, self._core.host.groups
         is_kept = wanted == ALL_UIDS and core.shards.get(gid) is machine and gid in groups
+        is_kept = is_kept and not core.frontend.moves.has_work
         records = (core.metadata.revision, len(core.metadata.topology.uids_in(gid)))
         state = (id(machine), machine.changes, records) if is_kept else None
         if gid in self._kept and self._kept[gid][0] == state:
@@ -69,12 +70,16 @@ class ShardLevels:
             return
         levels = Levels()
         for plain, others in read_levels(machine):
-            self._add(
-                levels, plain if wanted == ALL_UIDS else [each for each in plain if each[0] in wanted], 0
-            )
+            if wanted != ALL_UIDS or core.frontend.moves.has_work:
+                plain = [
+                    each
+                    for each in plain
+                    if each[0] in wanted and self._counts_in(gid, each[0], is_here=True)
+                ]
+            self._add(levels, plain, 0)
             yield None
             for uid in filter(wanted.__contains__, others):
-                if machine.has_queue(uid) or uid in core.metadata.topology.uids_in(gid):
+                if self._counts_in(gid, uid, is_here=machine.has_queue(uid)):
                     levels.special.append(uid)
                     self._add(levels, [(uid, *machine.counts(uid))], 0 if machine.stream(uid) is None else 3)
                 yield None
@@ -82,6 +87,16 @@ class ShardLevels:
             self._kept = {each: kept for each, kept in self._kept.items() if each in core.shards}
             self._kept[gid] = state, levels
         yield levels
+
+    def _counts_in(self, gid: int, uid: int, *, is_here: bool) -> bool:
+        """During a cutover, two shards have a queue. The source counts it until the target has taken over."""
+        core = self._core
+        if not core.frontend.moves.is_moving(uid):
+            return is_here or uid in core.metadata.topology.uids_in(gid)
+        move = core.metadata.moves.last(uid)
+        has_arrived = move.target not in core.shards or core.shards[move.target].has_queue(uid)
+        is_switched = has_arrived and uid in core.metadata.topology.uids_in(move.target)
+        return gid == (move.target if is_switched else move.source)
 
     def _add(self, levels: Levels, rows: list[Level], ready_column: int) -> None:
         for column, values in zip(

@@ -64,9 +64,9 @@ def test_oldest_waiting_message_is_known(driver: Driver) -> None:
     """Index 3 has the higher priority, and index 2 is older. After a restart, packed runs stay packed."""
     driver.checkpoint()
     restored = driver.restored()
-    assert (driver.machine.first_waiting(7), restored.first_waiting(7)) == (2, 2)
+    assert (driver.machine.first_waiting(7)[0], restored.first_waiting(7)[0]) == (2, 2)
     driver.run(commands.purge(9, 7))
-    assert (driver.machine.first_waiting(7), driver.machine.first_waiting(8)) == (0, 0)
+    assert (driver.machine.first_waiting(7), driver.machine.first_waiting(8)) == (None, None)
 
 
 def test_oldest_waiting_message_may_be_read_ahead() -> None:
@@ -78,7 +78,7 @@ def test_oldest_waiting_message_may_be_read_ahead() -> None:
     first = driver.index + 1
     for _ in range(4):
         driver.publish(1)
-    assert driver.machine.first_waiting(7) == first + 2
+    assert driver.machine.first_waiting(7)[0] == first + 2
 
 
 @pytest.mark.parametrize("place", [5, 20, 100, 200, 290])

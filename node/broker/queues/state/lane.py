@@ -81,12 +81,18 @@ class Lane:
 
     @property
     def first_index(self) -> int:
-        """The log index of the next message, 0 if the lane is empty. Packed runs stay packed."""
+        """The log index of the next message, 0 if the lane is empty."""
+        run = self.first_run
+        return run[LOG_INDEX] if run is not None else 0
+
+    @property
+    def first_run(self) -> Run | None:
+        """Like `next_run`, but packed runs stay packed."""
         if self.returned:
-            return self.returned[-1][LOG_INDEX]
+            return self.returned[-1]
         if self.ready:
-            return self.ready[0][LOG_INDEX]
-        return packed.first_run(self.packed[0][1])[LOG_INDEX] if self.packed else 0
+            return self.ready[0]
+        return packed.first_run(self.packed[0][1]) if self.packed else None
 
     @property
     def end(self) -> int:

@@ -85,6 +85,10 @@ class ParkedRuns:
         run = self.next_run()
         return run[LOG_INDEX] if run is not None else 0
 
+    @property
+    def first_run(self) -> Run | None:
+        return self.next_run()
+
     def next_run(self) -> Run | None:
         block = self.next_block()
         return packed.first_run(block) if block is not None else next(iter(self._tail.values()), None)

@@ -23,7 +23,14 @@ from node.management.api.resources.connections import visible_consumers
 from node.management.api.resources.messages.amqp10 import show_amqp10
 from node.management.api.resources.messages.history_search import local_search
 from node.management.api.resources.messages.remote_search import RemoteSearch
-from node.management.api.resources.messages.search import Cursor, Filters, FoundMessage, Search, SearchParams
+from node.management.api.resources.messages.search import (
+    Cursor,
+    Filters,
+    FoundMessage,
+    Search,
+    SearchParams,
+    move_of,
+)
 from node.management.interfaces import Command
 from node.message.field_types import shown
 from node.message.properties import BasicProperties
@@ -33,6 +40,7 @@ COUNT_DEFAULT = 50
 COUNT_MAX = 500
 PAGE_BYTES_MAX = 1 << 20
 """Message bytes in one response. A longer payload is truncated."""
+MOVE_MARK = "_"
 
 
 class BrowseParams(SearchParams):
@@ -66,6 +74,7 @@ class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
                 )
                 left_bytes -= size_bytes
                 await yield_if_due()
+        request.node.changes.check_place(record)
         await name_holders(request, messages)
         return {"messages": messages, **continuation(search)}
 
@@ -81,6 +90,7 @@ class MessagePayload(Resource, path="queues/{vhost}/{queue}/messages/{id}/payloa
         async with aclosing(search.results()) as matches:
             async for each in matches:
                 return Payload(each.record.body)
+        request.node.changes.check_place(record)
         raise errors.not_found()
 
 
@@ -109,6 +119,7 @@ async def open_queue(request: ApiRequest, *, action: str = "read", name: str | N
         record = errors.found(metadata.topology.queue(vhost, name))
     if record.exclusive:
         raise ResourceLocked(f"queue '{name}' is exclusive: only its own connection can use its messages")
+    record = errors.found(await request.node.changes.settled_queue(record.uid))
     await request.node.changes.query_queue(record)
     return record
 
@@ -126,7 +137,7 @@ async def change_messages(
     text = f"queue {record.name!r} in vhost {record.vhost!r}: {text}"
     subject = Detail("queue", action, record.vhost, record.name)
     return await request.node.changes.submit(
-        request.caller, text, record.group, command, subject=subject, count=count
+        request.caller, text, record.group, command, subject=subject, count=count, queue=record
     )
 
 
@@ -149,11 +160,14 @@ def search_in(
                 f"queue '{record.name}' is a stream: its messages are retained or delayed"
             )
         params = params.model_copy(update={"state": "retained"})
+    move = move_of(request.node.core, record.uid)
+    if move and params.ids:  # an id without a time may be from the log of another shard
+        params = params.model_copy(update={"ids": [each for each in params.ids if each.count("-") != 2]})
     filters = Filters.of(params)
     filters = replace(filters, states=tuple([state for state in filters.states if state in states]))
     if not filters.states:
         raise errors.bad_request("the operation does not apply to messages in this state")
-    cursor = Cursor.parse(params.cursor) if params.cursor else None
+    cursor = _read_cursor(params.cursor, record, move) if params.cursor else None
     if cursor is not None and (cursor.state == MessageState.RETAINED) != (params.state == "retained"):
         raise errors.bad_request("from must be the next of an earlier response")
     if record.group in request.node.core.shards:
@@ -163,9 +177,20 @@ def search_in(
     )
 
 
+def _read_cursor(text: str, record: QueueRecord, move: int) -> Cursor:
+    """Raises 400, or 409 for a place in the log of another shard. An offset is the same in each."""
+    place, _, made_after = text.partition(MOVE_MARK)
+    cursor = Cursor.parse(place)
+    if cursor.state != MessageState.RETAINED and move and made_after != str(move):
+        reason = f"queue '{record.name}' was being moved since the last page: begin again with the first"
+        raise errors.ApiError(409, "queue_moved", reason)
+    return cursor
+
+
 def continuation(search: Search) -> dict[str, Any]:
     """The response fields that let the caller resume a search."""
-    return {"next": search.cursor and str(search.cursor), "unreadable": search.unreadable}
+    suffix = f"{MOVE_MARK}{search.move}" if search.move else ""
+    return {"next": search.cursor and f"{search.cursor}{suffix}", "unreadable": search.unreadable}
 
 
 def _show(matches: FoundMessage, now_ms: int, size_max: int) -> dict[str, Any]:

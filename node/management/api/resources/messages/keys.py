@@ -40,6 +40,7 @@ class QueueKeys(Resource, path="queues/{vhost}/{queue}/keys"):
         await request.require(Behaviour.RELEASE_0_5)
         count = min(request.params(KeysParams).count, COUNT_MAX)
         rows = await request.node.stats.query_shard(ShardKeys([record.group], record.uid, count))
+        request.node.changes.check_place(record)
         await name_holders(request, rows)
         return rows
 

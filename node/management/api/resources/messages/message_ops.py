@@ -22,6 +22,7 @@ from node.management.api.resource import Resource
 from node.management.api.resources.messages.browse import change_messages, continuation, open_queue, search_in
 from node.management.api.resources.messages.search import FoundMessage, Search, SearchParams
 from node.management.api.resources.topology.queues import refuse_stream
+from node.management.interfaces import QueueMovedError
 from node.session.publishing.directives import DELIVER_AT_MS_MAX
 
 SELECTED_MAX = 10_000
@@ -98,7 +99,15 @@ class RedriveMessages(Resource, path="queues/{vhost}/{queue}/messages/redrive"):
         redriven = 0
         for target, dead_letters in targets:
             to = f" back to queue {target.name!r}"
-            redriven += await _submit(request, record, MessageAction.REDRIVE, target.uid, dead_letters, to=to)
+            try:
+                redriven += await _submit(
+                    request, record, MessageAction.REDRIVE, target.uid, dead_letters, to=to
+                )
+            except QueueMovedError:
+                if not redriven:
+                    raise
+                search.cursor = matches[0].cursor  # the caller learns what is done, and that there is more
+                break
         left = len(matches) - sum([len(dead_letters) for _, dead_letters in targets])
         return {"redriven": redriven, "left": left, **continuation(search)}
 
@@ -147,6 +156,7 @@ async def _select(
                 search.cursor = each.cursor
                 break
             matches.append(each)
+    request.node.changes.check_place(record)
     return search, matches
 
 

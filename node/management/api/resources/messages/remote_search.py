@@ -151,11 +151,12 @@ async def answer_search(core: NodeCore, query: MessageSearch) -> AsyncIterator[l
 def _pack_found(found: FoundMessage) -> list[Any]:
     exchange, routing_key, header, _ = found.record
     head = (exchange, routing_key, b64encode(header).decode())
-    return [str(found.cursor), found.run, found.ts, found.is_dead_letter, head, found.size_bytes]
+    row = [str(found.cursor), found.run, found.ts, found.is_dead_letter, head, found.size_bytes]
+    return [*row, found.copied_ms] if found.copied_ms else row  # release 1.0 fails on a longer row
 
 
 def _unpack_found(row: Any, body: bytes) -> FoundMessage:
-    cursor, (position, state, *run), ts, is_dead_letter, (exchange, routing_key, header), size_bytes = row
+    cursor, (position, state, *run), ts, is_dead_letter, (exchange, routing_key, header), size_bytes = row[:6]
     return FoundMessage(
         Cursor.parse(cursor),
         read_row(BrowsedRun, (tuple(position), MessageState(state), *run)),
@@ -163,6 +164,7 @@ def _unpack_found(row: Any, body: bytes) -> FoundMessage:
         is_dead_letter,
         Record(exchange, routing_key, b64decode(header), body),
         size_bytes,
+        *row[6:7],
     )
 
 

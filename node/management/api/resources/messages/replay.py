@@ -62,7 +62,7 @@ class QueueReplay(Resource, path="queues/{vhost}/{queue}/replay"):
             )
         command = partial(start_replay, uid=record.uid, period=period)
         if body.dry_run:
-            return _answer(await request.node.changes.read(record.group, partial(command, is_dry_run=True)))
+            return await _dry_run(request, record, period)
         until = "now" if body.until_ms is None else _format(body.until_ms)
         text = f"replay what was acknowledged from {_format(body.since_ms)} to {until}"
         command = partial(command, token=_token(body.id), by=request.caller.name)
@@ -106,8 +106,13 @@ class QueueRetained(Resource, path="queues/{vhost}/{queue}/retained"):
 
 async def _history_count(request: ApiRequest, record: QueueRecord) -> int:
     """The history outlives its setting."""
-    command = partial(start_replay, uid=record.uid, period=Period(), is_dry_run=True)
-    return int(_answer(await request.node.changes.read(record.group, command))["messages"])
+    return int((await _dry_run(request, record, Period()))["messages"])
+
+
+async def _dry_run(request: ApiRequest, record: QueueRecord, period: Period) -> dict[str, Any]:
+    request.node.changes.check_place(record)
+    command = partial(start_replay, uid=record.uid, period=period, is_dry_run=True)
+    return _answer(await request.node.changes.read(record.group, command))
 
 
 async def _open(request: ApiRequest, *, is_change: bool) -> QueueRecord:

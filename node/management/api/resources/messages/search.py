@@ -19,6 +19,7 @@ from cluster.interfaces import LostEntry, ReadPending, RepairPending
 from cluster.types import Entry
 from node.broker.queues import commands
 from node.broker.queues.browse import START, BrowsedRun, MessageState, Position, cursor_after
+from node.broker.queues.commands.publishing import arrival_ms
 from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.limits import NAME_BYTES_MAX
@@ -178,7 +179,7 @@ class Filters:
         return any(first <= at < first + run.messages for at in self.names.get(run.position[3:5], ()))
 
     def matches_time(self, name: MessageName, ts: int) -> bool:
-        """False: the message has only taken the place of the wanted one, after a rollback."""
+        """False: the message has only taken the place of the wanted one, after a rollback or a move."""
         ids = self.ids
         return ids is None or any(
             bisect_left(ids, each) < bisect_right(ids, each) for each in (_id_of(*name), _id_of(*name, ts))
@@ -223,6 +224,11 @@ def message_id_of(core: NodeCore, name: MessageName, ts: int | None) -> str:
     return _id_of(*name, ts)
 
 
+def move_of(core: NodeCore, uid: int) -> int:
+    """The last cutover of a queue, which may have given its messages new places. 0: none can have."""
+    return core.metadata.moves.last(uid).id if core.metadata.version >= Behaviour.RELEASE_1_1 else 0
+
+
 def _id_of(*numbers: int) -> str:
     return "-".join(map(str, numbers))
 
@@ -255,6 +261,7 @@ class FoundMessage(NamedTuple):
         ts: enqueue time, in ms since the epoch.
         is_dead_letter: it was dead-lettered into this queue, so its x-death was written by a broker.
         size_bytes: of the whole body. `record` may have only its beginning.
+        copied_ms: the time of its entry, if it has moved with its queue; else 0.
     """
 
     cursor: Cursor
@@ -263,12 +270,13 @@ class FoundMessage(NamedTuple):
     is_dead_letter: bool
     record: Record
     size_bytes: int
+    copied_ms: int = 0
 
     def id_in(self, core: NodeCore) -> str:
-        """Valid for as long as the message is in the queue. That of a retained message is its offset."""
+        """Valid until the message leaves, or its queue moves. That of a retained message is its offset."""
         if self.run.state == MessageState.RETAINED:
             return str(self.cursor.position[2])
-        return message_id_of(core, self.cursor.position[3:], self.ts)
+        return message_id_of(core, self.cursor.position[3:], self.copied_ms or self.ts)
 
 
 class Search:
@@ -279,11 +287,13 @@ class Search:
         unreadable: messages whose log entry is under repair or lost.
         left, left_bytes: how many more messages and bytes it may read.
         ends_s: it stops soon after this monotonic time.
+        move: see `move_of`.
     """
 
     def __init__(self, core: NodeCore, group: int, uid: int, filters: Filters, cursor: Cursor | None) -> None:
         self.cursor: Cursor | None = cursor or Cursor(filters.states[0])
         self.unreadable = 0
+        self.move = move_of(core, uid)
         self._core = core
         self._group = group
         self._uid = uid
@@ -358,13 +368,14 @@ class Search:
             else 0
         )
         entry = self._entry(run, skipped) if self.filters.may_have(run) else None
+        ts = _arrival_ms(entry, run) if entry is not None else 0
         if entry is None or not self.filters.matches_age(
-            self._core.host.directory.log_time(self._group) - entry.ts
+            self._core.host.directory.log_time(self._group) - ts
         ):
             self._advance(run, number, run.messages)
             yield None
             return
-        command_offset, record = run.position[4:]
+        (command_offset, record), copied_ms = run.position[4:], 0 if ts == entry.ts else entry.ts
         kept = kept_messages(entry.data, command_offset, record + skipped, run.messages - skipped)
         for record_number, message, is_dead_letter in kept:
             if self.left <= 0:
@@ -374,7 +385,7 @@ class Search:
             cursor = self._advance(run, number, at)
             self._advance(run, number, at + 1)
             yield (
-                FoundMessage(cursor, run, entry.ts, is_dead_letter, message, len(message.body))
+                FoundMessage(cursor, run, ts, is_dead_letter, message, len(message.body), copied_ms)
                 if self.filters.matches(cursor.position[3:], message)
                 and self.filters.matches_time(cursor.position[3:], entry.ts)
                 else None
@@ -405,6 +416,13 @@ class Search:
         if (wanted := self.filters.known_as) is not None and self._scanned[0] != entry.index:
             self._scanned = (entry.index, may_have_id(entry.data, wanted))
         return entry if self._scanned[1] else None
+
+
+def _arrival_ms(entry: Entry, run: BrowsedRun) -> int:
+    for _, found in commands.find_all(entry.data, *run.position[4:], run.messages):
+        if found.data:
+            return arrival_ms(found.data, found.command_offset, entry.ts)
+    return entry.ts
 
 
 def kept_messages(

@@ -7,7 +7,7 @@ from node.errors import ResourceLocked
 from node.management.api import errors
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
-from node.management.api.resources.topology.queues import find_queue
+from node.management.api.resources.topology.queues import find_queue, find_settled
 
 
 class QueuePause(Resource, path="queues/{vhost}/{queue}/pause", write_tag=Tag.ADMINISTRATOR):
@@ -28,8 +28,7 @@ async def _set(request: ApiRequest, *, is_paused: bool) -> None:
     if record.exclusive:
         raise ResourceLocked(f"queue '{record.name}' is exclusive: only its own connection can use it")
     await request.require(Behaviour.RELEASE_0_3)
-    await request.node.changes.await_moves([record.uid])
-    record = find_queue(request)
+    record = await find_settled(request)
     text = f"queue {record.name!r} in vhost {vhost!r}: deliveries {'paused' if is_paused else 'resumed'}"
     reply = await request.node.changes.submit_to_queue(
         request.caller,

@@ -17,7 +17,7 @@ from node.management.api import errors
 from node.management.api.parsing.models import Count, Model, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
-from node.management.api.resources.topology.queues import find_queue
+from node.management.api.resources.topology.queues import find_queue, find_settled
 from node.management.interfaces import Command
 from node.management.queue_moves import GivenUpMove, describe_moves
 from node.management.stats.queue_reader import read_queues
@@ -41,7 +41,7 @@ class QueueMove(Resource, path="queues/{vhost}/{queue}/move", write_tag=Tag.ADMI
         _check_movable(request, find_queue(request))
         destination = request.body(Destination)
         await request.require(Behaviour.RELEASE_1_1)
-        record = await _find_settled(request)
+        record = await find_settled(request)
         target = _choose_target(request, record, destination)
         if target == record.group:
             await _cancel(request, record)
@@ -52,7 +52,7 @@ class QueueMove(Resource, path="queues/{vhost}/{queue}/move", write_tag=Tag.ADMI
 
     async def delete(self, request: ApiRequest) -> None:
         """Cancel it. The queue stays where it is. 404 if it is not moving."""
-        record = await _find_settled(request)
+        record = await find_settled(request)
         if record.uid not in request.metadata.moves.plans:
             reason = f"queue '{record.name}' is not moving: it is in shard {record.group}"
             raise errors.ApiError(404, "not_found", reason)
@@ -70,12 +70,6 @@ async def _describe(request: ApiRequest) -> dict[str, Any]:
     return {"shard": record.group, "move": None, "given_up": given_up[0] if given_up else None}
 
 
-async def _find_settled(request: ApiRequest) -> QueueRecord:
-    """No plan can be changed during its cutover."""
-    await request.node.changes.await_moves([find_queue(request).uid])
-    return find_queue(request)
-
-
 def _check_movable(request: ApiRequest, record: QueueRecord) -> None:
     if record.exclusive:
         raise ResourceLocked(f"queue '{record.name}' is exclusive: it stays on the node of its connection")
@@ -88,7 +82,8 @@ def _choose_target(request: ApiRequest, record: QueueRecord, destination: Destin
     if destination.shard is not None:
         if destination.beside is not None:
             raise errors.bad_request("give either shard or with")
-        if not 1 <= destination.shard <= (count := core.host.roster.shard_count):
+        count = core.host.roster.shard_count
+        if not 1 <= destination.shard <= count:
             raise errors.bad_request(f"there is no shard {destination.shard}: choose one from 1 to {count}")
         return destination.shard
     if destination.beside is not None:
@@ -110,8 +105,10 @@ async def _check_room(request: ApiRequest, record: QueueRecord, target: int) -> 
     host, plans = request.node.core.host, request.metadata.moves.plans
     if record.uid in plans and plans[record.uid].target == target:
         return
-    stats = (await read_queues(request.node.stats, [record])).queue_stats(record)
-    size_bytes, free = (stats.size_bytes or 0) if stats else 0, host.membership.lifecycle.usage.free
+    group = map(request.metadata.topology.queue_by_uid, request.metadata.colocation.members(record.uid))
+    moving = [each for each in group if each is not None and each.group != target]
+    reader, free = await read_queues(request.node.stats, moving), host.membership.lifecycle.usage.free
+    size_bytes = sum([stats.size_bytes or 0 for stats in map(reader.queue_stats, moving) if stats])
     for node in host.roster.placements[target].voters:
         if node in free and free[node] <= size_bytes:
             raise errors.bad_request(
@@ -140,6 +137,7 @@ async def _commit(request: ApiRequest, record: QueueRecord, action: str, text: s
     if await request.node.changes.submit(request.caller, text, METADATA_GROUP, command, subject=subject):
         return
     errors.found(request.metadata.topology.queue_by_uid(record.uid))
+    request.node.changes.check_place(record)
     if len(request.metadata.moves.plans) >= PLANS_MAX:
         raise errors.bad_request(f"{PLANS_MAX} queues are moving already: try again when some have arrived")
     raise errors.bad_request(f"queue '{record.name}' is just switching to another shard: try again")

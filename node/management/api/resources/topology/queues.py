@@ -210,6 +210,11 @@ def find_queue(request: ApiRequest) -> QueueRecord:
     return errors.found(request.metadata.topology.queue(request.vhost, request["queue"]))
 
 
+async def find_settled(request: ApiRequest) -> QueueRecord:
+    """`find_queue`, once the queue is in no cutover."""
+    return errors.found(await request.node.changes.settled_queue(find_queue(request).uid))
+
+
 def refuse_stream(record: QueueRecord, reason: str) -> None:
     """Raises 400 for a stream."""
     if record.settings.is_stream:

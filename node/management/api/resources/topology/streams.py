@@ -16,7 +16,7 @@ from node.management.api.parsing.models import LongCount, Model, check_unicode, 
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.browse import open_queue
-from node.management.api.resources.topology.queues import find_queue
+from node.management.api.resources.topology.queues import find_settled
 from node.management.api.responses.pagination import Listing, rows_needed, search_text
 from node.management.interfaces import Command
 from node.management.partial_results import require_shards
@@ -119,7 +119,7 @@ class StreamTracking(Resource, path="stream/{vhost}/{queue}/tracking"):
     @takes(query=TrackingParams)
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get, by name, the last offset that readers have stored (`offsets`), and the highest id of `writers`."""
-        record, kind = _stream(find_queue(request)), request.params(TrackingParams).type
+        record, kind = _stream(await find_settled(request)), request.params(TrackingParams).type
         await request.node.changes.queue_barrier(record)
         shown = {}
         if kind != "writer":
@@ -133,6 +133,7 @@ class StreamTracking(Resource, path="stream/{vhost}/{queue}/tracking"):
                 else []
             )
             shown["writers"] = await _by_name(rows)
+        request.node.changes.check_place(record)
         return shown
 
 
@@ -164,9 +165,11 @@ def _stream(record: QueueRecord) -> QueueRecord:
 
 
 async def _readers(request: ApiRequest, name: str | None = None, first: int | None = None) -> list[Any]:
-    record = _stream(find_queue(request))
+    record = _stream(await find_settled(request))
     await request.node.changes.queue_barrier(record)
-    return await _names(request, partial(ShardReaders, [record.group], record.uid, name), first)
+    rows = await _names(request, partial(ShardReaders, [record.group], record.uid, name), first)
+    request.node.changes.check_place(record)
+    return rows
 
 
 async def _names(
@@ -221,6 +224,7 @@ async def _check_reached(request: ApiRequest, record: QueueRecord, place: Seek) 
     """A mistyped offset would delete all messages, or make a reader skip those to come."""
     if place.whence == Whence.OFFSET:
         reader = await read_queues(request.node.stats, [record])
+        request.node.changes.check_place(record)
         require_shards(reader.unreachable)
         end = read_row(StreamStats, (reader.queue_stats(record) or IDLE).stream).end
         if place.value > end:

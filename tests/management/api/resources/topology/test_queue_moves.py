@@ -1,0 +1,197 @@
+"""An operator moves a queue, watches it and changes their mind, through any node."""
+
+from typing import Any
+
+import pytest
+
+from node.broker.metadata import changes
+from node.broker.queues.moves.marks import MoveMarks
+from node.broker.version import Behaviour
+from node.control.queue_moves import copy_sender, transfers
+from node.management.queue_moves import WAITS
+from node.message.properties import BasicProperties
+from node.session.interfaces import QueueMoved
+from node.session.topology.moving_queues import MovingQueues
+from tests.management.api.simulated import SimulatedApi, apis_of
+from tests.sim.cluster import SimCluster
+from tests.sim.scenarios.test_cluster import step
+from tests.sim.scenarios.test_partitions import client_of, declare, started, wait
+from tests.sim.scenarios.test_queue_moves import is_at_rest, record_of, until
+
+QUEUE = "queues/%2F/q"
+MOVE = f"{QUEUE}/move"
+COUNT = 40
+
+
+class Site:
+    """A cluster whose queue `q` has the messages m0, m1 and so on, which are followed."""
+
+    def __init__(self, arguments: dict[str, Any] | None = None, nodes: int = 3) -> None:
+        self.cluster = cluster = started(nodes, 3)
+        until(cluster, cluster.is_placed)
+        add_user(cluster, "guest", "administrator")
+        cluster.cores[1].submit(0, changes.set_permissions(0, "guest", "/", ".*", ".*", ".*"))
+        self.client = client = client_of(cluster, 1)
+        declare(cluster, client, "q", arguments, durable=True)
+        for number in range(COUNT):
+            properties = BasicProperties(message_id=f"m{number}", headers={"x-trace": True})
+            client.amqp.publish(1, "", "q", b"x" * 1000, properties=properties)
+            step(cluster, client, 5)
+        wait(cluster, 100)
+        self.apis = apis_of(cluster)
+        self.api = self.apis[1]
+        self.source = record_of(cluster).group
+        self.target, self.third = sorted({1, 2, 3} - {self.source})
+
+    def begin(self, target: int = 0, bytes_per_s: int = 1 << 30) -> Any:
+        for core in self.cluster.cores.values():
+            core.host.senders.limit.per_s = bytes_per_s
+        answer = self.api("POST", MOVE, {"shard": target or self.target})
+        assert answer.status == 200, answer.body
+        return answer.json
+
+    def begin_slowly(self) -> None:
+        self.begin(bytes_per_s=20_000)
+        until(self.cluster, lambda: self.copied_bytes() > 10_000)
+
+    def copied_bytes(self) -> int:
+        incoming = self.cluster.cores[1].shards[self.target].state_of(MoveMarks).incoming
+        return sum(copy.head.size_bytes for copy in incoming.by_uid.values())
+
+    def rest(self) -> int:
+        """Returns the queue's shard."""
+        until(self.cluster, lambda: is_at_rest(self.cluster))
+        return record_of(self.cluster).group
+
+
+def add_user(cluster: SimCluster, name: str, tag: str) -> None:
+    cluster.cores[1].submit(0, changes.add_user(0, name, b"", b"", (tag,)))
+    cluster.world.wake(cluster.world.nodes[1])
+    wait(cluster, 100)
+
+
+def moves_at(api: SimulatedApi, user: str = "guest") -> Any:
+    return api("GET", "cluster", user=user).json["queue_moves"]
+
+
+@pytest.fixture
+def site(monkeypatch: pytest.MonkeyPatch) -> Site:
+    monkeypatch.setattr(copy_sender, "COMMAND_BYTES_MAX", 2_000)
+    return Site()
+
+
+def test_each_activity_has_its_words() -> None:
+    assert WAITS.keys() == set(transfers.Activity)
+
+
+def test_each_node_shows_the_progress(site: Site) -> None:
+    add_user(site.cluster, "stranger", "monitoring")
+    site.begin_slowly()
+    for api in site.apis.values():
+        (move,) = moves_at(api)
+        assert (move["queue"], move["to_shard"], move["state"]) == ("q", site.target, "copying")
+        assert 20 < move["percent"] < 100 and move["copied_bytes"] > 10_000
+    assert [move["queue"] for move in moves_at(site.api, "stranger")] == [None]
+    assert site.rest() == site.target
+    assert site.api("GET", MOVE).json == {"shard": site.target, "move": None, "given_up": None}
+
+
+def test_move_that_waits_for_a_node_names_it_and_can_be_cancelled(site: Site) -> None:
+    site.cluster.crash(3)
+    wait(site.cluster, 3_000)
+    site.begin()
+    wait(site.cluster, 500)
+    (move,) = moves_at(site.api)
+    assert (move["state"], move["percent"]) == ("waiting", 100) and "n3" in move["waits_for"]
+    assert [site.api("DELETE", MOVE).status for _ in range(2)] == [204, 404]
+    assert site.rest() == site.source
+    records = site.api("GET", "audit?count=2").json["items"]
+    assert [(each["user"], each["name"], each["action"]) for each in records] == [
+        ("guest", "q", "move_cancelled"),
+        ("guest", "q", "move_begun"),
+    ]
+
+
+def test_last_request_decides(site: Site) -> None:
+    site.begin_slowly()
+    assert site.api("POST", MOVE, {}).json["move"]["to_shard"] == site.target
+    assert site.begin(site.source, 20_000)["move"] is None
+    site.begin_slowly()
+    site.begin(site.third)
+    assert site.rest() == site.third
+    until(site.cluster, lambda: not site.copied_bytes())
+    assert site.api("GET", QUEUE).json["messages"] == COUNT
+
+
+def test_queue_follows_another_to_where_that_is_going(site: Site) -> None:
+    declare(site.cluster, site.client, "other", durable=True)
+    site.begin_slowly()
+    site.api("POST", "queues/%2F/other/move", {"with": "q"})
+    assert site.rest() == record_of(site.cluster, "other").group == site.target
+
+
+def test_without_a_destination_it_goes_to_another_shard(site: Site) -> None:
+    assert site.api("GET", "cluster").json["why_no_moves"]
+    assert site.api("POST", MOVE).status == 200
+    assert site.rest() != site.source
+
+
+def test_deleted_queue_leaves_no_move_and_no_copy(site: Site) -> None:
+    site.begin_slowly()
+    site.client.amqp.delete(1, "q")
+    declare(site.cluster, site.client, "q", durable=True)
+    until(site.cluster, lambda: not site.copied_bytes())
+    assert moves_at(site.api) == [] and site.api("GET", QUEUE).json["messages"] == 0
+
+
+def test_changes_during_the_copy_arrive(site: Site) -> None:
+    site.begin_slowly()
+    assert site.api("PATCH", QUEUE, {"arguments": {"x-max-length": 5, "x-message-ttl": 9_000}}).status == 204
+    assert site.api("PUT", f"{QUEUE}/pause").status == 204
+    assert site.rest() == site.target
+    queue = site.api("GET", QUEUE).json
+    assert (queue["messages"], queue["state"]) == (5, "paused")
+
+
+def test_refusals_say_why_and_leave_no_record(site: Site) -> None:
+    declare(site.cluster, site.client, "own", exclusive=True)
+    for path, body, reason in (
+        (MOVE, {"shard": 0}, "no shard 0"),
+        (MOVE, {"shard": 4}, "from 1 to 3"),
+        (MOVE, {"shard": "x"}, "shard must be"),
+        (MOVE, {"shard": 1, "with": "q"}, "either"),
+        (MOVE, {"with": "nobody"}, "no queue 'nobody'"),
+        (MOVE, {"with": "own"}, "exclusive"),
+        ("queues/%2F/own/move", {}, "exclusive"),
+        (MOVE, {"shard": site.target}, "n2 has 0.0 MiB left"),
+    ):
+        site.cluster.cores[1].host.membership.lifecycle.usage.free[2] = 1000
+        answer = site.api("POST", path, body)
+        assert answer.status == 400 and reason in answer.json["reason"]
+    assert not site.api("GET", "audit?action=move_begun").json["items"]
+
+
+def test_no_move_begins_during_an_upgrade() -> None:
+    cluster = SimCluster(1, 3, 2, is_upgraded=True, old_version=Behaviour.RELEASE_1_0)
+    wait(cluster, 1_500)
+    add_user(cluster, "guest", "administrator")
+    declare(cluster, client_of(cluster, 1), "q", durable=True)
+    assert "newest release" in apis_of(cluster)[1]("POST", MOVE).json["reason"]
+
+
+def test_move_that_is_given_up_says_why(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    stop, late, logged = MovingQueues._stop_publishing, site.cluster.cores[2].frontend.moves, []
+    monkeypatch.setattr(MovingQueues, "_stop_publishing", lambda own, *rest: own is late or stop(own, *rest))
+    monkeypatch.setattr(transfers, "CUTOVERS_MAX", 2)
+    site.cluster.world.on_turn.append(lambda _, turn: logged.extend(turn.outputs))
+    begun = site.begin()["move"]
+    wait(site.cluster, 2_000)
+    assert moves_at(site.api)[0]["waits_for"].startswith("n2 did not")
+    assert site.rest() == site.source
+    wait(site.cluster, 500)
+    (cause,) = [
+        each.given_up_because for each in logged if type(each) is QueueMoved and each.given_up_because
+    ]
+    for api in site.apis.values():
+        given_up = api("GET", MOVE).json["given_up"]
+        assert given_up == {"to_shard": site.target, "since_ms": begun["since_ms"], "cause": cause}
