@@ -8,6 +8,7 @@ import random
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
+from typing import Any
 
 from cluster.backup.export import Pause
 from cluster.backup.manager import Backup
@@ -20,6 +21,7 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues.commands.special_ids import AUDIT_STREAMS
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves.marks import MoveMarks
+from node.broker.queues.state.queue import Queue
 from node.message.field_types import Table
 from node.runtime.restore import Change, founding_rows
 from tests.amqp_client import Received
@@ -31,7 +33,7 @@ from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.disk import GroupImage
 from tests.sim.features.base import FeaturePublisher, Plain
 from tests.sim.part import Part
-from tests.sim.run import Run
+from tests.sim.run import STALL_TIMEOUT_MS, Run
 from tests.sim.scenarios.test_partitions import client_of, publish, wait
 from tests.sim.world import SimNode
 
@@ -67,6 +69,26 @@ class Taken:
                 self.sent += [(group, entry.index) for entry in entries]
             case Lost(group, index):
                 self.lost.add((group, index))
+
+    def queue(self, uid: int) -> Queue | None:
+        """As of the cut, in whichever shard has had it last."""
+        shards: list[Any] = [
+            machine_of(gid, each, self.rows.get(gid, ()))
+            for gid, each in enumerate(self.header.groups)
+            if gid
+        ]
+        return (
+            max(
+                shards,
+                key=lambda each: (
+                    each.has_queue(uid),
+                    each.is_sealed(uid),
+                    each.state_of(MoveMarks).get(uid).move,
+                ),
+            )
+            .stored_queues()
+            .get(uid)
+        )
 
     def as_base(self) -> Base:
         indexes = {group: position.index for group, position in enumerate(self.header.groups)}
@@ -352,6 +374,10 @@ def check_restored(cluster: RestoredCluster, taken: Taken, parts: Sequence[Part]
     core = cluster.cores[FOUNDER]
     require(core.host.roster == cluster.first_roster, "restore keeps old members", f"{core.host.roster}")
     wait(cluster, 1_500)
+    deadline_ms = cluster.world.now_ms + STALL_TIMEOUT_MS
+    while core.metadata.moves.plans or core.metadata.moves.active:
+        require(cluster.world.now_ms < deadline_ms, "restore does not serve", "a move does not end")
+        wait(cluster, 100)
     # What MQTT's sessions and links had not acked is reserved for them, under the node 0.
     consumers = [key for each in core.queues.values() for key in each._engine.consumers.by_key if key[0]]
     exclusive = [record.name for record in core.metadata.topology.queues() if record.group not in core.shards]

@@ -1,17 +1,20 @@
 """The part that moves the queues of all others between shards, with crashes at each step of a move."""
 
 import random
-from contextlib import AbstractContextManager
 from typing import Any
 from unittest import mock
 
 from cluster.types import METADATA_GROUP
+from node.broker.metadata import changes
+from node.broker.metadata.records import MovePlan, MoveReason, Phase, QueueRecord
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.moves.marks import MoveMarks
+from node.broker.queues.moves.marks import MoveMarks, Stage
+from node.broker.queues.state.queue import Queue
 from node.broker.version import Behaviour
-from node.control.queue_moves import busy_queues, coordinator, policy, traffic
+from node.control.queue_moves import busy_queues, coordinator, copy_sender, policy, traffic, transfers
 from node.core import NodeCore
 from node.session.interfaces import QueueMoved
+from tests.broker.queues.copying import seal_queue
 from tests.sim.checks.history import Violation
 from tests.sim.clients.actors import Consumer
 from tests.sim.part import Part
@@ -19,7 +22,21 @@ from tests.sim.run import Run
 from tests.sim.world import SimNode
 
 BEGIN_MS_MAX = 30
+PLANS_MAX = 3
+LAST_MOVES_MS = 300
+"""Moves go on for so long after the faults, because only then an upgrade is sure to be over."""
 PASS_MS = 40
+CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
+    (coordinator, "DRAIN_MS_MAX", (100, 200, 200, 1000)),
+    (copy_sender, "COMMAND_BYTES_MAX", (100, 2_000, 20_000, copy_sender.COMMAND_BYTES_MAX)),
+    (copy_sender, "COMMAND_SPANS_MAX", (3, 1024)),
+    (copy_sender, "WINDOW_BYTES", (2_000, 20_000, 1 << 20)),
+    (copy_sender, "STEP_RUNS_MAX", (8, 1024)),
+    (transfers, "RUNNING_MAX", (1, 8, 8)),
+    (transfers, "SHORT_ROUND_MS", (20, 200)),
+    (transfers, "RETRY_MS_MIN", (50,)),
+    (transfers, "RETRY_MS_MAX", (400,)),
+)
 MAY_CANCEL = ("slow", "brief")
 """The queues that cancel consumers by themselves."""
 MAY_REJECT = ("refuse", "online")
@@ -30,7 +47,9 @@ class Moves(Part):
         super().__init__(run)
         self._chance = random.Random(f"moves of {run.seed}")
         run.shards = max(run.shards, 2)
-        run.limits.constants.append((coordinator, "DRAIN_MS_MAX", self._chance.choice((60, 200, 200, 1000))))
+        run.limits.constants += [
+            (module, name, self._chance.choice(values)) for module, name, values in CONSTANTS
+        ]
         self._crash_ratio = (
             0 if run.is_calm or run.mode == "liveness" else self._chance.choice((0, 0.02, 0.1))
         )
@@ -38,6 +57,7 @@ class Moves(Part):
         self._foremost: dict[int, int] = {}  # by group: the highest index that a replica has applied
         self._holders: dict[int, set[int]] = {}  # by uid: the groups that have the queue at that index
         self._steps: set[object] = set()
+        self._plans: dict[int, MovePlan] = {}
         self._is_moving = True
 
     # -- moves, and crashes between their steps --------------------------------------------------------
@@ -57,29 +77,89 @@ class Moves(Part):
         if not (running := self.run.cluster.running()):
             return
         core = self.run.cluster.cores[self._chance.choice(running)]
-        record = core.metadata.topology.queue_by_uid(self._chance.choice(list(self._names)))
-        target = self._chance.randint(1, core.host.roster.shard_count)
-        groups = (METADATA_GROUP, target, record.group if record else 0)
-        if record is None or not self._is_promising(core, record.group, record.uid):
-            return
-        if all(core.has_group(gid) and core.has_version(gid, Behaviour.RELEASE_0_4) for gid in groups):
-            self.run.world.note(f"n{core.node_id}", "begins to move", record.name, record.group, target)
-            core.mover.begin(record.uid, source=record.group, target=target)
-            self.run.world.wake(self.run.world.nodes[core.node_id])
+        self.run.world.wake(self.run.world.nodes[core.node_id])
+        plans, roll = core.metadata.moves.plans, self._chance.random()
+        if not core.has_version(METADATA_GROUP, Behaviour.RELEASE_1_1):
+            self._move_as_old_leader(core)
+        elif plans and roll < 0.04:
+            uid = self._chance.choice(list(plans))
+            self.run.world.note(f"n{core.node_id}", "cancels", plans[uid])
+            core.submit(METADATA_GROUP, changes.cancel_plan(0, uid, plans[uid].id))
+        elif plans and roll < 0.1:
+            self._plan(core, core.metadata.topology.queue_by_uid(self._chance.choice(list(plans))))
+        elif len(plans) < PLANS_MAX and (records := self._candidates(core)):
+            self._plan(core, self._chance.choice(records))
 
-    def _is_promising(self, core: NodeCore, group: int, uid: int) -> bool:
-        """Mostly short queues are chosen, as by the policy: a move that is aborted keeps others waiting."""
-        machine = core.shards.get(group)
-        is_short = machine is not None and (
-            machine.is_drained(uid) or machine.counts(uid)[0] < 3 * machine.counts(uid)[2]
+    def _candidates(self, core: NodeCore) -> list[QueueRecord]:
+        """Mostly those with messages. The queues that come and go are among them."""
+        records = [each for each in core.metadata.topology.queues() if not each.exclusive]
+        filled = [each for each in records if not _is_drained(core, each)]
+        return filled if filled and self._chance.random() < 0.8 else records
+
+    def _plan(self, core: NodeCore, record: QueueRecord) -> None:
+        target, reason = (
+            self._target(core, record),
+            self._chance.choice((MoveReason.OPERATOR, MoveReason.DISK)),
         )
-        return is_short or self._chance.random() < 0.05
+        self.run.world.note(f"n{core.node_id}", "plans to move", record.name, record.group, target)
+        core.mover.begin(record.uid, source=record.group, target=target, reason=reason)
+
+    def _target(self, core: NodeCore, record: QueueRecord) -> int:
+        shards = range(1, core.host.roster.shard_count + 1)
+        return self._chance.choice([gid for gid in shards if gid != record.group])
+
+    def _move_as_old_leader(self, core: NodeCore) -> None:
+        """Up to release 1.0, a leader begins a cutover without a plan, and seals the queue once it is empty."""
+        if not all(core.has_version(gid, Behaviour.RELEASE_0_4) for gid in core.host.handles):
+            return
+        for uid, move in core.metadata.moves.active.items():
+            if move.phase is Phase.DRAINING and move.source in core.shards:
+                mark = core.shards[move.source].state_of(MoveMarks).get(uid)
+                if mark[:2] == (move.id, Stage.STOPPING) and core.host.roster.members.keys() <= set(
+                    mark.nodes
+                ):
+                    core.submit(move.source, seal_queue(0, uid, move.id, move.target))
+        record = core.metadata.topology.queue_by_uid(self._chance.choice(list(self._names)))
+        if (
+            record is not None
+            and _is_drained(core, record)
+            and core.has_group(target := self._target(core, record))
+        ):
+            core.submit(METADATA_GROUP, changes.begin_move(0, record.uid, source=record.group, target=target))
 
     def _count_moves(self, sim: SimNode, turn: Any) -> None:
         for output in turn.outputs:
             if isinstance(output, QueueMoved):
                 self.run.world.note(f"n{sim.id}", "moved", output)
                 self.run.changes["queues moved" if output.is_done else "moves aborted"] += 1
+
+    def _count_contents(self, queue: Queue) -> None:
+        history, managers = (
+            queue.kind.history,
+            [core.host.backups for core in self.run.cluster.cores.values()],
+        )
+        messages = {
+            "ready messages": queue.ready_count,
+            "unacked messages": queue.unacked_count,
+            "returned messages": any(lane.returned for lane in queue.in_order),
+            "delayed messages": queue.delayed.count,
+            "dead letters": queue.outbox.run_count,
+            "a stream's messages" if queue.settings.is_stream else "retained messages": history
+            and history.count,
+        }
+        traits = {
+            "messages": True,
+            "priorities": queue.by_priority,
+            "keys": queue.settings.order_by,
+            "ids": queue.dedup_window,
+            "a link": any(each.link for each in queue.consumers.by_key.values()),
+            "messages during a backup or a round": any(each.running for each in managers),
+            "messages after an upgrade": self.run.is_upgraded,
+        }
+        if any(messages.values()):
+            self.run.changes.update(
+                [f"queues moved with {what}" for what, has in (messages | traits).items() if has]
+            )
 
     def _on_step_of_move(self, sim: SimNode, name: str, step: object) -> None:
         """Some node has applied a step. If it is the first, it or another node may crash now."""
@@ -109,8 +189,19 @@ class Moves(Part):
             if isinstance(group.machine, QueueMachine):
                 self._observe_shard(sim, gid, group.machine)
             else:
+                self._observe_plans(sim, core)
                 for move in core.metadata.moves.active.values():
                     self._on_step_of_move(sim, move.phase.name.lower(), move)
+
+    def _observe_plans(self, sim: SimNode, core: NodeCore) -> None:
+        before, self._plans = self._plans, dict(core.metadata.moves.plans)
+        for uid, plan in before.items():
+            if (record := core.metadata.topology.queue_by_uid(uid)) is None:
+                self.run.changes["plans whose queue has ended"] += 1
+            elif record.group == plan.source and self._plans.get(uid) != plan:
+                self.run.changes["plans replaced" if uid in self._plans else "plans cancelled"] += 1
+        for plan in self._plans.values():
+            self._on_step_of_move(sim, "plan", plan)
 
     def _observe_shard(self, sim: SimNode, gid: int, machine: QueueMachine) -> None:
         for uid, name in self._names.items():
@@ -124,13 +215,20 @@ class Moves(Part):
             if self.run.groups[name] != gid:
                 self._follow(name, gid)
         for uid, mark in machine.state_of(MoveMarks).by_uid.items():
-            self._on_step_of_move(sim, mark.stage.name.lower(), (gid, uid, *mark[:3]))
+            step = (gid, uid, *mark[:3])
+            if machine.is_sealed(uid) and step not in self._steps:
+                self._count_contents(machine.stored_queues()[uid])
+            self._on_step_of_move(sim, mark.stage.name.lower(), step)
+        for uid, copy in machine.state_of(MoveMarks).incoming.by_uid.items():
+            progress = (len(copy.places.blocks).bit_length(), bool(copy.rows))
+            self._on_step_of_move(sim, "copying", (gid, uid, copy.head.plan, progress))
 
     def _follow(self, name: str, gid: int) -> None:
         """The checks of order and arrival go on across shards."""
         old, new = self.run.model.groups[self.run.groups[name]], self.run.model.groups[gid]
         uid = next(uid for uid, each in self._names.items() if each == name)
         new.last |= {key: number for key, number in old.last.items() if key[1] == uid}
+        new.enqueued[uid] = old.enqueued.pop(uid, [])
         for message, arrival in old.arrivals.items():
             if name in self.run.history.targets[message]:
                 new.arrivals.setdefault(message, arrival._replace(place=len(new.arrivals)))
@@ -141,14 +239,20 @@ class Moves(Part):
                 actor.group = gid
 
     def settle(self) -> None:
+        self.run.wait(LAST_MOVES_MS)
         self._is_moving = False
-        self.run.until(lambda: all(map(self._has_followed, self.run.cluster.cores.values())), "the moves end")
+        self.run.until(self._have_ended, "the moves end")
         for message in self.run.history.refused:
             if message in self.run.history.rolled_back:
                 continue
             queues = self.run.history.targets[message]
             if all(queue in self.run.groups and queue not in MAY_REJECT for queue in queues):
                 raise Violation("nacked", f"{message} of {queues}")
+
+    def _have_ended(self) -> bool:
+        if self.run.faults.members is not None:
+            self.run.faults.members.help()  # a cutover needs every member
+        return all(map(self._has_followed, self.run.cluster.cores.values()))
 
     def _has_followed(self, core: NodeCore) -> bool:
         """Whether a node waits for no move, and the shards know its consumers as it does."""
@@ -157,13 +261,17 @@ class Moves(Part):
             or core.host.health.availability.readiness.is_cut_off
         ):
             return True
-        if core.frontend.moves.has_work or core.metadata.moves.active:
+        if core.frontend.moves.has_work or core.metadata.moves.active or core.metadata.moves.plans:
             return False
         for consumer in core.frontend._context.consumers.by_id.values():
             name = self._names.get(consumer.uid)
             if name is not None and consumer.writer is not None and consumer.group != self.run.groups[name]:
                 return False
         return True
+
+
+def _is_drained(core: NodeCore, record: QueueRecord) -> bool:
+    return record.group in core.shards and core.shards[record.group].is_drained(record.uid)
 
 
 class BusyMoves(Moves):
@@ -185,15 +293,6 @@ class BusyMoves(Moves):
         ]
         if self._chance.random() < 0.8:  # the moves that even out the numbers would take most of the time
             run.limits.constants.append((policy, "choose_moves", lambda *_: {}))  # type: ignore[arg-type]  # no number
-
-    def patches(self) -> AbstractContextManager[object]:
-        """The checks follow only the run's own queues from shard to shard."""
-        is_movable = policy.MovePolicy._is_movable
-        return mock.patch.object(
-            policy.MovePolicy,
-            "_is_movable",
-            lambda own, machine, uid, rate: uid in self._names and is_movable(own, machine, uid, rate),
-        )
 
     def _begin_move(self) -> None:
         if not self._is_moving:
@@ -218,6 +317,7 @@ class BusyMoves(Moves):
         return counted
 
     def settle(self) -> None:
+        self._is_moving = False
         for core in self.run.cluster.cores.values():
             core.move_policy.is_enabled = False
         super().settle()

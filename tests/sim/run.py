@@ -14,6 +14,7 @@ from cluster.replication.envelope import PeerProtocolError
 from cluster.replication.version import FIRST
 from cluster.roster import Roster, State
 from node.broker.errors import UnknownCommand
+from node.broker.queues.moves.marks import MoveMarks
 from node.broker.version import NEWEST, Behaviour
 from node.message.field_types import Table
 from tests.amqp_client import Received
@@ -285,7 +286,8 @@ class Run:
     def _is_taken_over(self, queue: str, message: Message) -> bool:
         if queue not in self.groups or self.arguments[queue].get("x-single-active-consumer"):
             return False
-        return self.takeovers.has(self.uids[queue], self.model.groups[self.groups[queue]].messages[message])
+        places = [place for gid in self.homes[queue] for place in self.model.groups[gid].places_of(message)]
+        return self.takeovers.has(self.uids[queue], places)
 
     def _count_installs(self, _: SimNode, turn: object) -> None:
         for write in turn.writes:  # type: ignore[attr-defined]
@@ -522,6 +524,11 @@ class Run:
             if core.frontend.open_requests or core.frontend.connection_count or core.frontend.pending_bytes:
                 return False
             if any(each._engine.consumers.by_key or each.ended_uids() for each in core.queues.values()):
+                return False
+            if any(
+                each._engine.sealed or each.state_of(MoveMarks).incoming.by_uid
+                for each in core.shards.values()
+            ):
                 return False
             wanted = sorted(
                 record.uid for record in core.metadata.topology.queues() if record.group not in core.relayed

@@ -115,7 +115,7 @@ FEATURES: dict[str, Row] = {
     "policies": Row(0.25, "policies for all queues"),
     "backups": Row(0.15, "restores"),
     "standby": Row(0.15, "forced promotions", "planned promotions"),
-    "queue moves": Row(0.2, "queues moved"),
+    "queue moves": Row(0.35, "queues moved with messages"),
     "moves to clients": Row(0.1, "busy queues chosen"),
     "hollowing": Row(0.25, "hollowed entries"),
     "upgrade": Row(0.2, "upgrades of a group"),

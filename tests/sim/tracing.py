@@ -78,9 +78,8 @@ class Tracing(Part):
         run.wait(100)  # the last losses are read with a tick
         at: dict[tuple[int, ...], set[Message]] = defaultdict(set)
         for group, model in run.model.groups.items():
-            for message, places in model.messages.items():
-                for place in places:
-                    at[group, *place].add(message)
+            for place, message in model.at.items():
+                at[group, *place].add(message)
         for note in self._notes:
             if (message := _message_of(note)) is None:
                 continue

@@ -100,6 +100,8 @@ def streams(seed: int, mode: str = "safety") -> Run:
     run.is_upgraded, run.shards = False, rng.choice((1, 2))
     run.limits.actor_ms = max(run.limits.actor_ms, 30)  # or few faults would fit into the events
     run.parts = [Streams(run, rng), (Replays, KeyOrder)[seed // 2 % 2](run, rng)]
+    if seed % 4 == 3:
+        run.parts.append(Moves(run))
     run.parts += [*([] if seed % 3 else [Backups(run)]), Play(run, 1_500, quiet_events=500)]
     return run
 

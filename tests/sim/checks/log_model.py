@@ -22,7 +22,8 @@ _HEADER = struct.Struct(">HQQ")
 _GONE = struct.Struct(">HQ")
 _COMMAND = struct.Struct(">BI")
 _ENQUEUE, _ENQUEUE_WITH, _ENQUEUE_COLUMNS, _ENQUEUE_NAMED = 13, 14, 55, 68
-_DROP_ALL_SOURCES, _NOTE_RETIREMENT = 27, 78
+_DROP_ALL_SOURCES, _NOTE_RETIREMENT, _COPY_MESSAGES = 27, 78, 82
+_COPY = struct.Struct(">40xI")  # five numbers, and the size of the table of old places
 _RETIREMENT = struct.Struct(">8xQ?")
 _QUEUES = struct.Struct(">8xIH")  # after the request id: the counts of messages and of queues
 _OPTIONS = struct.Struct(
@@ -88,6 +89,8 @@ class GroupModel:
     retirement: tuple[int, bool] = (0, True)  # the newest id, and whether it is cleared
     stopped_ts: dict[int, int] = field(default_factory=dict)  # by index, where `ts` is not that of the entry
     messages: dict[Message, list[Place]] = field(default_factory=dict)  # the newest place is the last one
+    copies: dict[Message, list[Place]] = field(default_factory=dict)  # that moves of queues have brought
+    at: dict[Place, Message] = field(default_factory=dict)  # of both
     arrivals: dict[Message, Arrival] = field(default_factory=dict)
     enqueued: dict[int, list[Message]] = field(default_factory=dict)  # by uid, in the order of the log
     offers: dict[int, list[Offer]] = field(default_factory=dict)  # by uid
@@ -114,6 +117,9 @@ class GroupModel:
     def index_of(self, message: Message) -> int:
         """The index of the newest entry that holds a message; 0: there is none."""
         return self.messages[message][-1][0] if message in self.messages else 0
+
+    def places_of(self, message: Message) -> list[Place]:
+        return self.messages.get(message, []) + self.copies.get(message, [])
 
     def committed_before(self, term: int) -> int:
         """The highest index known to have been committed in an earlier term."""
@@ -160,12 +166,17 @@ class GroupModel:
             self.stopped_ts[entry.index] = self.ts
 
     def _hold(self, group: int, entry: Entry) -> None:
+        for offset, records in _copied(entry.data):
+            for record, found in enumerate(_BODY.findall(records)):
+                message = self.at[entry.index, offset, record] = int(found[0]), int(found[1])
+                self.copies.setdefault(message, []).append((entry.index, offset, record))
         for offset, uids, options, records in _enqueued(entry.data):
             for uid in set(uids):
                 self.offers.setdefault(uid, []).append(Offer(self.ts, *options[-3:]))
             for record, found in enumerate(_BODY.findall(records)):
                 message = channel, number = int(found[0]), int(found[1])
                 self.messages.setdefault(message, []).append((entry.index, offset, record))
+                self.at[entry.index, offset, record] = message
                 if options.is_dead_letter:
                     continue
                 self.arrivals.setdefault(message, Arrival(self.ts, len(self.arrivals), group))
@@ -206,6 +217,19 @@ def _enqueued(data: bytes) -> Iterator[tuple[int, tuple[int, ...], Options, byte
                 body[at:],
             )
         offset += size
+
+
+def _copied(data: bytes) -> Iterator[tuple[int, bytes]]:
+    """For each enqueue command within the commands of a batch that copy messages, yield its offset and its body."""
+    end = _HEADER.size
+    while end < len(data):
+        (kind, size), body = _COMMAND.unpack_from(data, end), end + _COMMAND.size
+        end = body + size
+        offset = body + _COPY.size + _COPY.unpack_from(data, body)[0] if kind == _COPY_MESSAGES else end
+        while offset < end:
+            stop = offset + _COMMAND.size + _COMMAND.unpack_from(data, offset)[1]
+            yield offset, data[offset + _COMMAND.size + _QUEUES.size : stop]
+            offset = stop
 
 
 def roster_in(entry: Entry) -> Roster:

@@ -51,5 +51,5 @@ class Takeovers:
             yield
 
     def has(self, uid: int, places: list[Place]) -> bool:
-        """Whether a queue has assigned the message at one of these places to more than one consumer."""
-        return any(len(self._holders.get((uid, place), ())) > 1 for place in places)
+        """Whether a queue has assigned the message with these places to more than one consumer."""
+        return len({key for place in places for key in self._holders.get((uid, place), ())}) > 1

@@ -66,7 +66,7 @@ class KeyOrder(Plain):
         run, key = self.run, self.keys[message]
         run.changes["deliveries by key"] += 1
         run.changes["redeliveries by key"] += event.method.redelivered
-        of_key = [each for each in self.model.messages if self.keys.get(each) == key]
+        of_key = [each for each in self.model.arrivals if self.keys.get(each) == key]
         at = of_key.index(message)
         if unsettled := [each for each in of_key[:at] if (self.name, each) not in run.history.acked]:
             run.violate("key out of order", f"{message} comes before {unsettled[0]} is settled")

@@ -3,6 +3,7 @@
 Clients cannot know when an ack was applied. So a ledger follows the committed log, message by message.
 """
 
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
@@ -18,8 +19,7 @@ from node.broker.queues.replay.commands import REPLAY, Period, cancel_replay, st
 from node.broker.queues.state.runs import COUNT, FIRST, RETURNS
 from node.broker.version import Behaviour
 from node.message.field_types import Table
-from tests.sim.checks.history import require
-from tests.sim.checks.log_model import Place
+from tests.sim.checks.history import Message, require
 from tests.sim.checks.relay import Reference
 from tests.sim.clients.actors import Actor, Consumer
 from tests.sim.features.base import FeaturePublisher, Plain
@@ -33,6 +33,7 @@ class Replays(Plain):
     def arguments(self) -> Table:
         self.age_s = self.rng.choice((2, 3600))
         self.ledgers: dict[int, Ledger] = {}
+        self.account = Account()
         self.run.model.on_commit.append(self._follow)
         self.run.history.takes_back[self.name] = None
         return {"x-retain-acked": f"{self.age_s}s"} | self.rng.choice(
@@ -54,8 +55,7 @@ class Replays(Plain):
         return [FeaturePublisher(self), Replayer(self), *consumers]
 
     def check(self) -> None:
-        for ledger in self.ledgers.values():
-            require(not ledger.owed, "not replayed", f"{sorted(ledger.owed)[:5]}")
+        require(not self.account.owed, "not replayed", f"{sorted(self.account.owed)[:5]}")
 
 
 class Replayer(Actor):
@@ -78,7 +78,7 @@ class Replayer(Actor):
             return
         run, rng = self.run, self.rng
         run.world.after(rng.randint(20, 200), self._ask)
-        times = [ts for ledger in self._feature.ledgers.values() for ts in ledger.acked.values()]
+        times = list(self._feature.account.acked.values())
         cores = [core for node, core in run.cluster.cores.items() if not run.world.nodes[node].paused]
         if not (times and cores):
             return
@@ -93,25 +93,37 @@ class Replayer(Actor):
         run.world.wake(run.world.nodes[core.node_id])
 
 
-class Ledger(Reference):
-    """Applies a shard's commands one by one, and sees only the replies and what consumers hold.
+@dataclass
+class Account:
+    """It goes on when the queue moves.
 
     Attributes:
+        held: whether each counts as redelivered.
         acked: when each message was acked, unless it has been assigned again.
         allowed: the messages of the running replay.
         owed: those of them that cannot have aged before it began.
     """
+
+    seen: set[Message] = field(default_factory=set)
+    held: dict[Message, bool] = field(default_factory=dict)
+    acked: dict[Message, int] = field(default_factory=dict)
+    allowed: set[Message] = field(default_factory=set)
+    owed: set[Message] = field(default_factory=set)
+
+
+class Ledger(Reference):
+    """Applies a shard's commands one by one, and sees only the replies and what consumers hold."""
 
     def __init__(self, feature: Replays, group: int) -> None:
         super().__init__(feature.run.cluster.first_version_of(group))
         self._machine.apply = self._apply_each
         self._machine._engine.begin = self._begin
         self._feature = feature
-        self._seen: set[Place] = set()
-        self._held: dict[Place, bool] = {}
-        self.acked: dict[Place, int] = {}
-        self.allowed: set[Place] = set()
-        self.owed: set[Place] = set()
+        self._account, self._log = feature.account, feature.run.model.groups[group]
+
+    @property
+    def _has_queue(self) -> bool:
+        return self._machine.has_queue(self._feature.run.uids.get(Replays.name, 0))
 
     def apply(self, entry: Entry) -> None:
         super().apply(entry)
@@ -135,43 +147,59 @@ class Ledger(Reference):
             if kind == CommandKind.START_REPLAY:
                 reply = next(each for each in effects[-1].by_origin[meta.origin] if isinstance(each, Reply))
                 self._start(reply.value, Period(*REPLAY.unpack_from(data, body)[2:4]), meta.ts)
-            elif kind == CommandKind.CANCEL_REPLAY:
-                self._feature.run.changes["replays cancelled"] += bool(self.owed)
-                self.allowed, self.owed = set(), set()
+            elif kind == CommandKind.CANCEL_REPLAY and self._has_queue:
+                self._feature.run.changes["replays cancelled"] += bool(self._account.owed)
+                self._account.allowed, self._account.owed = set(), set()
             released = self._observe()
             if kind in (CommandKind.SETTLE, CommandKind.SETTLE_MANY):
-                self.acked |= dict.fromkeys(released, meta.ts)
+                self._account.acked |= dict.fromkeys(released, meta.ts)
         return []
 
     def _start(self, count: int | Rejection, period: Period, now: int) -> None:
         if isinstance(count, Rejection):
-            require(count is Rejection.NO_QUEUE or bool(self.allowed), "replay refused", "none runs")
+            require(count is Rejection.NO_QUEUE or bool(self._account.allowed), "replay refused", "none runs")
             return
-        require(not self.owed, "not replayed", "the next replay begins")
+        require(not self._account.owed, "not replayed", "the next replay begins")
         seconds = range(period.since_ms // 1000, (period.until_ms + 999) // 1000)
-        self.allowed = {place for place, ts in self.acked.items() if ts // 1000 in seconds}
-        self.owed = {place for place in self.allowed if now - self.acked[place] < 1000 * self._feature.age_s}
-        require(len(self.owed) <= count <= len(self.allowed), "replay miscounted", f"{count} in {period}")
+        self._account.allowed = {
+            message for message, ts in self._account.acked.items() if ts // 1000 in seconds
+        }
+        self._account.owed = {
+            message
+            for message in self._account.allowed
+            if now - self._account.acked[message] < 1000 * self._feature.age_s
+        }
+        require(
+            len(self._account.owed) <= count <= len(self._account.allowed),
+            "replay miscounted",
+            f"{count} in {period}",
+        )
         self._feature.run.changes["replays"] += count > 0
 
-    def _observe(self) -> set[Place]:
+    def _observe(self) -> set[Message]:
         """Check what consumers have got since the last call, and return what they no longer hold."""
-        before = self._held
-        self._held = {
-            (*run[:FIRST], record): run[RETURNS] > 0
+        if not self._has_queue:
+            return set()
+        before = self._account.held
+        self._account.held = {
+            self._log.at[*run[:FIRST], record]: run[RETURNS] > 0
             for consumer, queue in self._machine._engine.consumers.by_key.values()
             if queue.uid == self._feature.run.uids.get(Replays.name)
             for chunk in consumer.chunks.values()
             for _, run in chunk
             for record in range(run[FIRST], run[FIRST] + run[COUNT])
         }
-        for place in self._held.keys() & self.acked.keys():
-            require(place in self.allowed, "replayed unasked", f"{place}")
-            require(self._held[place], "replayed without redelivered", f"{place}")
+        for message in self._account.held.keys() & self._account.acked.keys():
+            require(message in self._account.allowed, "replayed unasked", f"{message}")
+            require(self._account.held[message], "replayed without redelivered", f"{message}")
             self._feature.run.changes["replayed"] += 1
-            self.allowed.remove(place)
-            self.owed.discard(place)
-            del self.acked[place]
-        require(not self.owed or self._seen.issuperset(self._held), "replay overtaken", "by a new message")
-        self._seen.update(self._held)
-        return before.keys() - self._held.keys()
+            self._account.allowed.remove(message)
+            self._account.owed.discard(message)
+            del self._account.acked[message]
+        require(
+            not self._account.owed or self._account.seen.issuperset(self._account.held),
+            "replay overtaken",
+            "by a new message",
+        )
+        self._account.seen.update(self._account.held)
+        return before.keys() - self._account.held.keys()

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from functools import partial
 
 from node.broker.metadata.records import LinkAction
-from tests.sim.links.hops import Link, Shovel
+from tests.sim.links.hops import Link, Shovel, Stage
 from tests.sim.links.network import LinkSocket, Network
 from tests.sim.world import World
 
@@ -65,7 +65,7 @@ class LinkFaults:
                 each for each in self._links if isinstance(each, Shovel) and each.way in ("exchange", "split")
             ]
         if kind == "move_queue":
-            return [each for each in self._links if each.source.queue and each.source.site.cluster.shards > 1]
+            return list(filter(_movable_ends, self._links))
         return self._links
 
     def _later(self, delays_ms: tuple[int, ...], repair: Callable[[], None]) -> None:
@@ -125,8 +125,13 @@ class LinkFaults:
         link.put()
 
     def move_queue(self, link: Link) -> None:
-        site = link.source.site
+        end = self._rng.choice(_movable_ends(link))
+        site = end.site
         for core in site.cores()[:1]:
-            if (record := core.metadata.topology.queue("/", link.source.queue)) is not None:
+            if (record := core.metadata.topology.queue("/", end.queue)) is not None:
                 core.mover.begin(record.uid, source=record.group, target=1 + record.group % core.shard_count)
                 site.world.wake(site.world.nodes[core.node_id])
+
+
+def _movable_ends(link: Link) -> list[Stage]:
+    return [end for end in (link.source, link.destination) if end.queue and end.site.cluster.shards > 1]

@@ -13,12 +13,12 @@ from typing import Any
 from node.broker.metadata.records import LinkAction
 from node.broker.queues.state import sequence_window
 from node.broker.version import Behaviour
-from node.control.queue_moves import coordinator
 from node.links import instance, link, manager
 from node.links.amqp import client
 from node.links.federation import queue as federated_queue
 from node.links.mqtt import client as mqtt_client
 from node.links.mqtt import session as mqtt_session
+from tests.sim import moves
 from tests.sim.backups import Taken
 from tests.sim.checks.history import Violation, require
 from tests.sim.checks.queues import audit
@@ -52,7 +52,7 @@ CONSTANTS: tuple[tuple[Any, str, tuple[Any, ...]], ...] = (
     (client, "LOGIN_MS", (1_000,)),
     (mqtt_client, "LOGIN_MS", (1_000,)),
     (sequence_window, "RANGES_MAX", (2, 2_048)),
-    (coordinator, "DRAIN_MS_MAX", (200,)),
+    *moves.CONSTANTS,
     # After this time a federated queue may repeat messages, as its manual says. A clock's jump would use it up.
     (federated_queue, "RELEASE_MS", (1 << 40,)),
 )

@@ -371,7 +371,8 @@ class StreamProtocol(Part):
         self._purge()
 
     def check_restore(self, cluster: SimCluster, client: SimClient, taken: Taken) -> None:
-        queue = cluster.cores[client.node].shards[self.group]._queues[self.run.uids[STREAM]]
+        core, uid = cluster.cores[client.node], self.run.uids[STREAM]
+        queue = core.shards[core.metadata.topology.queue_by_uid(uid).group]._queues[uid]
         stream = queue.kind.stream
         stored = {self.read[offset][0] for offset in range(stream.history.end)}
         for writer in self._writers:

@@ -30,7 +30,7 @@ class StreamModel:
     """One stream. Offsets follow the log; with delays, the first reader of each says which message has it.
 
     Attributes:
-        indexes, times: of the entry of each message, in the order of the log.
+        entries, times: the group and the index of the entry of each message, and its time, in the order of arrival.
         truncated: no truncation that was asked for goes beyond this offset.
         filters: of the named readers.
         done: by name, the offsets that a reader has acked, or rejected for good.
@@ -42,7 +42,7 @@ class StreamModel:
         self.is_purged = False
         self.bytes_max = rng.choice((500, 6_000, 30_000))
         self.messages: dict[int, Message] = {}
-        self.indexes: list[int] = []
+        self.entries: list[tuple[int, int]] = []
         self.times: list[int] = []
         self.filters = {"ann": self.draw_filter(rng), "bob": ()}
         self.done: dict[str, set[int]] = {name: set() for name in self.filters}
@@ -57,7 +57,7 @@ class StreamModel:
 
     @property
     def end(self) -> int:
-        return len(self.indexes)
+        return len(self.entries)
 
     def arguments(self) -> Table:
         limits: dict[str, Table] = {
@@ -82,7 +82,7 @@ class StreamModel:
         for message in log.enqueued.get(self.uid, [])[self.end :]:
             if self.kind != "delayed":
                 self.messages[self.end] = message
-            self.indexes.append(log.commit)
+            self.entries.append((self.group, log.commit))
             self.times.append(self._now)
             self._bytes_before.append(self._bytes_before[-1] + history.sizes[message])
 

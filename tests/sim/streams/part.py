@@ -6,14 +6,11 @@ Merges come to an end, and an emptied stream keeps no entry.
 """
 
 import random
-from bisect import bisect_right
 from collections.abc import Iterator
 from typing import Any
 
-from cluster.replication import checkpoint
-from cluster.types import METADATA_GROUP, Entry, EntryKind
+from cluster.types import Entry, EntryKind
 from node.broker.queues.commands import Parts, pause_queue, purge
-from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import history
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import LOG_INDEX, OFFSET
@@ -22,10 +19,8 @@ from node.broker.queues.streams.commands import Seek, Whence, truncate
 from node.broker.queues.streams.stream import Stream
 from node.broker.version import Behaviour
 from node.control import jobs, merger
-from node.control.queue_moves import coordinator
 from node.core import NodeCore
 from node.message.field_types import Table
-from node.session.interfaces import QueueMoved
 from tests.amqp_client import Received
 from tests.sim.backups import Taken
 from tests.sim.checks.history import require
@@ -53,7 +48,6 @@ CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (history, "BLOCK_RUNS", (4, 16, history.BLOCK_RUNS)),
     (readers, "WINDOW_MAX", (25, 65_535)),
     (readers, "TURN_SLICES", (1, 256)),
-    (coordinator, "DRAIN_MS_MAX", (60,)),
 )
 
 
@@ -112,22 +106,13 @@ class Streams(Part):
         core, roll = self.run.cluster.cores[rng.choice(running)], rng.random()
         if not (core.has_group(stream.group) and core.has_version(stream.group, self.since)):
             return
-        if roll < 0.1:
-            self._try_to_move(core)
-        elif roll < 0.4:  # a pause rewinds the readers
+        if roll < 0.4:  # a pause rewinds the readers
             pause, resume = (pause_queue(0, stream.uid, is_paused=each, by="") for each in (True, False))
             self._submit(core, pause + resume)
         elif stream.kind == "truncated":
             offset = rng.randint(0, stream.end)
             stream.truncated = max(stream.truncated, offset)
             self._submit(core, truncate(0, stream.uid, Seek(Whence.OFFSET, offset)))
-
-    def _try_to_move(self, core: NodeCore) -> None:
-        """The policy would never do that."""
-        target = self.stream.group % core.host.roster.shard_count + 1
-        if all(core.has_group(gid) and core.has_version(gid, self.since) for gid in (METADATA_GROUP, target)):
-            core.mover.begin(self.stream.uid, source=self.stream.group, target=target)
-            self.run.world.wake(self.run.world.nodes[core.node_id])
 
     def _submit(self, core: NodeCore, command: Parts) -> None:
         core.submit(self.stream.group, command)
@@ -146,10 +131,6 @@ class Streams(Part):
         for write in turn.writes:
             if write.group == self.stream.group and write.install is not None and not is_deletion(write):
                 self.run.changes["snapshots of a merged stream"] += bool(self._copies)
-        for output in turn.outputs:
-            if isinstance(output, QueueMoved) and output.queue == STREAM:
-                require(not output.is_done, "stream moved", STREAM)
-                self.run.changes["aborted moves of a stream"] += 1
 
     def check_node(self, sim: SimNode) -> None:
         if not self.stream.uid:
@@ -174,6 +155,7 @@ class Streams(Part):
     def _count_merges(self, stream: Stream) -> None:
         log = self.run.model.groups[self.stream.group]
         published = {places[0][:2] for places in log.messages.values()}
+        published |= {place[:2] for places in log.copies.values() for place in places}
         extents = stream.history.extents(self._merged_end)
         self._copies |= {(each.run[LOG_INDEX], each.run[OFFSET]) for each in extents} - published
         self._merged_end, self.run.changes["merges"] = stream.merged_end, len(self._copies)
@@ -206,9 +188,6 @@ class Streams(Part):
         )
         self.stream.is_purged = True
         self._purge()
-        self._try_to_move(
-            self.run.cluster.cores[self.run.cluster.running()[0]]
-        )  # it is empty, and all nodes are well
 
     def _replicas(self) -> Iterator[Queue]:
         for core in self.run.cluster.cores.values():
@@ -245,8 +224,8 @@ class Streams(Part):
         """It has the stream as of the cut, and gives a new message an offset that no other has had."""
         stream = self.stream
         stream.is_purged = False
-        cut = taken.header.groups[stream.group].index
-        end = bisect_right(stream.indexes, cut)
+        cuts = taken.header.groups
+        end = sum(group < len(cuts) and index <= cuts[group].index for group, index in stream.entries)
         client.amqp.consume(1, STREAM, "c", no_ack=True, arguments={"x-stream-offset": "first"})
         publish(cluster, client, STREAM)
         for _ in range(CATCH_UP_MS // 100):
@@ -255,18 +234,17 @@ class Streams(Part):
                 break
             wait(cluster, 100)
         require(bool(read) and read[-1][1] == b"x", "restore is not the cut", f"{read[-1:]} is last")
-        machine = QueueMachine(1)
-        checkpoint.restore(taken.rows[stream.group], cut, checkpoint.GroupState(machine))
-        kept = machine.history(stream.uid)  # None: the cut is older than the stream
+        queue = taken.queue(stream.uid)  # None: the cut is older than the stream
+        kept = queue.kind.history if queue else None
         kept_end, gap = kept.end if kept else 0, read[-1][0] - end
-        is_new = kept_end + gap >= len(stream.indexes) if kept and cluster.is_rollback else not gap
+        is_new = kept_end + gap >= stream.end if kept and cluster.is_rollback else not gap
         require(is_new, "offset used again", f"the stream goes on at {kept_end + gap}")
         read = [(offset - gap if offset >= kept_end else offset, body) for offset, body in read]
         start = read[0][0]
         is_whole = [offset for offset, _ in read] == list(range(start, end + 1))
         is_early = start > stream.start_max()
         require(is_whole and not is_early, "restore is not the cut", f"it has {len(read)} from {start}")
-        placed = len(read) - 1 - machine.waiting(stream.uid)[0]  # the delayed ones had no offsets yet
+        placed = len(read) - 1 - (queue.delayed.count if queue else 0)  # those had no offsets yet
         for offset, body in read[:placed]:
             stream.check_message(offset, body)
         require(len({body for _, body in read}) == len(read), "restore is not the cut", "it has duplicates")
