@@ -72,7 +72,7 @@ MUTANTS = {
     "calm": members.CALM_MUTANTS,
     "drain": members.DRAIN_MUTANTS,
     "relay": relay.MUTANTS,
-    "moves": moves.MUTANTS,
+    "backlogs": moves.MUTANTS,
     "streams": [*streams.MUTANTS, *key_order.MUTANTS, *replay.MUTANTS],
     "groups": [*groups.MUTANTS, *memory.STREAM_MUTANTS],
     "swarm": [
@@ -170,7 +170,7 @@ RUNS = {
     **{name: lambda seed, script=script: script(seed).execute().failure for name, script in SCRIPTS.items()},
     **{
         name: _failure_of(name)
-        for name in ("moves", "streams", "groups", "links", "mqtt", "recovery", "rollbacks", "standby")
+        for name in ("streams", "groups", "links", "mqtt", "recovery", "rollbacks", "standby")
     },
     "mqtt-lag": _slow_link_failure,
     "relay": _relay_failure,

@@ -312,6 +312,27 @@ class MovingDeadLetters(Story):
         self.run.wait(GRACE_MS)
 
 
+class MovingBacklogs(Story):
+    """The shared queues and their clients move all the time. In even seeds, the only node also restarts."""
+
+    @classmethod
+    def staged(cls, seed: int) -> Run:
+        run = Run(seed, has_fixed_members=True, nodes=1, traits=set())
+        run.limits = Limits(actor_ms=30)
+        run.parts = [Queues(run), Amqp091(run), Moves(run), cls(run)]
+        return run
+
+    def play(self) -> None:
+        run = self.run
+        run.faults.stop()
+        for _ in range(4):
+            run.wait(GRACE_MS // 5)
+            if run.seed % 2 == 0:
+                with run.step_of_its_own():
+                    run.world.crash(1)
+                    run.world.start(1)
+
+
 def unbound_destination(seed: int) -> Run:
     """The destination of a shovel loses its binding again and again, and nothing else fails."""
     run = Run(seed, has_fixed_members=True, nodes=1, traits=set())
@@ -487,6 +508,7 @@ class Wills(MqttStory):
 SCRIPTS = {
     "restart": Restart.staged,
     "moved-dead": MovingDeadLetters.staged,
+    "backlogs": MovingBacklogs.staged,
     "unbound": unbound_destination,
     "reused-id": ReusedPacketId.staged,
     "late-values": LateValues.staged,

@@ -1,68 +1,140 @@
-"""Planted bugs in the moves of queues between shards."""
+"""Planted bugs in the moves of queues between shards, in the order of the steps."""
+
+from collections.abc import Iterator
+from typing import Any
 
 import pytest
 
+from node.broker.queues.checkpoint.machine_rows import DirtyQueues
 from node.broker.queues.engine import Engine
-from node.broker.queues.legacy import empty_moves as export
+from node.broker.queues.moves import handlers
+from node.broker.queues.moves.marks import MoveMarks
+from node.broker.queues.moves.places import PlaceTable
 from node.broker.queues.state.queue import Queue
-from node.session.delivery.consumer import ClientConsumer
+from node.broker.queues.state.runs import FIRST, RETURNS, Run
+from node.control.queue_moves.coordinator import MoveCoordinator
+from node.control.queue_moves.copy_sender import CopySender
+from node.session.delivery.diversion import Diversions
 from node.session.topology.moving_queues import MovingQueues
 
 Patch = pytest.MonkeyPatch
+
+
+def a_cancelled_plan_leaves_its_copy(patch: Patch) -> None:
+    patch.setattr(MoveCoordinator, "_drop_unplanned", lambda *_: None)
+
+
+def a_round_skips_its_first_messages(patch: Patch) -> None:
+    original = CopySender._send_messages
+    patch.setattr(CopySender, "_send_messages", lambda sender, spans: original(sender, list(spans)[1:]))
+
+
+def copied_runs_begin_with_their_command(patch: Patch) -> None:
+    _clear_in_translation(patch, FIRST)
+
+
+def copied_runs_forget_their_returns(patch: Patch) -> None:
+    _clear_in_translation(patch, RETURNS)
+
+
+def deleted_rows_stay_in_the_copy(patch: Patch) -> None:
+    original = CopySender._send_rows
+    patch.setattr(
+        CopySender,
+        "_send_rows",
+        lambda sender, rows: original(sender, [row for row in rows if row[1] is not None]),
+    )
 
 
 def publishers_are_not_held(patch: Patch) -> None:
     patch.setattr(MovingQueues, "is_any_moving", lambda _moves, _uids: False)
 
 
-def a_queue_is_sealed_with_its_messages(patch: Patch) -> None:
-    original = Queue.is_drained
-    export_queue = export.export_queue
-    patch.setattr(export, "export_queue", lambda queue: export_queue(_emptied(queue)))
-    patch.setattr(Queue, "is_drained", lambda queue: original(queue) or _has_only_ready(queue))
+def the_seal_drops_ready_messages(patch: Patch) -> None:
+    original = Engine.seal
+
+    def seal(engine: Engine, queue: Queue) -> None:
+        queue.kind.purge(queue)
+        engine.changed(queue)
+        original(engine, queue)
+
+    patch.setattr(Engine, "seal", seal)
 
 
-def the_source_keeps_a_sealed_queue(patch: Patch) -> None:
-    original = Engine.drop
+def the_last_round_is_left_out(patch: Patch) -> None:
+    original = CopySender.send_round
 
-    def drop(engine: Engine, queue: Queue) -> None:
-        if queue.uid not in engine.departed:
-            original(engine, queue)
+    def send_round(sender: CopySender) -> Any:
+        is_last = sender._sent_rows and sender._job.machine.is_sealed(sender._uid)
+        return 0 if is_last else (yield from original(sender))
 
-    patch.setattr(Engine, "drop", drop)
+    patch.setattr(CopySender, "send_round", send_round)
 
 
-def consumers_stay_with_the_source(patch: Patch) -> None:
-    patch.setattr(ClientConsumer, "move_to", lambda consumer, _group: consumer.window or 100)
+def imported_rows_are_not_saved(patch: Patch) -> None:
+    patch.setattr(DirtyQueues, "add_rows", lambda *_: None)
 
 
 def dead_letters_are_numbered_anew(patch: Patch) -> None:
-    original = export.import_queue
+    original = handlers.import_rows
 
-    def import_queue(uid: int, exported: bytes) -> Queue:
-        queue = original(uid, exported)
-        queue.outbox.next_number = 1
+    def import_rows(*arguments: Any) -> Any:
+        queue = yield from original(*arguments)
+        if queue is not None and not queue.outbox.run_count:
+            queue.outbox.next_number = 1
         return queue
 
-    patch.setattr(export, "import_queue", import_queue)
+    patch.setattr(handlers, "import_rows", import_rows)
 
 
-def _has_only_ready(queue: Queue) -> bool:
-    return queue.ready_count > 0 and not (
-        queue.consumers.by_key or queue.delayed.count or queue.outbox.run_count
-    )
+def the_switch_does_not_await_the_import(patch: Patch) -> None:
+    original, tried = CopySender.finish, set[int]()
+
+    def finish(sender: CopySender, move: int) -> Iterator[None]:
+        if move in tried:
+            yield from original(sender, move)
+        tried.add(move)
+
+    patch.setattr(CopySender, "finish", finish)
 
 
-def _emptied(queue: Queue) -> Queue:
-    queue.drop_ready()
-    return queue
+def acks_before_the_claim_are_dropped(patch: Patch) -> None:
+    patch.setattr(Diversions, "submit", lambda *_: None)
+
+
+def the_source_never_drops_a_sealed_queue(patch: Patch) -> None:
+    patch.setattr(MoveMarks, "drop_sealed", lambda *_: None)
+
+
+def the_source_drops_its_queue_before_the_import(patch: Patch) -> None:
+    original = Engine.seal
+    patch.setattr(Engine, "seal", lambda engine, queue: (original(engine, queue), engine.drop(queue)))
+
+
+def _clear_in_translation(patch: Patch, field: int) -> None:
+    original = PlaceTable.translate
+
+    def translate(table: PlaceTable, run: Run) -> Any:
+        new = original(table, run)
+        return (*new[:field], 0, *new[field + 1 :])
+
+    patch.setattr(PlaceTable, "translate", translate)
 
 
 MUTANTS = [
-    (the_source_keeps_a_sealed_queue, 1),
-    (publishers_are_not_held, 4),
-    (a_queue_is_sealed_with_its_messages, 2),
-    (consumers_stay_with_the_source, 2),
+    (a_cancelled_plan_leaves_its_copy, 1),
+    (a_round_skips_its_first_messages, 1),
+    (copied_runs_begin_with_their_command, 1),
+    (copied_runs_forget_their_returns, 1),
+    (deleted_rows_stay_in_the_copy, 1),
+    (publishers_are_not_held, 1),
+    (the_seal_drops_ready_messages, 1),
+    (the_last_round_is_left_out, 1),
+    (imported_rows_are_not_saved, 2),
+    (the_switch_does_not_await_the_import, 1),
+    (acks_before_the_claim_are_dropped, 1),
+    (the_source_never_drops_a_sealed_queue, 1),
+    (the_source_drops_its_queue_before_the_import, 1),
 ]
 """Each with a seed that notices it."""
 
