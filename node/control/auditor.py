@@ -32,7 +32,7 @@ UNAUDITED: Final = frozenset(
             ChangeKind.FORGET_LINK,
             ChangeKind.SAVE_STANDBY,
         ),
-        *(ChangeKind.BEGIN_MOVE, ChangeKind.SWITCH_MOVE, ChangeKind.END_MOVE),
+        *(ChangeKind.BEGIN_MOVE, ChangeKind.SWITCH_MOVE, ChangeKind.END_MOVE, ChangeKind.SETTLE_MOVE),
         *(ChangeKind.SKIP_UIDS, ChangeKind.DROP_TOMBSTONES, ChangeKind.DROP_ARCHIVED),
         *(ChangeKind.NOTE_DISPLACED, ChangeKind.DROP_SECTIONS),
     )

@@ -15,6 +15,8 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import OUTSIDE_METADATA, QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
+from node.broker.queues.moves.commands import trim_mark
+from node.broker.queues.moves.marks import MoveMarks
 from node.control.auditor import Auditor
 from node.control.ended_queues import EndedQueues
 from node.control.recovery import adopt_command
@@ -38,7 +40,8 @@ class Reconciler:
 
     Invariant: a queue counts as an orphan only once this node has applied the metadata entry that created it. Until
     then, its absence from the local metadata proves nothing. One whose entry a recovery has lost is adopted instead.
-    And one whose record names another group is no orphan: it may have moved here since.
+    And one whose record names another group is no orphan: it may have moved here since. Only if no later move has
+    reached this group, it is a twin that a recovery has left behind.
     """
 
     def __init__(
@@ -142,7 +145,11 @@ class Reconciler:
                 continue
             record = self._topology.queue_by_uid(uid)
             if record is not None and record.group != group:
-                continue  # it has just moved here
+                if self._drop_twin(group, uid):  # or it has just moved here
+                    self._deleting.add(uid)
+                continue
+            if self._metadata.is_home_in_doubt(uid):
+                continue
             self._deleting.add(uid)
             left -= 1
             if record is not None:
@@ -164,7 +171,17 @@ class Reconciler:
                 self._change(adopt_command(uid, group, current[0]))
             else:
                 self._submit(group, _delete_command(uid))
-        return len(orphans)
+        strays = sorted((actual - desired) - set(extra))[: limit - len(orphans)]
+        return len(orphans) + sum([self._drop_twin(group, uid) for uid in strays])
+
+    def _drop_twin(self, group: int, uid: int) -> bool:
+        """Of a queue whose record names another group. Returns whether it may be one, though it must stay for now."""
+        moves, mark = self._metadata.moves, self._queues[group].state_of(MoveMarks).get(uid)
+        if not (move := moves.last(uid).id) or move < mark.move:
+            return False
+        if uid not in moves.active and uid not in moves.unsettled:
+            self._submit(group, trim_mark(0, uid, move))
+        return True
 
     def _is_creation_applied(self, uid: int) -> bool:
         return uid <= self._metadata.revision

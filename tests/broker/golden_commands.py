@@ -441,6 +441,8 @@ def _move_queues(rng: random.Random) -> Parts:
         if rng.random() < 0.5:
             made += changes.switch_move(1, uid, (1 << 40) + uid, source=1, target=2)
             made += changes.end_move(1, uid, (1 << 40) + uid)
+            if outcome := (uid >> 16) % 3:
+                made += changes.settle_move(1, uid, (1 << 40) + uid, is_imported=outcome == 1)
     return tuple(made)
 
 

@@ -329,6 +329,7 @@ def _move(replica: Replica, steps: int) -> Parts:
         changes.begin_move(1, uid, **places),
         changes.switch_move(1, uid, move, **places),
         changes.end_move(1, uid, move),
+        changes.settle_move(1, uid, move, is_imported=False),
     )
     return sum(made[: steps + 1], ())
 
@@ -387,6 +388,7 @@ METADATA_ROWS = (
     Row(C.BEGIN_MOVE, lambda replica: _move(replica, 1)),
     Row(C.SWITCH_MOVE, lambda replica: _move(replica, 2)),
     Row(C.END_MOVE, lambda replica: _move(replica, 3)),
+    Row(C.SETTLE_MOVE, lambda replica: _move(replica, 4)),
     Row(C.SET_POLICY, lambda _: scenes.set_policy("p"), {"policies": SCAN}),
     Row(C.CLEAR_POLICY, lambda _: changes.clear_policy(1, "v", "p"), {"policies": SCAN}),
     Row(C.SET_PARAMETER, lambda _: changes.set_parameter(1, "v", "shovel", "s", [2])),

@@ -71,6 +71,7 @@ class ChangeKind(IntEnum):
     SET_TRACING = 28
     PLAN_MOVE = 29
     CANCEL_PLAN = 30
+    SETTLE_MOVE = 31
     SET_POLICY = 32
     CLEAR_POLICY = 33
     SET_PARAMETER = 34
@@ -124,6 +125,7 @@ FIELDS: dict[int, str] = {
     ChangeKind.BEGIN_MOVE: "QQQQ",
     ChangeKind.SWITCH_MOVE: "QQQQQ",
     ChangeKind.END_MOVE: "QQQ",
+    ChangeKind.SETTLE_MOVE: "QQQB",
     ChangeKind.PLAN_MOVE: "QQQQQ",
     ChangeKind.CANCEL_PLAN: "QQQ",
     ChangeKind.DROP_TOMBSTONES: "Qx",
@@ -507,6 +509,11 @@ def switch_move(request_id: int, uid: int, move: int, *, source: int, target: in
 def end_move(request_id: int, uid: int, move: int) -> Parts:
     """The shard that the record names serves the queue again. Reply: whether this command has ended the move."""
     return command(ChangeKind.END_MOVE, request_id, uid, move)
+
+
+def settle_move(request_id: int, uid: int, move: int, *, is_imported: bool) -> Parts:
+    """Every voter of the target has the queue. Or else a recovery has lost the import, and the switch is undone."""
+    return command(ChangeKind.SETTLE_MOVE, request_id, uid, move, is_imported)
 
 
 def retire(

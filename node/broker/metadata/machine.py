@@ -46,6 +46,7 @@ _UNAWAITED = (
     ChangeKind.BEGIN_MOVE,
     ChangeKind.SWITCH_MOVE,
     ChangeKind.END_MOVE,
+    ChangeKind.SETTLE_MOVE,
     ChangeKind.JOIN_SUBSCRIBERS,
     ChangeKind.SAVE_LINK,
 )
@@ -106,6 +107,10 @@ class MetadataMachine(MetadataParts):
     def change_count(self) -> Hashable:
         """Differs from each earlier result once anything has changed by which nodes act."""
         return self._context.restores, self._context.rows.change_count
+
+    def is_home_in_doubt(self, uid: int) -> bool:
+        """Whether a recovery has broken into a queue's cutover. Its record may then name a shard with an old twin."""
+        return uid in self.moves.active and self.uid_gaps.is_before_loss(self.moves.active[uid].id)
 
     def index_of(self, uid: int) -> int:
         """An entry from which on the entity with this uid exists. No uid is lower than its entry's index says."""

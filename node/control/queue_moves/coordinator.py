@@ -11,18 +11,19 @@ The steps, each with the group whose log has it:
    because the target ends the consumers of any node that has no epoch in it.
 3. Seal (source): once all have stopped, the queue freezes, and the last round of its copy begins.
 4. Import (target): the copy becomes the queue. Its consumers keep their order and deliveries, but have no credit.
-5. Switch (metadata): the queue's record names the target. Only now the source drops the sealed queue.
+5. Switch (metadata): the queue's record names the target.
 6. Claim (target): after the source's last effects, each member names its holders, learns the new places of their
    unsent messages, and submits what it has kept back. What nobody claims is ready again, as redelivered.
 7. End (metadata): the target's leader ends the move, and the members release what they have deferred.
+8. Settle (metadata): every voter of the target has the import. Only now the source drops the sealed queue.
 
 Without a seal after `DRAIN_MS_MAX`, the source's leader aborts the move. Whichever of seal and abort is first in the
 source's log counts. So at most one shard has the queue, and a sealed queue always arrives. After an abort, the
 members submit to the source what they have kept back.
 
-A recovery may lose steps. A tombstone whose move the metadata has lost repeats import and switch. A target that has
-lost the import gets an empty queue. A source that has lost the seal keeps a copy that nobody uses, until the queue is
-deleted. So does a target, with its messages, if the metadata has lost the beginning too; the recovery's plan names it.
+A recovery may lose steps. The source repeats a switch that is lost. A target that has lost the import
+undoes the switch, and the source goes on from what it has. If the source has lost the seal, the reconciler drops its
+twin. A target keeps a twin only if the metadata has lost the beginning too; the recovery's plan names that queue.
 """
 
 from collections.abc import Callable, Generator, Mapping
@@ -79,6 +80,9 @@ class MoveCoordinator:
         self._frontend = frontend
         self._workers: dict[int, Worker] = {}  # by uid: a queue has one command in flight
         self._seen_ms: dict[Move, int] = {}  # when its present phase was first seen
+        self._import_ends: dict[
+            int, int
+        ] = {}  # by unsettled move: an index of the target that is behind its import
         self.moved = self.aborted = 0
 
     def begin(self, uid: int, *, source: int, target: int, reason: MoveReason = MoveReason.LOAD) -> None:
@@ -89,16 +93,21 @@ class MoveCoordinator:
             )
 
     def step(self) -> None:
-        """Advance the active moves. Call this in every turn while there are any."""
+        """Advance the active and the unsettled moves. Call this in every turn while there are any."""
         for uid, move in list(self._metadata.moves.active.items()):
             group = move.source if move.phase is Phase.DRAINING else move.target
             if self._leads(group) or (group in self._shards and self._is_overdue(move, STANDBY_MS)):
                 self._advance(group, uid)
+        for uid, move in list(self._metadata.moves.unsettled.items()):
+            if move.phase is Phase.ENDED and self._leads(move.target):
+                self._advance(move.target, uid)
 
     def sweep(self) -> None:
         """Clean up after ended moves, and finish those that a recovery has taken out of the metadata."""
         active = self._metadata.moves.active.values()
         self._seen_ms = {move: ms for move, ms in self._seen_ms.items() if move in active}
+        unsettled = {move.id for move in self._metadata.moves.unsettled.values()}
+        self._import_ends = {move: index for move, index in self._import_ends.items() if move in unsettled}
         self._workers = {uid: worker for uid, worker in self._workers.items() if worker.is_busy}
         for group, machine in self._shards.items():
             for uid in machine.state_of(MoveMarks).by_uid if self._leads(group) else ():
@@ -123,23 +132,45 @@ class MoveCoordinator:
             return
         mark, move = self._shards[group].state_of(MoveMarks).get(uid), self._metadata.moves.last(uid)
         record = self._metadata.topology.queue_by_uid(uid)
+        is_unsettled = uid in self._metadata.moves.unsettled
         if record is None:
             if uid <= self._metadata.revision:
                 self._submit(uid, group, lambda number: moving.trim_mark(number, uid, 0))
         elif record.group != group:
-            if (mark.exported or self._shards[group].is_sealed(uid)) and move.id >= mark.move:
+            if (mark.exported or self._shards[group].is_sealed(uid)) and move.id >= mark.move + is_unsettled:
                 self._submit(uid, group, lambda number: moving.trim_mark(number, uid, mark.move))
         elif mark.stage is Stage.SEALED and mark.move >= move.id:
             self._worker(uid).run(self._hand_over, record, mark)
         elif move.phase is Phase.DRAINING and (mark.move < move.id or mark[:2] == (move.id, Stage.STOPPING)):
             if self._is_overdue(move, DRAIN_MS_MAX):
                 self._submit(uid, group, lambda number: moving.keep_queue(number, uid, move.id))
+        elif mark.move < move.id and is_unsettled:
+            self._worker(uid).run(self._undo_if_lost, uid, move)
         elif mark.move < move.id:  # only a recovery takes an import or an abort out of a shard
             self._submit(uid, group, lambda number: moving.keep_queue(number, uid, move.id))
-        elif move.phase is Phase.DRAINING and self._metadata.uid_gaps.is_before_loss(move.id):
-            self._worker(uid).run(self._settle_with_target, record, move, mark)
+        elif move.phase is Phase.DRAINING and self._metadata.is_home_in_doubt(uid):
+            self._worker(uid).run(self._compare_with_target, record, move, mark)
         elif move.phase is not Phase.ENDED:
             self._worker(uid).run(self._end, record, move, mark)
+        elif is_unsettled and self._is_on_all_voters(move):
+            self._submit(
+                uid, METADATA_GROUP, partial(changes.settle_move, uid=uid, move=move.id, is_imported=True)
+            )
+
+    def _is_on_all_voters(self, move: Move) -> bool:
+        """Of an import that the target's leader has applied. A recovery may go on from any voter."""
+        group = self._directory.groups[move.target]
+        index, raft = self._import_ends.setdefault(move.id, group.begun), group.raft
+        matches = {node: each.match_index for node, each in raft.progress.items()} | {
+            raft.id: raft.log.persisted
+        }
+        return all(matches.get(node, 0) >= index for node in group.configuration.voters)
+
+    def _undo_if_lost(self, task: Task, uid: int, move: Move) -> Script:
+        """The local replica may only lag."""
+        if (yield from self._ask(task, move.target, partial(moving.query_mark, uid=uid))) < move.id:
+            undo = partial(changes.settle_move, uid=uid, move=move.id, is_imported=False)
+            yield from self._ask(task, METADATA_GROUP, undo)
 
     def _hand_over(self, task: Task, record: QueueRecord, mark: MoveMark) -> Script:
         """A `Transfer` does this for a queue that the source still has, unless a recovery has lost its plan."""
@@ -162,7 +193,7 @@ class MoveCoordinator:
             )
             yield from self.switch(task, record, mark.move, mark.target)
 
-    def _settle_with_target(self, task: Task, record: QueueRecord, move: Move, mark: MoveMark) -> Script:
+    def _compare_with_target(self, task: Task, record: QueueRecord, move: Move, mark: MoveMark) -> Script:
         """A recovery may have lost the seal and the switch of an aborted move. Then the target has the newer queue."""
         uid, last_move = record.uid, None
         if move.target in self._directory.handles:

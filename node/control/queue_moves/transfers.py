@@ -183,6 +183,8 @@ class Transfer:
         machine, detector, active = self._job.machine, self._host.health.detector, self._moves.active
         if self._uid in active or any(move.source != self.plan.source for move in active.values()):
             return Activity.AWAITS_TURN
+        if not self._moves.unsettled.keys().isdisjoint(self._moves.companions(self._uid)):
+            return Activity.AWAITS_NODES
         if not machine.has_queue(self._uid) or self._uid in machine.backfill_pending:
             return Activity.AWAITS_QUEUE
         return None if detector.peers.keys() <= set(detector.contacts) else Activity.AWAITS_NODES

@@ -186,6 +186,8 @@ class DeadLetterForwarder:
         record = self._record()
         if record is None or record.group != self._group:
             return  # the queue, or its move to this group, will soon be in this node's metadata. Or its vhost is gone
+        if self._context.node.metadata.is_home_in_doubt(self._uid):
+            return  # a twin would use the numbers of other messages
         low = 0
         for first, dead_letter in outbox:
             low = low or first

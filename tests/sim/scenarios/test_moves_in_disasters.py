@@ -1,61 +1,30 @@
 """A backup is restored, or a majority is lost, at each step of a queue's move between shards."""
 
-from collections.abc import Callable
 from itertools import product
 
 import pytest
 
 from cluster.replication.envelope import Envelope
-from node.broker.metadata.records import Phase
-from node.broker.queues.moves.marks import MoveMarks, Stage
+from node.control.jobs import Job
+from node.control.queue_moves import copy_sender
 from node.control.queue_moves.coordinator import MoveCoordinator
-from node.core import NodeCore
-from node.session.topology.moving_queues import MovingQueues, Progress
+from node.session.topology.moving_queues import MovingQueues
 from tests.amqp_client import Confirmed, Received
 from tests.sim.backups import RestoredCluster
 from tests.sim.cluster import SimCluster
 from tests.sim.recovery import recover, shown_at
 from tests.sim.scenarios import test_backups
+from tests.sim.scenarios.move_steps import STEPS, keepers, steps_of
 from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, declare, wait
+from tests.sim.scenarios.test_partitions import client_of, declare, started, wait
 from tests.sim.scenarios.test_queue_moves import begin, holders, is_at_rest, record_of, until, with_queue
 from tests.sim.scenarios.test_recovery import lose
+from tests.sim.streams.actors import offset_of
 from tests.sim.world import SimNode
+from tests.sweeps import sweep
 
-STEPS = ("begin", "stop", "seal", "import", "switch", "claim", "end")
+BACKLOG = [b"a", b"b", b"c"]
 INTO_QUEUE = {"x-message-ttl": 0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "q"}
-
-
-def steps_of(cluster: SimCluster) -> dict[str, Callable[[NodeCore], object]]:
-    """Whether a node has applied each step of the next move of `q`."""
-    uid, source = record_of(cluster).uid, record_of(cluster).group
-    target = source % cluster.shards + 1
-
-    def is_imported(core: NodeCore) -> bool:
-        return target in core.shards and core.shards[target].has_queue(uid)
-
-    def has_joined(core: NodeCore) -> bool:
-        local = core.frontend.moves._local.get(uid)
-        return local is not None and local.progress is not Progress.NOTHING
-
-    return {
-        "nothing": lambda _: True,
-        "begin": lambda core: core.metadata.moves.active,
-        "join": has_joined,  # the target has nothing of the queue yet
-        "stop": lambda core: (
-            source in core.shards and core.shards[source].state_of(MoveMarks).get(uid).stage is Stage.STOPPING
-        ),
-        "seal": lambda core: (
-            source in core.shards and core.shards[source].state_of(MoveMarks).get(uid).stage is Stage.SEALED
-        ),
-        "import": is_imported,
-        "switch": lambda core: core.metadata.moves.last(uid).phase is Phase.SWITCHED,
-        "claim": lambda core: (
-            is_imported(core) and not core.shards[target].state_of(MoveMarks).get(uid).nodes
-        ),
-        "end": lambda core: record_of(cluster).group == target and not core.metadata.moves.active,
-        "all": lambda _: False,
-    }
 
 
 def send(cluster: SimCluster, node: int, queue: str, *bodies: bytes) -> None:
@@ -93,41 +62,55 @@ def check_moves_again(cluster: SimCluster) -> None:
     assert take_all(cluster, node) == []
 
 
-@pytest.mark.parametrize(("nodes", "after"), [*[(3, each) for each in STEPS], (5, "seal"), (5, "switch")])
+@pytest.mark.parametrize(
+    ("nodes", "after"),
+    sweep(
+        product((3, 5), STEPS),
+        sample=[(3, "messages"), (3, "stop"), (3, "last round"), (3, "import"), (5, "seal"), (5, "switch")],
+    ),
+)
 def test_restore_has_each_confirmed_message_once_and_ends_the_move(
     nodes: int, after: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Dead letters are the confirmed messages that wait for the move. Before the seal, the queue has one itself."""
+    """Dead letters are the confirmed messages that wait for the move. Consumers hold those of the queue."""
     cluster, client = with_queue(nodes)
     declare(cluster, client, "dying", INTO_QUEUE, durable=True)
     for node in (1, 2):  # the restored node has the id of the first
         consumer = client_of(cluster, node)
         consumer.amqp.consume(1, "q", "c")
         step(cluster, consumer, 100)
-    unacked = [b"unacked"] if after in ("begin", "stop") else []
-    send(cluster, 1, "q", *unacked)
+    send(cluster, 1, "q", *BACKLOG)
+    monkeypatch.setattr(copy_sender, "WINDOW_BYTES", 1)
     has_reached = steps_of(cluster)[after]
 
     def is_stopped() -> bool:
         return any(map(has_reached, cluster.cores.values()))
 
     with monkeypatch.context() as stopping:
-        for actor, script in ((MoveCoordinator, MoveCoordinator._ask), (MovingQueues, MovingQueues._reach)):
+        for actor, script in (
+            (MoveCoordinator, MoveCoordinator._ask),
+            (MovingQueues, MovingQueues._reach),
+            (Job, Job.ask),
+        ):
             # A stopped script submits nothing, and waits for ever.
             stopping.setattr(
-                actor, script.__name__, lambda *all_, go=script: iter([None]) if is_stopped() else go(*all_)
+                actor,
+                script.__name__,
+                lambda *all_, go=script, **named: iter([None]) if is_stopped() else go(*all_, **named),
             )
-        source, target = begin(cluster)
+        source, _ = begin(cluster)
         until(cluster, is_stopped)
         send(cluster, 3, "dying", b"1", b"2")
         taken = test_backups.finish(cluster, 2, test_backups.begin(cluster, 2))
 
     restored = RestoredCluster(taken)
-    assert has_reached(restored.cores[1]) and is_at_rest(restored) == (after == "end")
+    assert has_reached(restored.cores[1]) and is_at_rest(restored) == (after in ("end", "trim"))
     wait(restored, 1_500)
-    assert sorted(take_all(restored, 1)) == [b"1", b"2", *unacked]
-    group = source if unacked else target
-    assert holders(restored) == {group} == {record_of(restored).group}
+    assert take_all(restored, 1) == [*BACKLOG, b"1", b"2"]
+    group = record_of(restored).group
+    assert keepers(restored, record_of(restored).uid) == {group} and (
+        group != source or after in ("begin", "stop")
+    )
     assert restored.cores[1].shards[group].counts(record_of(restored).uid)[:2] == (0, 0)
     check_moves_again(restored)
 
@@ -137,6 +120,7 @@ CHEAP = {
     ("begin", "stop", "all"),
     ("begin", "seal", "join"),
     ("switch", "nothing", "all"),
+    ("switch", "stop", "join"),
     ("all", "all", "join"),
 }
 KNOWN = [
@@ -154,8 +138,54 @@ KNOWN = [
 def test_recovery_keeps_what_the_survivor_has_whichever_steps_it_lacks(
     in_metadata: str, in_source: str, in_target: str
 ) -> None:
-    """The two other nodes end the move, and then confirm a message."""
     cluster, _ = with_queue()
+    send(cluster, 1, "q", *BACKLOG)
+    survivor, has_last = recover_from_move(cluster, in_metadata, in_source, in_target)
+    assert take_all(cluster, survivor) == BACKLOG + [b"confirmed"] * has_last
+    assert keepers(cluster, record_of(cluster).uid) == {record_of(cluster).group}
+    check_moves_again(cluster)
+
+
+def test_stream_whose_import_is_lost_gives_out_no_offset_again() -> None:
+    cluster = with_arguments({"x-queue-type": "stream"})
+    survivor, _ = recover_from_move(cluster, "all", "all", "join")
+    until(cluster, lambda: is_at_rest(cluster))
+    send(cluster, survivor, "q", b"new")
+    client = client_of(cluster, survivor)
+    client.amqp.consume(1, "q", no_ack=True, arguments={"x-stream-offset": "first"})
+    step(cluster, client, 100)
+    *old, new = [(offset_of(each), each.body) for each in client.events if isinstance(each, Received)]
+    assert old == list(enumerate(BACKLOG)) and new[0] > len(BACKLOG)
+
+
+def test_twin_in_a_source_that_has_lost_its_seal_forwards_no_dead_letters() -> None:
+    cluster = with_arguments({"x-message-ttl": 1_500, "x-dead-letter-exchange": "amq.fanout"})
+    client, uid = client_of(cluster, 1), record_of(cluster).uid
+    declare(cluster, client, "dead", durable=True)
+    client.amqp.bind(1, "dead", "amq.fanout", "")
+    step(cluster, client, 50)
+    dead, target = record_of(cluster, "dead"), record_of(cluster).group % 2 + 1
+    cluster.cores[1].mover.begin(dead.uid, source=dead.group, target=target)
+    cluster.world.wake(cluster.world.nodes[1])
+    until(cluster, lambda: record_of(cluster, "dead").group == target and is_at_rest(cluster))
+    survivor, _ = recover_from_move(cluster, "begin", "stop", "all")
+    until(cluster, lambda: keepers(cluster, uid) == {target})
+    wait(cluster, 2_000)
+    assert cluster.cores[survivor].shards[target].counts(dead.uid)[0] == len(BACKLOG) + 1
+
+
+def with_arguments(arguments: dict) -> SimCluster:
+    cluster = started(3, 2)
+    until(cluster, cluster.is_placed)
+    declare(cluster, client_of(cluster, 1), "q", arguments, durable=True)
+    send(cluster, 1, "q", *BACKLOG)
+    return cluster
+
+
+def recover_from_move(
+    cluster: SimCluster, in_metadata: str, in_source: str, in_target: str
+) -> tuple[int, bool]:
+    """The two other nodes end the move, and then confirm a message. Returns the survivor, and whether it has that."""
     uid, source = record_of(cluster).uid, record_of(cluster).group
     target, survivor = source % 2 + 1, cluster.cores[1].host.handles[source].leader % 3 + 1
     lost = [node for node in cluster.running() if node != survivor]
@@ -179,12 +209,11 @@ def test_recovery_keeps_what_the_survivor_has_whichever_steps_it_lacks(
     wait(cluster, 300)
     group = cluster.cores[lost[0]].metadata.topology.queue_by_uid(uid).group
     assert group == (source if in_metadata == "nothing" else target), "every node must stop publishing"
-    kept = [b"confirmed"] * cluster.cores[survivor].shards[group].counts(uid)[0]
+    has_last = cluster.cores[survivor].shards[group].counts(uid)[0] > len(BACKLOG)
     lose(cluster, *lost)
     cluster.world.on_send.remove(starve)
 
     names = [f"n{node}" for node in lost]
-    assert [each["name"] for each in shown_at(cluster, survivor, *names)["queues_at_risk"]] == ["q"]
+    assert "q" in [each["name"] for each in shown_at(cluster, survivor, *names)["queues_at_risk"]]
     recover(cluster, survivor, *names)
-    assert take_all(cluster, survivor) == kept
-    check_moves_again(cluster)
+    return survivor, has_last

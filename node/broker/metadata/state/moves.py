@@ -26,11 +26,17 @@ class Placed(NamedTuple):
     since_ms: int
 
 
+_IS_UNSETTLED = 0x80
+"""Added to the phase in a row."""
+
+
 class Moves(MetadataPart):
     """`plans` and `active`, the cutovers that have not ended, are by the uid of their queue. Plans are oldest first.
     `placed` has the queues that are where an operator has put them.
 
     A colocation group moves as one: to plan, cancel or begin the move of a member does the same for the others.
+
+    `unsettled` has the switched moves whose import some voter of the target may lack. Their sources keep the queue.
 
     Args:
         is_bound: whether a queue must stay with other state of its shard.
@@ -52,6 +58,7 @@ class Moves(MetadataPart):
         self._is_bound = is_bound
         self._last: dict[int, Move] = {}
         self.active: dict[int, Move] = {}
+        self.unsettled: dict[int, Move] = {}
         self.placed: dict[int, Placed] = {}
         self.plans: dict[int, MovePlan] = {}
         topology.on_drop += [self._drop, self._drop_plan, self._drop_placed]
@@ -95,6 +102,7 @@ class Moves(MetadataPart):
             ChangeKind.BEGIN_MOVE: self.apply_begin,
             ChangeKind.SWITCH_MOVE: self.apply_switch,
             ChangeKind.END_MOVE: self.apply_end,
+            ChangeKind.SETTLE_MOVE: self.apply_settle,
         }
 
     def apply_plan(self, meta: Meta, uid: int, source: int, target: int, reason: int) -> bool:
@@ -170,7 +178,11 @@ class Moves(MetadataPart):
         is_free = self.active.keys().isdisjoint(uids) and all(
             move.source == source for move in self.active.values()
         )
-        if not is_free or record.group != source or target == source:
+        if (
+            not (is_free and self.unsettled.keys().isdisjoint(uids))
+            or record.group != source
+            or target == source
+        ):
             return False
         for each in uids:
             self._put(each, Move(self._context.new_uid(meta), source, target, Phase.DRAINING))
@@ -188,7 +200,11 @@ class Moves(MetadataPart):
             or not is_due
         ):
             return False
-        self._put(uid, Move(move, source, target, Phase.SWITCHED))
+        self._put(
+            uid,
+            Move(move, source, target, Phase.SWITCHED),
+            is_unsettled=self._context.version >= Behaviour.RELEASE_1_1,
+        )
         self._drop_placed(uid)
         if uid in self.plans and not self.plans[uid].is_automatic:
             self._put_placed(uid, Placed(self._context.new_uid(meta), meta.ts))
@@ -204,7 +220,17 @@ class Moves(MetadataPart):
         active = self.active.get(uid)
         if active is None or active.id != move:
             return False
-        self._put(uid, active._replace(phase=Phase.ENDED))
+        self._put(uid, active._replace(phase=Phase.ENDED), is_unsettled=uid in self.unsettled)
+        return True
+
+    def apply_settle(self, _meta: Meta, uid: int, move: int, is_imported: bool) -> bool:
+        record, last = self._topology.queue_by_uid(uid), self.unsettled.get(uid)
+        if record is None or last is None or last.id != move:
+            return False
+        self._put(uid, last if is_imported else last._replace(phase=Phase.DRAINING))
+        if not is_imported:
+            self._drop_plan(uid)
+            self._topology.replace_queue(replace(record, group=last.source))
         return True
 
     def restore_row(self, kind: RowKind, move: int, fields: list[Any]) -> None:
@@ -216,12 +242,21 @@ class Moves(MetadataPart):
             self._put_plan(uid, MovePlan(move, source, target, MoveReason(reason), since_ms))
             return
         uid, source, target, phase = fields
-        self._put(uid, Move(move, source, target, Phase(phase)))
+        self._put(
+            uid,
+            Move(move, source, target, Phase(phase & ~_IS_UNSETTLED)),
+            is_unsettled=phase >= _IS_UNSETTLED,
+        )
 
-    def _put(self, uid: int, move: Move) -> None:
+    def _put(self, uid: int, move: Move, *, is_unsettled: bool = False) -> None:
         if self.last(uid).id != move.id:
             self._drop(uid)
-        self._context.rows.put(RowKind.MOVE, move.id, (uid, move.source, move.target, move.phase))
+        self._context.rows.put(
+            RowKind.MOVE, move.id, (uid, move.source, move.target, move.phase + _IS_UNSETTLED * is_unsettled)
+        )
+        self.unsettled.pop(uid, None)
+        if is_unsettled:
+            self.unsettled[uid] = move
         self._last[uid] = move
         if move.phase is Phase.ENDED:
             self.active.pop(uid, None)
@@ -230,6 +265,7 @@ class Moves(MetadataPart):
 
     def _drop(self, uid: int) -> None:
         self.active.pop(uid, None)
+        self.unsettled.pop(uid, None)
         if (last := self._last.pop(uid, None)) is not None:
             self._context.rows.drop(RowKind.MOVE, last.id)
 

@@ -67,7 +67,7 @@ def query_mark(request_id: int, uid: int) -> Parts:
 
 
 def trim_mark(request_id: int, uid: int, move: int) -> Parts:
-    """Drop the queue that this move has sealed, but not its tombstone. Move 0: it is deleted, so drop both."""
+    """After this move the queue is elsewhere: leave only a tombstone. Move 0: it is deleted, so drop that too."""
     return frame(CommandKind.TRIM_MARK, MOVE.pack(request_id, uid, move))
 
 

@@ -76,9 +76,16 @@ def keep(marks: MoveMarks, _origin: int, uid: int, move: int, _rest: bytes) -> N
 
 
 def trim(marks: MoveMarks, _origin: int, uid: int, move: int, _rest: bytes) -> None:
-    mark = marks.get(uid)
+    engine, mark = marks.engine, marks.get(uid)
+    is_twin = move >= mark.move and (uid in engine.queues or uid in engine.expired)  # after a recovery
     if not move:
         marks.drop(uid)
+    elif is_twin and engine.version >= Behaviour.RELEASE_1_1:
+        if uid in engine.queues:
+            engine.seal(engine.queues[uid])  # so none of its messages counts as lost
+            marks.drop_sealed(uid)
+        _make_room(engine, uid)
+        marks.put(uid, MoveMark(move, Stage.SEALED))
     elif move == mark.move:
         marks.put(uid, mark._replace(exported=b""))
         marks.drop_sealed(uid)

@@ -14,6 +14,7 @@ from node.broker.queues.moves.handlers import STEPS, Step
 from node.broker.queues.moves.locating import apply_locate
 from node.broker.queues.moves.marks import MoveMark, MoveMarks, Stage
 from node.broker.queues.part import Handler, ShardPart, StoredRows
+from node.broker.queues.streams.kind import stream_of
 from node.broker.version import Behaviour
 from node.sizes import Holder, Sizes
 
@@ -65,6 +66,19 @@ class MovePart(ShardPart):
                 raise ValueError(f"row {key!r} is not of a queue machine")
             self.state.put(_KEY.unpack(key)[1], _decode(value))
         self.state.dirty.clear()
+
+    def drop_sources(self) -> None:
+        """The recovery may have lost an import, which is then repeated.
+
+        Until then, no client may create that queue in its target. And a stream may have given out offsets there.
+        """
+        engine, marks = self._engine, self.state
+        for uid in sorted(marks.incoming.by_uid.keys() - engine.stored.keys() - engine.expired.keys()):
+            marks.put(uid, marks.get(uid)._replace(stage=Stage.SEALED))
+        for uid, queue in engine.sealed.items():
+            if (stream := stream_of(queue)) is not None:
+                stream.skip_lost_offsets(engine.now)
+                engine.dirty.touch(uid)
 
     def count_memory(self, sizes: Sizes) -> None:
         sizes.measure(Holder.QUEUES, self.state)
