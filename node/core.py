@@ -196,13 +196,7 @@ class NodeCore:
         self.mover = MoveCoordinator(directory, metadata, shards, frontend)
         self.transfers = Transfers(host, metadata, shards, self.mover, frontend.context.requests)
         self.move_policy = MovePolicy(
-            host.handles,
-            membership,
-            host.health,
-            metadata=metadata,
-            shards=shards,
-            mover=self.mover,
-            is_enabled=moves_queues,
+            host, metadata=metadata, shards=shards, transfers=self.transfers, is_enabled=moves_queues
         )
         self.name_eviction = NameEviction(frontend.context, shards, self.auditor)
         self.retiring = Retiring(frontend, host.handles)
@@ -477,7 +471,7 @@ class NodeCore:
     def _start_passes(self) -> None:
         passes: list[Callable[[], object]] = [
             self._placement.recount,
-            self.usage_reports.report,
+            partial(self.usage_reports.report, self.host.roster),
             self._reconciler.start_pass,
             partial(self.auditor.start_pass, self.host.roster),
             *[service.start_pass for service in self._services],

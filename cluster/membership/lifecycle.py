@@ -24,6 +24,7 @@ SILENT_SHARE_MAX = 3
 """If more than one member in so many is silent, the cause is likely the network or a mistake, and none is replaced."""
 REVIEW_MS = 5_000
 """Between two looks at the load and the disks."""
+LOW_ON_DISK = "is low on disk space"
 
 
 class Lifecycle:
@@ -96,13 +97,21 @@ class Lifecycle:
         if self._planned == (roster, available, voting) and not is_review_due:
             return roster
         planned = replace(roster, placements=planner.plan(roster, available, voting, self.usage))
-        may_refine = not unfit and self._groups[METADATA_GROUP].version >= version.RELEASE_0_4
+        # Full nodes need the new shards most: their queues can move there.
+        may_refine = {*unfit.values()} <= {LOW_ON_DISK} and self._groups[
+            METADATA_GROUP
+        ].version >= version.RELEASE_0_4
         if may_refine:
             planned = planner.refine(planned, voting, self.usage)
         if planned == roster:
             self._planned = (roster, available, voting)
         if is_review_due:
-            is_calm = may_refine and planned == roster and self._is_placed(roster)
+            is_calm = (
+                may_refine
+                and not (unfit or self.usage.unsettled)
+                and planned == roster
+                and self._is_placed(roster)
+            )
             # After a gap, another node has led the metadata.
             if not is_calm or now_ms - self._reviewed_ms > 2 * REVIEW_MS:
                 self._trader.reset()
@@ -175,7 +184,7 @@ class Lifecycle:
             if node != self._node and node not in detector.contacts:
                 unfit[node] = "is down"
             elif detector.reports_health(node, Health.LOW_ON_DISK):
-                unfit[node] = "is low on disk space"
+                unfit[node] = LOW_ON_DISK
             elif detector.reports_health(node, Health.RECOVERING):
                 unfit[node] = "is still copying data"
             elif detector.reports_health(node, Health.DEGRADED):

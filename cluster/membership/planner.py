@@ -6,6 +6,9 @@ low on disk; different hosts; different zones; equal shares of votes; equal shar
 for no share, since every member keeps it. The planner never gives a new vote to a member that is unavailable or lacks
 the room, and takes none away because a member is down: that is decided in lifecycle.py. A move waits for an unavailable
 member if the group would be spread worse without it. The result is a fixed point, so a cluster at rest stays at rest.
+
+Equal shares of votes give way to equally full disks (disk_shares.py), so the small shards even them out. They also
+give way to the shards that overfull nodes need for their queues (outlets.py).
 """
 
 from collections import Counter, defaultdict, deque
@@ -14,6 +17,8 @@ from dataclasses import replace
 from itertools import combinations
 
 from cluster.membership.copysets import gather
+from cluster.membership.disk_shares import DiskShares
+from cluster.membership.outlets import find_outlets
 from cluster.membership.placement import METADATA_VOTERS_MAX
 from cluster.membership.usage import Room, Usage
 from cluster.roster import Placement, Roster, State
@@ -43,7 +48,7 @@ def plan(
 
 
 def refine(roster: Roster, voting: Mapping[int, Collection[int]], usage: Usage) -> Roster:
-    """A planned roster with as many shards as its members can keep busy, on few copysets. All must be available.
+    """A planned roster with as many shards as its members can keep busy, on few copysets. All must be running.
 
     Only small shards are copied for the sake of fewer copysets.
     """
@@ -67,6 +72,8 @@ def refine(roster: Roster, voting: Mapping[int, Collection[int]], usage: Usage) 
     dear = [gid for gid in range(1, known) if not room.is_cheap(gid)]
     # A vote that has yet to be granted can go to another member at no cost, if there is room on all of them.
     pinned = {gid: shards[gid] if room.cramped(gid) else voting[gid] for gid in dear}
+    held = {*usage.unsettled, *find_outlets(roster, usage, active, crowding)}
+    pinned |= {gid: voters for gid, voters in shards.items() if gid in held}
     gathered = gather(shards, pinned, may_replace)
     placements = _with_leaders(roster, [roster.placements[METADATA_GROUP].voters, *gathered.values()])
     added = tuple([placement.voters for placement in placements[known:]])
@@ -108,12 +115,16 @@ class _VoterPlanner:
         self._voting = voting
         self._usage = usage
         self._room = room = Room(roster, usage, voting)
+        self._shares = DiskShares(roster, usage)
+        self._shares.held.clear()
+        self._outlets = find_outlets(roster, usage, self._candidates, crowding)
         self._fits: dict[tuple[frozenset[int], frozenset[int]], list[int]] = {}
         self._voters: list[list[int]] = [[] for _ in roster.placements]
         self._load = dict.fromkeys(roster.members, 0)
         for gid, placement in enumerate(roster.placements):
             for node in placement.voters:
                 room.release(gid, node)
+            for node in self._outlets.get(gid, placement.voters):
                 if self._keeps(gid, node) and self._is_apart(node, self._voters[gid]):
                     self._add(gid, node)
 
@@ -198,11 +209,14 @@ class _VoterPlanner:
         return min([tuple(voters), *choices], key=cost)
 
     def _evacuate(self, gid: int) -> None:
-        """Move the votes of members that are low on disk. One for which no other node has room to spare stays."""
+        """Move the votes of members that are low on disk. One for which no other node has room to spare stays.
+
+        If not all can go, the members take turns. So each is missing from some shard, to which queues can then move.
+        """
         voters, usage = self._voters[gid], self._usage
         if gid != METADATA_GROUP and gid not in usage.stored:
             return
-        for old in sorted(usage.evacuating.intersection(voters)):
+        for old in sorted(usage.evacuating.intersection(voters), key=lambda node: (-self._load[node], node)):
             unfit = [
                 node
                 for node in self._candidates
@@ -228,6 +242,10 @@ class _VoterPlanner:
                 rest = [node for node in voters if node != old]
                 fits = self._best_fits(rest, cramped)
                 new = min(fits, key=load.__getitem__)
+                if old in fits and load[old] - load[new] > 1:
+                    new = next(
+                        n for n in sorted(fits, key=load.__getitem__) if self._spares_disks(gid, old, n)
+                    )
                 if old not in fits or (gid != METADATA_GROUP and load[old] - load[new] > 1):
                     is_leader = old == roster.placements[gid].leader
                     swaps.append((crowding(roster, [*rest, new]), load[new] - load[old], is_leader, old, new))
@@ -236,6 +254,16 @@ class _VoterPlanner:
             self._remove(gid, old)
             self._add(gid, new)
         return bool(swaps)
+
+    def _spares_disks(self, gid: int, old: int, new: int) -> bool:
+        usage, shares = self._usage, self._shares
+        if old == new or gid in self._outlets:
+            return old == new
+        if not usage.stored.get(gid):
+            return True
+        return gid not in usage.unsettled and shares.tolerates(
+            shares.change(usage.size_of(gid), [old], [new])
+        )
 
     def _best_fits(self, voters: list[int], cramped: frozenset[int]) -> list[int]:
         key = (frozenset(voters), cramped)
@@ -265,11 +293,13 @@ class _VoterPlanner:
     def _add(self, gid: int, node: int) -> None:
         self._voters[gid].append(node)
         self._room.reserve(gid, node)
+        self._shares.add(node, self._usage.size_of(gid))
         self._load[node] += gid != METADATA_GROUP
 
     def _remove(self, gid: int, node: int) -> None:
         self._voters[gid].remove(node)
         self._room.release(gid, node)
+        self._shares.add(node, -self._usage.size_of(gid))
         self._load[node] -= gid != METADATA_GROUP
 
 

@@ -3,6 +3,8 @@
 A trade leaves each member its numbers of votes and leaderships, and keeps the copysets, so the planner has nothing to
 undo. The cost of a placement is the sum of the squares of each member's load and each node's stored bytes, both
 relative to a fair share. Each trade lowers it by a margin. So under a steady load the trades end.
+
+No trade for the load fills a node so much that queues would move back (disk_shares.py).
 """
 
 from collections import Counter
@@ -11,6 +13,7 @@ from dataclasses import replace
 from heapq import nlargest
 from typing import Generic, TypeVar
 
+from cluster.membership.disk_shares import DiskShares
 from cluster.membership.usage import Room, Usage
 from cluster.roster import Placement, Roster
 
@@ -121,7 +124,7 @@ class _Resource(Generic[Holder]):
     def weigh(self, offer: Trade) -> tuple[float, float]:
         """How much the cost would fall, and how much would be worth a trade."""
         gain = margin = 0.0
-        for holder, change in self._changes(offer).items():
+        for holder, change in self.changes(offer).items():
             if change:
                 weight, held = self._weights[holder], self._held[holder]
                 gain -= weight * change * (2 * held + change)
@@ -130,9 +133,9 @@ class _Resource(Generic[Holder]):
 
     def carry_out(self, offer: Trade) -> None:
         """Call this before the placements change."""
-        self._held.update(self._changes(offer))
+        self._held.update(self.changes(offer))
 
-    def _changes(self, offer: Trade) -> dict[Holder, int]:
+    def changes(self, offer: Trade) -> dict[Holder, int]:
         changes: dict[Holder, int] = {}
         for gid, new in offer.items():
             for placement, amount in (
@@ -151,6 +154,7 @@ class _Market:
     def __init__(self, roster: Roster, usage: Usage) -> None:
         self.placements = {gid: placement for gid, placement in enumerate(roster.placements) if gid}
         self._room = Room(roster, usage, {gid: each.voters for gid, each in self.placements.items()})
+        self._shares = DiskShares(roster, usage)
         self._resources = (self._load(roster, usage), self._disk(roster, usage))
 
     def _load(self, roster: Roster, usage: Usage) -> _Resource[int]:
@@ -169,10 +173,11 @@ class _Market:
 
         capacities = {name: max(capacity, 1) for name, capacity in self._room.capacity.items()}
         mean = sum(capacities.values()) / len(capacities)
-        total = sum([usage.stored[gid] * len(each.voters) for gid, each in self.placements.items()])
+        sizes = {gid: usage.size_of(gid) for gid in self.placements}
+        total = sum([sizes[gid] * len(each.voters) for gid, each in self.placements.items()])
         fair = max(total / len(capacities), min(FAIR_BYTES_MIN, FAIR_FILL_MIN * mean))
         weights = {name: mean / capacity / fair**2 for name, capacity in capacities.items()}
-        return _Resource(usage.stored, shares, weights, self.placements)
+        return _Resource(sizes, shares, weights, self.placements)
 
     def candidates(self) -> list[int]:
         """The shards whose move promises most."""
@@ -216,7 +221,7 @@ class _Market:
 
     def _fits(self, offer: Trade) -> bool:
         """Two processes of one node may each get a replica, so the first one counts against the second."""
-        incoming, fits = self._incoming(offer), True
+        incoming, fits = self._incoming(offer), self._shares.tolerates(self._resources[1].changes(offer))
         for gid, node in incoming:
             fits = fits and self._room.fits(gid, node)
             self._room.reserve(gid, node)
@@ -225,6 +230,7 @@ class _Market:
         return fits
 
     def carry_out(self, offer: Trade) -> None:
+        self._shares.held.update(self._resources[1].changes(offer))
         for resource in self._resources:
             resource.carry_out(offer)
         for gid, node in self._incoming(offer):

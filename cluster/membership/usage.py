@@ -5,6 +5,7 @@ The figures are not replicated. Each node has what the others reported last (nod
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from cluster.roster import Roster
 
@@ -12,6 +13,18 @@ SPARE_SHARE = 0.2
 """A move that could wait leaves this share of a node's space free."""
 SMALL_BYTES_MAX = 64 << 20
 """A shard up to this size is cheap to copy."""
+
+
+class Disk(NamedTuple):
+    """Args:
+    stored_bytes: by the replicas of a member.
+    capacity_bytes: what they may store before its disk alarm.
+    headroom_bytes: like `Usage.free`, with the space below the alarm that a move may borrow.
+    """
+
+    stored_bytes: int
+    capacity_bytes: int
+    headroom_bytes: int
 
 
 @dataclass(slots=True)
@@ -25,6 +38,10 @@ class Usage:
         evacuating: the members that should give up their votes, because they are low on disk (low_disks.py).
         backing_off: the members that are low on disk, or were lately. They get no replica that could wait.
         moved_ms: by shard: when a queue has last moved to or from it. Its load is smoothed only from then on.
+        disks: by member. This and the next two are reported only if there are more nodes than replicas.
+        live: like `stored`, without the bytes that are about to be freed.
+        obstacles: by shard: why its leader moves no queue for the sake of the disks.
+        unsettled: the shards between which a backlog moves, or has just moved.
     """
 
     load: dict[int, int] = field(default_factory=dict)
@@ -33,6 +50,13 @@ class Usage:
     evacuating: frozenset[int] = frozenset()
     backing_off: frozenset[int] = frozenset()
     moved_ms: dict[int, int] = field(default_factory=dict)
+    disks: dict[int, Disk] = field(default_factory=dict)
+    live: dict[int, int] = field(default_factory=dict)
+    obstacles: dict[int, int] = field(default_factory=dict)
+    unsettled: frozenset[int] = frozenset()
+
+    def size_of(self, gid: int) -> int:
+        return self.live.get(gid, self.stored.get(gid, 0))
 
 
 class Room:

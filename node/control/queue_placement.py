@@ -62,7 +62,7 @@ class QueuePlacement:
         current = [shard for shard in led if handles[shard].version >= handles[METADATA_GROUP].version]
         membership = self._membership
         usable, stored = current or led or list(counts), membership.lifecycle.usage.stored
-        if is_stream:  # it may grow large, and never moves
+        if is_stream:  # it may grow large, and is then costly to move
             least = min([stored.get(shard, 0) for shard in usable])
             usable = [shard for shard in usable if stored.get(shard, 0) < least + PACKED_BYTES_MAX]
         chosen = choose(membership.roster, membership.node, counts, usable, large_shards(stored))

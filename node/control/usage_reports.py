@@ -6,11 +6,12 @@ from typing import NamedTuple
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.lifecycle import REVIEW_MS
 from cluster.membership.trades import DELAY_MS
-from cluster.membership.usage import Usage
+from cluster.membership.usage import Disk, Usage
 from cluster.multiraft.directory import GroupDirectory
 from cluster.replication import version
-from cluster.replication.envelope import UsageReport
+from cluster.replication.envelope import DiskReport, UsageReport
 from cluster.replication.messenger import Messenger
+from cluster.roster import Roster
 from cluster.types import METADATA_GROUP
 from node.broker.queues.machine import QueueMachine
 
@@ -23,10 +24,14 @@ SIZES_MS = REVIEW_MS
 
 
 class DiskGauges(NamedTuple):
-    """What only the shell can measure: the size of a group's local replica, and `Usage.free`."""
+    """What only the shell can measure: the size of a group's local replica, `Usage.free` and `Disk.headroom_bytes`.
+
+    The last two may be negative.
+    """
 
     stored_bytes: Callable[[int], int] = lambda _: 0
     free_bytes: Callable[[], int] = lambda: 1 << 40
+    headroom_bytes: Callable[[], int] = lambda: 0
 
 
 class UsageReports:
@@ -52,8 +57,9 @@ class UsageReports:
         self._reported_ms = directory.clock.now_ms
         self._sizes_due_ms = 0
         messenger.on(UsageReport, self._receive)
+        messenger.on(DiskReport, self._receive_disk)
 
-    def report(self) -> None:
+    def report(self, roster: Roster) -> None:
         """Call this about once a second."""
         groups, usage, now_ms = self._directory.groups, self._usage, self._directory.clock.now_ms
         self._measure_load()
@@ -66,9 +72,34 @@ class UsageReports:
         free_bytes = usage.free[self._detector.node] = max(self._disk.free_bytes(), 0)
         led = [shard for shard in self._shards if groups[shard].leads]
         shards = tuple([(shard, usage.load.setdefault(shard, 0), usage.stored[shard]) for shard in led])
+        if groups[METADATA_GROUP].version >= version.RELEASE_1_1 and len(roster.node_names) > roster.replicas:
+            self._report_disk(led, is_due=is_due)
+        else:
+            usage.disks, usage.live, usage.obstacles = {}, {}, {}
         if groups[METADATA_GROUP].version >= version.RELEASE_0_4:
             for node in self._detector.contacts:
                 self._messenger.send(node, UsageReport(free_bytes, shards))
+
+    def _report_disk(self, led: list[int], *, is_due: bool) -> None:
+        """The capacity is a sum of two figures, which must be of the same instant."""
+        usage, own = self._usage, self._detector.node
+        if is_due or own not in usage.disks:
+            stored_bytes = sum([usage.stored[shard] for shard in self._shards])
+            usage.disks[own] = Disk(stored_bytes, max(stored_bytes + self._disk.free_bytes(), 0), 0)
+        headroom_bytes = max(self._disk.headroom_bytes(), usage.free[own])
+        disk = usage.disks[own] = usage.disks[own]._replace(headroom_bytes=headroom_bytes)
+        shards = tuple(
+            [(gid, usage.size_of(gid), usage.obstacles[gid]) for gid in led if gid in usage.obstacles]
+        )
+        for node in self._detector.contacts:
+            self._messenger.send(node, DiskReport(*disk, shards))
+
+    def _receive_disk(self, node: int, report: DiskReport) -> None:
+        usage, handles = self._usage, self._directory.handles
+        usage.disks[node] = Disk(*report[:3])
+        for shard, live_bytes, obstacle in report.shards:
+            if shard in handles and handles[shard].leader == node:
+                usage.live[shard], usage.obstacles[shard] = live_bytes, obstacle
 
     def _receive(self, node: int, report: UsageReport) -> None:
         usage, handles = self._usage, self._directory.handles

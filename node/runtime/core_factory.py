@@ -80,7 +80,9 @@ def make_core(
         draw_bytes=secrets.token_bytes,
         now_ms=now_ms,
         services=partial(services_of, config),
-        disk=DiskGauges(store.log_bytes, partial(_spare_bytes, config, store)),
+        disk=DiskGauges(
+            store.log_bytes, partial(_spare_bytes, config, store), partial(_headroom_bytes, store)
+        ),
         moves_queues=config.move_queues,
     )
 
@@ -106,3 +108,9 @@ def _spare_bytes(config: Config, store: LmdbStore) -> int:
     """How far the disk alarm was at the last measurement; negative while it is on."""
     space = store.environment.space
     return space.free_bytes - max(config.disk_free_bytes_min, space.low_bytes)
+
+
+def _headroom_bytes(store: LmdbStore) -> int:
+    """A move stops well before the store is full, for then it would hollow no entries."""
+    space = store.environment.space
+    return space.free_bytes - space.low_bytes // 2

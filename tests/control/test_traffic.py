@@ -44,7 +44,7 @@ def test_queue_is_busy_after_all_windows_and_no_longer_after_a_slow_one() -> Non
         assert not shard.meter.busy
         shard.window()
     assert shard.meter.busy == {BUSY: [Traffic({1: BUSY_PER_S}, {2: BUSY_PER_S})] * WINDOWS}
-    assert shard.meter.delivered_per_s(BUSY) == shard.meter.published_per_s == BUSY_PER_S
+    assert shard.meter.published_per_s == BUSY_PER_S
     shard.window(BUSY_PER_S - 1)
     assert not shard.meter.busy
 

@@ -11,9 +11,9 @@ improve on the place to which the queue has moved last.
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from cluster.membership.planner import crowding
 from cluster.membership.usage import Usage
 from cluster.roster import Placement, Roster
+from node.control.queue_moves.disk_balance import is_as_safe
 from node.control.queue_moves.traffic import Traffic
 from node.control.queue_placement import MOVES_MAX, SHARE_MAX, large_shards
 
@@ -86,7 +86,7 @@ class QueueBalancer:
         safe = {
             voters
             for voters in {place.voters for place in self._places.values()}
-            if len(voters) >= len(own) and crowding(roster, voters) <= crowding(roster, own)
+            if is_as_safe(roster, voters, own)
             if usage.backing_off.isdisjoint(voters)
         }
         usable = [gid for gid, place in self._places.items() if place.voters in safe and gid not in large]

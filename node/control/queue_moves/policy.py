@@ -1,8 +1,9 @@
 """Decides when the shards that this node leads give queues away.
 
-The leader of a shard decides, because only a replica knows which queues are short. A larger cluster moves busy queues
-by their clients and their load (busy_queues.py), and evens out the numbers of queues (queue_placement.py). One in which
-each member has every shard packs the queues of each leader.
+The leader of a shard decides, because only a replica knows the sizes of its queues. Backlogs move only to even out the
+disks (disk_policy.py). Beyond that, a larger cluster moves busy queues by their clients and their load
+(busy_queues.py), and evens out the numbers of queues (queue_placement.py). One in which each member has every shard
+packs the queues of each leader.
 """
 
 from collections import deque
@@ -12,18 +13,21 @@ from itertools import filterfalse, islice
 from typing import TypeVar
 
 from cluster.backoff import Backoff
-from cluster.membership.manager import MembershipManager
-from cluster.multiraft.health_monitor import HealthMonitor
-from cluster.replication.group import Handle
+from cluster.membership.disk_shares import DiskShares
+from cluster.multiraft.host import Host
 from cluster.roster import Placement, State
 from cluster.types import METADATA_GROUP
+from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.records import Move
+from node.broker.metadata.records import MovePlan, MoveReason
 from node.broker.queues.machine import QueueMachine
-from node.broker.version import Behaviour
+from node.control.queue_moves import explanation
 from node.control.queue_moves.busy_queues import BusyQueue, QueueBalancer
-from node.control.queue_moves.coordinator import MoveCoordinator
+from node.control.queue_moves.disk_balance import is_as_safe, is_downhill
+from node.control.queue_moves.disk_policy import DiskPolicy
 from node.control.queue_moves.traffic import TrafficMeter
+from node.control.queue_moves.transfers import Activity, Transfer, Transfers
+from node.control.queue_moves.weights import weight_of
 from node.control.queue_placement import (
     MOVES_MAX,
     choose_moves,
@@ -36,16 +40,21 @@ MEMBERS_MIN = 4
 """With fewer, the shards are not evened out."""
 STEADY_PASSES = 10
 """Passes for which all members must have been well. A queue must be as old."""
-WAITING_MAX = 1000
-"""A queue with more messages is not tried, nor one with more than its consumers take in a second."""
+SHORT_BYTES_MAX = 256 << 10
+BUSY_BYTES_MAX = 16 << 20
+"""A queue that holds more does not move for the sake of the numbers, or for its clients and its load."""
+FUTILE_MS = 30_000
+"""A plan of the balancer is cancelled when it has been stuck or needless for so long."""
 EXAMINED_MAX = 500
 BUSY_EXAMINED_MAX = 16
 """Queues of a shard that one pass examines, and busy ones for which it compares all shards."""
 PAUSE_MS = 10_000
-"""After an aborted move, which has paused publishers for a second, no queue of the cluster moves for so long."""
+"""After an aborted move, which has paused publishers for a second, no short queue moves for so long."""
 BACKOFF_MS_MIN = 2 * PAUSE_MS
 BACKOFF_MS_MAX = 3_600_000
 """Until the same queue is tried again. It doubles with each move, whether that succeeds or not."""
+CANCELLED_MS = 60_000
+"""So much longer it is after the move of a backlog was cancelled."""
 ABORTS_MAX = 3
 """After so many in a row, a queue is no longer moved for its clients or its load."""
 
@@ -70,45 +79,103 @@ class MovePolicy:
 
     def __init__(
         self,
-        handles: Mapping[int, Handle],
-        membership: MembershipManager,
-        health: HealthMonitor,
+        host: Host,
         *,
         metadata: MetadataMachine,
         shards: Mapping[int, QueueMachine],
-        mover: MoveCoordinator,
+        transfers: Transfers,
         is_enabled: bool,
     ) -> None:
         self.is_enabled = is_enabled
-        self._handles = handles
-        self._membership = membership
-        self._health = health
+        self._host = host
+        self._handles = host.handles
+        self._membership = membership = host.membership
         self._metadata = metadata
         self._shards = shards
-        self._mover = mover
+        self._transfers = transfers
+        self._mover = transfers.coordinator
+        self._disks = DiskPolicy(host, metadata, shards, self._mover, self._is_backing_off)
         # The revisions of the metadata in the last steady passes.
         self._revisions: deque[int] = deque(maxlen=STEADY_PASSES)
         self._meters: dict[int, TrafficMeter] = {}
-        self._watched: dict[int, Move] = {}
+        self._watched: dict[int, MovePlan] = {}
+        self._futile_ms: dict[MovePlan, int] = {}  # since when
         self._pasts: dict[int, _Past] = {}  # by uid
         self._members = set(membership.roster.members)
         self._paused_until_ms = 0
         self._passes = 0
 
     def watch(self) -> None:
-        """Call this in each turn with an active move."""
-        self._watched |= self._metadata.moves.active
+        """Call this in each turn with a cutover: a short move may begin and end between two passes."""
+        self._watched |= self._metadata.moves.plans
 
     def start_pass(self) -> None:
         """Call this about once a second."""
-        now_ms = self._health.clock.now_ms
+        now_ms = self._host.clock.now_ms
         self._passes += 1
         self._note_outcomes(now_ms)
-        if not (self.is_enabled and self._is_steady()):
+        self._disks.measure()
+        self._cancel_futile(now_ms)
+        if explanation.disturbance(self._host):
             self._revisions.clear()
-            self._meters.clear()
+        else:
+            self._revisions.append(self._metadata.revision)
+        if len(self._revisions) >= STEADY_PASSES and self._disks.review(is_enabled=self.is_enabled):
             return
-        self._revisions.append(self._metadata.revision)
+        if self.is_enabled and self._revisions and self._is_at_ease():
+            self._move_short_queues(now_ms)
+        else:
+            self._meters.clear()
+
+    def explain(self) -> list[str]:
+        """Why no queue moves, and what to do about it, in sentences. There are none while moves are planned."""
+        roster = self._host.roster
+        if self._metadata.moves.plans:
+            return []
+        sentences = [] if self.is_enabled else [explanation.DISABLED]
+        if len(roster.node_names) <= roster.replicas:
+            return [*sentences, explanation.FULLY_REPLICATED]
+        if disturbance := explanation.disturbance(self._host):
+            return [*sentences, disturbance]
+        if not self._disks.is_measured:
+            return sentences or [explanation.MEASURING]
+        return sentences + explanation.explain_disks(roster, self._membership.lifecycle.usage)
+
+    def choose_target(self, uid: int) -> int:
+        """The shard for a queue that an operator moves without naming one. 0: no other shard has room.
+
+        A node without a replica of the queue takes it for an average one of its shard.
+        """
+        roster, usage, topology = self._host.roster, self._membership.lifecycle.usage, self._metadata.topology
+        if (record := topology.queue_by_uid(uid)) is None or record.group not in range(
+            1, len(roster.placements)
+        ):
+            return 0
+        source, shares, members = (
+            record.group,
+            DiskShares(roster, usage),
+            self._metadata.colocation.members(uid),
+        )
+        if source in self._shards:
+            size_bytes = sum([self._weight(source, each) for each in members])
+        else:
+            size_bytes = usage.size_of(source) * len(members) // len(topology.uids_in(source))
+
+        def rank(gid: int) -> tuple[float, ...]:
+            old, new = roster.placements[source], roster.placements[gid]
+            gain = shares.gain(shares.change(size_bytes, old.voters, new.voters)) if shares.is_known else 0
+            is_safe = is_as_safe(roster, new.voters, old.voters)
+            return not is_safe, -gain, new.leader == old.leader, len(topology.uids_in(gid))
+
+        fitting = [
+            gid
+            for gid, (voters, _) in enumerate(roster.placements)
+            if gid not in (METADATA_GROUP, source)
+            if all(usage.free[node] > size_bytes for node in voters if node in usage.free)
+        ]
+        return min(fitting, key=rank, default=0)
+
+    def _move_short_queues(self, now_ms: int) -> None:
         counts = {gid: len(self._metadata.topology.uids_in(gid)) for gid in self._handles if gid}
         led = {gid: machine for gid, machine in self._shards.items() if self._handles[gid].leads}
         if is_packing := is_fully_replicated(self._membership.roster):
@@ -121,23 +188,28 @@ class MovePolicy:
         sources = sorted(led, key=lambda gid: -counts[gid])
         choices = self._packing(sources, counts) if is_packing else self._spreading(sources, counts, now_ms)
         for source, chosen in choices:
-            if chosen:
-                for uid, target in chosen.items():
+            if chosen and (tolerated := self._sparing_disks(source, chosen)):
+                for uid, target in tolerated.items():
                     self._mover.begin(uid, source=source, target=target)
                 return
-        if is_packing:  # what is left may never move, such as streams and the queues of kept sessions
+        if is_packing:  # what is left may never move, such as backlogs and the queues of kept sessions
             self._paused_until_ms = now_ms + PAUSE_MS
 
     def _note_outcomes(self, now_ms: int) -> None:
         topology, roster = self._metadata.topology, self._membership.roster
         if roster.members.keys() != self._members:
             self._members, self._pasts = set(roster.members), {}
-        for uid in [uid for uid in self._watched if uid not in self._metadata.moves.active]:
+        self.watch()
+        for plan in self._watched.values():
+            self._disks.note(plan)
+        for uid in [uid for uid in self._watched if uid not in self._metadata.moves.plans]:
             move, record = self._watched.pop(uid), topology.queue_by_uid(uid)
             past = self._pasts.setdefault(uid, _Past())
             past.backoff.start(now_ms)
             if record is not None and record.group == move.source:
                 past.aborts += 1
+                if move.reason is MoveReason.DISK:
+                    past.backoff.due_ms += CANCELLED_MS
                 self._paused_until_ms = now_ms + PAUSE_MS
             elif move.target <= roster.shard_count:
                 past.aborts, past.place = 0, roster.placements[move.target]
@@ -145,18 +217,52 @@ class MovePolicy:
         for uid in [uid for uid in self._pasts if topology.queue_by_uid(uid) is None]:
             del self._pasts[uid]
 
-    def _is_steady(self) -> bool:
-        """A move needs every member. Packing also waits until an upgrade is complete."""
-        roster, detector = self._membership.roster, self._health.detector
-        members, is_packing = len(roster.members), is_fully_replicated(roster)
-        if len(roster.ids(State.ACTIVE)) < members or (members < MEMBERS_MIN and not is_packing):
+    def _cancel_futile(self, now_ms: int) -> None:
+        """Only the source's leader knows how a copy fares. With one that is stuck go those that wait behind it."""
+        plans, running = self._metadata.moves.plans, self._transfers.running
+        futile = [each.plan for uid, each in running.items() if self._is_futile(uid, each)]
+        self._futile_ms = {plan: self._futile_ms.get(plan, now_ms) for plan in futile}
+        overdue = [plan for plan, ms in self._futile_ms.items() if now_ms >= ms + FUTILE_MS]
+        routes = {(plan.source, plan.target, plan.reason) for plan in overdue}
+        for uid, plan in plans.items() if overdue else ():
+            if plan in overdue or (uid not in running and (plan.source, plan.target, plan.reason) in routes):
+                self._host.directory[METADATA_GROUP].submit(changes.cancel_plan(0, uid, plan.id))
+
+    def _is_futile(self, uid: int, transfer: Transfer) -> bool:
+        plan, roster = transfer.plan, self._host.roster
+        if plan.reason not in (MoveReason.LOAD, MoveReason.DISK):
             return False
-        version = Behaviour.RELEASE_1_0 if is_packing else Behaviour.RELEASE_0_4
-        return (
-            detector.peers.keys() <= set(detector.contacts)
-            and not (self._health.shortage or detector.shortages())
-            and all(each.leader and each.version >= version for each in self._handles.values())
-        )
+        if (
+            transfer.activity in (Activity.AWAITS_ROOM, Activity.AWAITS_REPAIR)
+            or plan.target > roster.shard_count
+        ):
+            return True
+        if plan.reason is MoveReason.LOAD:
+            return self._weight(plan.source, uid) > BUSY_BYTES_MAX
+        shares = DiskShares(roster, self._membership.lifecycle.usage)
+        return not (self.is_enabled and is_downhill(roster, shares, source=plan.source, target=plan.target))
+
+    def _is_at_ease(self) -> bool:
+        """Short queues do not move during a drain or an alarm."""
+        roster, health = self._host.roster, self._host.health
+        if roster.ids(State.LEAVING) or health.shortage or health.detector.shortages():
+            return False
+        return len(roster.members) >= MEMBERS_MIN or is_fully_replicated(roster)
+
+    def _sparing_disks(self, source: int, chosen: dict[int, int]) -> dict[int, int]:
+        """Those of the moves that undo neither an operator's nor one for the disks."""
+        if self._disks.lately_placed(source):
+            return {}
+        placements, tolerated = self._host.roster.placements, {}
+        shares = DiskShares(self._host.roster, self._membership.lifecycle.usage)
+        for uid, target in chosen.items():
+            change = shares.change(
+                self._weight(source, uid), placements[source].voters, placements[target].voters
+            )
+            if shares.tolerates(change, negligible=0):
+                shares.held.update(change)
+                tolerated[uid] = target
+        return tolerated
 
     def _packing_target(self, gid: int, counts: dict[int, int]) -> int:
         membership = self._membership
@@ -174,9 +280,7 @@ class MovePolicy:
     ) -> Iterator[tuple[int, dict[int, int]]]:
         """Like `_packing`. The busy queues come first, and no move for the sake of the numbers undoes theirs."""
         roster, usage = self._membership.roster, self._membership.lifecycle.usage
-        # An older release would undo their moves.
-        has_version = self._handles[METADATA_GROUP].version >= Behaviour.RELEASE_1_0
-        busy = {queue.uid: queue for gid in sources if has_version for queue in self._busy_queues(gid)}
+        busy = {queue.uid: queue for gid in sources for queue in self._busy_queues(gid)}
         balancer = QueueBalancer(roster, usage, busy.values(), now_ms) if busy else None
         if balancer is not None:
             for gid in sources:
@@ -204,8 +308,7 @@ class MovePolicy:
     def _movable_of(self, gid: int, busy: Collection[BusyQueue]) -> Iterator[BusyQueue]:
         for queue in self._examined([queue for queue in busy if queue.shard == gid], BUSY_EXAMINED_MAX):
             has_given_up = queue.uid in self._pasts and self._pasts[queue.uid].aborts >= ABORTS_MAX
-            rate = self._meters[gid].delivered_per_s(queue.uid)
-            if not has_given_up and self._is_movable(self._shards[gid], queue.uid, rate):
+            if not has_given_up and self._is_movable(self._shards[gid], queue.uid, BUSY_BYTES_MAX):
                 yield queue
 
     def _movable(self, gid: int) -> Iterator[int]:
@@ -213,33 +316,35 @@ class MovePolicy:
         if meter.passes < STEADY_PASSES:
             return iter(())
         examined = self._examined(self._metadata.topology.uids_in(gid), EXAMINED_MAX)
-        return (uid for uid in examined if self._is_movable(machine, uid, meter.delivered_per_s(uid)))
+        return (uid for uid in examined if self._is_movable(machine, uid, SHORT_BYTES_MAX))
 
     def _examined(self, queues: Collection[T], count_max: int) -> Iterator[T]:
         """Those whose turn it is in this pass."""
         start = self._passes * count_max % len(queues) if len(queues) > count_max else 0
         return islice(queues, start, start + count_max)
 
-    def _is_movable(self, machine: QueueMachine, uid: int, rate: float) -> bool:
-        record = self._metadata.topology.queue_by_uid(uid)
+    def _is_movable(self, machine: QueueMachine, uid: int, bytes_max: int) -> bool:
+        metadata, record = self._metadata, self._metadata.topology.queue_by_uid(uid)
         if (
             record is None
             or uid > self._revisions[0]
-            or self._metadata.subscribers.is_session_queue(uid)
-            or (uid in self._pasts and not self._pasts[uid].backoff.is_due(self._health.clock.now_ms))
+            or not machine.has_queue(uid)
+            or self._is_backing_off(uid)
         ):
             return False
-        ready, unacked, consumers = machine.counts(uid)
-        if record.settings.expires_ms and not consumers:
-            return False  # it might expire while a use of it waits
-        history = machine.history(uid)  # it may outlast its setting
         if (
-            record.settings.is_stream
-            or record.settings.retention_ms
-            or (history is not None and history.count)
+            not metadata.moves.is_movable(uid)
+            or uid in metadata.moves.placed
+            or metadata.colocation.key_of(uid)
         ):
-            # Consumers do not empty a history, so publishers would wait in vain.
-            return machine.is_drained(uid)
-        return machine.is_drained(uid) or (
-            0 < ready + unacked <= min(rate, WAITING_MAX) and not machine.waiting(uid)[0]
-        )
+            return False
+        if record.settings.expires_ms and not machine.counts(uid)[2]:
+            return False  # it might expire while a use of it waits
+        return weight_of(machine.stored_queues()[uid]) <= bytes_max
+
+    def _is_backing_off(self, uid: int) -> bool:
+        return uid in self._pasts and not self._pasts[uid].backoff.is_due(self._host.clock.now_ms)
+
+    def _weight(self, gid: int, uid: int) -> int:
+        queue = self._shards[gid].stored_queues().get(uid) if gid in self._shards else None
+        return weight_of(queue) if queue is not None else 0

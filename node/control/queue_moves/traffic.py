@@ -1,6 +1,5 @@
 """Measures on a shard's leader through which members the messages of each queue come and go."""
 
-from collections import deque
 from typing import NamedTuple
 
 from cluster.roster import Placement
@@ -56,7 +55,6 @@ class TrafficMeter:
         self.busy: dict[int, list[Traffic]] = {}
         self.published_per_s = 0.0
         self.passes = 0
-        self._windows: deque[_Window] = deque(maxlen=WINDOWS)
         self._streaks: dict[int, list[Traffic]] = {}  # like `busy`, also of those with fewer windows so far
         self._since_ms = now_ms
         machine.take_traffic()
@@ -67,7 +65,6 @@ class TrafficMeter:
         if self.passes % WINDOW_PASSES:
             return
         window = _Window(*machine.take_traffic(), max(now_ms - self._since_ms, 1) / 1000)
-        self._windows.append(window)
         self._since_ms = now_ms
         totals = {uid: sum(by_node.values()) for uid, by_node in window.published.items()}
         self.published_per_s = sum(totals.values()) / window.seconds
@@ -77,12 +74,3 @@ class TrafficMeter:
             if total >= BUSY_PER_S * window.seconds
         }
         self.busy = {uid: streak for uid, streak in self._streaks.items() if len(streak) == WINDOWS}
-
-    def delivered_per_s(self, uid: int) -> float:
-        """The mean of the windows in which the queue had traffic."""
-        rates = [
-            sum(window.delivered.get(uid, {}).values()) / window.seconds
-            for window in self._windows
-            if uid in window.published or uid in window.delivered
-        ]
-        return sum(rates) / len(rates) if rates else 0

@@ -80,14 +80,24 @@ def test_busy_queues_of_one_shard_spread(monkeypatch: pytest.MonkeyPatch) -> Non
         stream.check()
 
 
-def test_queue_that_never_drains_is_given_up() -> None:
+def test_queue_whose_consumer_holds_a_message_follows_too() -> None:
     cluster, (stream,) = with_streams((1, 4, 4))
     holder = client_of(cluster, 4)
     holder.amqp.qos(1, 1)
     holder.amqp.consume(1, stream.queue)
     holder.flush()
-    wait(cluster, 22_000)
-    assert leaders(cluster, [stream]) == [1] and outcomes(cluster) == (0, policy.ABORTS_MAX)
+    wait(cluster, 6_000)
+    assert leaders(cluster, [stream]) == [4] and outcomes(cluster) == (1, 0)
+
+
+def test_backlog_does_not_follow(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(policy, "BUSY_BYTES_MAX", 10)
+    cluster, (stream,) = with_streams((1, 4, 4))
+    holder = client_of(cluster, 4)
+    holder.amqp.consume(1, stream.queue)
+    holder.flush()
+    wait(cluster, 6_000)
+    assert outcomes(cluster) == (0, 0)
 
 
 def test_nothing_follows_without_move_queues() -> None:

@@ -64,18 +64,7 @@ def test_named_publishers_and_a_group_lose_and_repeat_nothing():
     assert report.changes["stream chunks"]
 
 
-def test_move_policy_does_not_take_a_stream_with_fast_readers_for_a_short_queue():
-    cluster = started(1, 1)
-    client, core = client_of(cluster, 1), cluster.cores[1]
-    for name, arguments in (("q", {}), ("s", STREAM)):
-        declare(cluster, client, name, arguments, durable=True)
-        publish(cluster, client, name)
-    core.move_policy._revisions.append(core.metadata.revision)
-    uids = [record_of(cluster, name).uid for name in "qs"]
-    assert [core.move_policy._is_movable(core.shards[1], uid, 100) for uid in uids] == [True, False]
-
-
-def test_move_policy_leaves_a_queue_whose_retained_messages_have_outlived_their_setting():
+def test_move_policy_weighs_retained_messages_that_have_outlived_their_setting():
     cluster = started(1, 1)
     client, core = client_of(cluster, 1), cluster.cores[1]
     declare(cluster, client, "q", durable=True)

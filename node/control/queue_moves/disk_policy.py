@@ -1,0 +1,157 @@
+"""Gives the backlogs of the shards that this node leads to shards on emptier disks (disk_balance.py).
+
+One source moves backlogs at a time. The next decision waits until all nodes have measured the result.
+"""
+
+from collections.abc import Callable, Iterator, Mapping
+
+from cluster.membership import trades
+from cluster.membership.disk_shares import DiskShares
+from cluster.membership.lifecycle import REVIEW_MS
+from cluster.multiraft.host import Host
+from cluster.types import METADATA_GROUP
+from node.broker.metadata.machine import MetadataMachine
+from node.broker.metadata.records import MovePlan, MoveReason
+from node.broker.queues.machine import QueueMachine
+from node.control.queue_moves.coordinator import MoveCoordinator
+from node.control.queue_moves.disk_balance import Backlog, Obstacle, choose_disk_moves, is_urgent
+from node.control.queue_moves.shard_scale import ShardScale
+from node.control.usage_reports import SIZES_MS
+
+SETTLING_MS = SIZES_MS + 2_000
+"""For so long after a backlog has moved, the figures of the other nodes may be older."""
+SHRINKING_MS = 300_000
+"""The bytes that a queue has left behind count as freed, until the shard has not shrunk for so long."""
+DELAY_MS = trades.DELAY_MS + 2 * REVIEW_MS
+"""An imbalance that is not urgent must last so long. A trade comes first, because it pauses no client."""
+PLACED_MS = 3_600_000
+"""For so long, a queue stays where an operator has put it. So do the queues beside it, unless that is urgent."""
+WEIGHING_BUDGET = 2_000
+URGENT_WEIGHING_BUDGET = 10_000
+"""Of one pass; see weights.py."""
+
+
+class DiskPolicy:
+    """Keeps `Usage.live` and `Usage.obstacles` of its shards up to date, and `Usage.unsettled`.
+
+    Args:
+        is_backing_off: whether the last move of a queue is too recent for another one.
+    """
+
+    def __init__(
+        self,
+        host: Host,
+        metadata: MetadataMachine,
+        shards: Mapping[int, QueueMachine],
+        mover: MoveCoordinator,
+        is_backing_off: Callable[[int], bool],
+    ) -> None:
+        self._host = host
+        self._usage = host.membership.lifecycle.usage
+        self._metadata = metadata
+        self._shards = shards
+        self._mover = mover
+        self._is_backing_off = is_backing_off
+        self._scales: dict[int, ShardScale] = {}
+        self._moved_ms: dict[int, int] = {}  # by shard: when a backlog was last on its way to or from it
+        self._shrinking: dict[int, tuple[int, int]] = {}  # by shard: until when, and its least stored bytes
+        self._wanted_ms: dict[int, int] = {}  # by shard: from when on each review has found moves
+        self._review_ms = 0
+
+    def note(self, plan: MovePlan) -> None:
+        """Call this in each pass for the plans since the last. One that waits for room must not hold up the relief."""
+        usage, now_ms, target = self._usage, self._host.clock.now_ms, self._host.handles.get(plan.target)
+        has_room = target is not None and all(usage.free.get(node) for node in target.configuration.voters)
+        if plan.reason is MoveReason.DISK or (has_room and plan.reason is not MoveReason.LOAD):
+            self._moved_ms |= {plan.source: now_ms, plan.target: now_ms}
+            self._shrinking[plan.source] = (now_ms + SHRINKING_MS, usage.stored.get(plan.source, 0))
+
+    def measure(self) -> None:
+        """Call this in each pass, also if this node moves no queues: the others need its figures."""
+        host, usage, now_ms = self._host, self._usage, self._host.clock.now_ms
+        usage.unsettled = frozenset([gid for gid, ms in self._moved_ms.items() if now_ms < ms + SETTLING_MS])
+        for gid, (until_ms, least_bytes) in list(self._shrinking.items()):
+            if usage.stored.get(gid, 0) < least_bytes:
+                self._shrinking[gid] = (now_ms + SHRINKING_MS, usage.stored[gid])
+            elif now_ms >= until_ms:
+                del self._shrinking[gid]
+        kept = {gid: each for gid, each in self._scales.items() if each.machine is self._shards.get(gid)}
+        led = [gid for gid in self._shards if usage.disks and host.handles[gid].leads]
+        self._scales = {gid: kept.get(gid) or ShardScale(self._shards[gid]) for gid in led}
+        budget = URGENT_WEIGHING_BUDGET if usage.backing_off else WEIGHING_BUDGET
+        for gid, scale in sorted(self._scales.items(), key=lambda each: each[1].as_of_ms or 0):
+            moved_ms = self._moved_ms.get(gid, 0)
+            if not host.groups[gid].is_amid_entry:
+                budget = scale.step(budget, now_ms=now_ms, moved_ms=moved_ms)
+            if not scale.is_newer(moved_ms):
+                usage.obstacles[gid] = Obstacle.MEASURING
+                continue
+            if usage.obstacles.get(gid, Obstacle.MEASURING) == Obstacle.MEASURING:
+                usage.obstacles[gid] = Obstacle.NONE
+            usage.live[gid] = scale.calibrate(
+                stored_bytes=usage.stored.get(gid, 0),
+                last_bytes=usage.size_of(gid),
+                is_shrinking=gid in self._shrinking,
+            )
+
+    @property
+    def is_measured(self) -> bool:
+        usage, roster = self._usage, self._host.roster
+        obstacles = [usage.obstacles.get(gid, Obstacle.MEASURING) for gid in range(1, len(roster.placements))]
+        return not usage.unsettled and Obstacle.MEASURING not in obstacles
+
+    def review(self, *, is_enabled: bool) -> bool:
+        """Call this in each pass while the cluster is steady. Returns whether it has planned moves."""
+        roster, usage, now_ms = self._host.roster, self._usage, self._host.clock.now_ms
+        if now_ms < self._review_ms or not self.is_measured:
+            return False
+        shares = DiskShares(roster, usage)
+        overfull, wanted_ms = (
+            shares.overfull(),
+            self._wanted_ms if now_ms < self._review_ms + DELAY_MS else {},
+        )
+        self._review_ms, self._wanted_ms = now_ms + REVIEW_MS, {}
+        usage.obstacles |= dict.fromkeys(self._scales, Obstacle.NONE if is_enabled else Obstacle.DISABLED)
+        for gid in sorted(self._scales, key=usage.size_of, reverse=True) if is_enabled else ():
+            if not usage.size_of(gid) or overfull.isdisjoint(shares.holders(roster.placements[gid].voters)):
+                continue
+            backlogs = list(self._backlogs(gid))
+            targets, usage.obstacles[gid] = choose_disk_moves(roster, usage, gid, backlogs)
+            if not targets:
+                continue
+            since_ms = self._wanted_ms[gid] = wanted_ms.get(gid, now_ms)
+            size_bytes = sum([each.size_bytes for each in backlogs if each.uid in targets])
+            due_ms = since_ms + DELAY_MS + 1000 * size_bytes // trades.DELAY_BYTES_PER_S
+            if now_ms < due_ms and not is_urgent(roster, usage, gid):
+                usage.obstacles[gid] = Obstacle.DELAYED
+                continue
+            for uid, target in targets.items():
+                self._mover.begin(uid, source=gid, target=target, reason=MoveReason.DISK)
+            return True
+        return False
+
+    def lately_placed(self, gid: int) -> set[int]:
+        """The queues that an operator has moved into a shard."""
+        since_ms = self._host.directory.log_time(METADATA_GROUP) - PLACED_MS
+        placed, uids = self._metadata.moves.placed, self._metadata.topology.uids_in(gid)
+        return {uid for uid, each in placed.items() if uid in uids and each.since_ms > since_ms}
+
+    def _backlogs(self, gid: int) -> Iterator[Backlog]:
+        metadata, scale, placed = self._metadata, self._scales[gid], self.lately_placed(gid)
+        weights, seen = scale.weights, set[int]()
+        is_held = bool(placed) and not is_urgent(self._host.roster, self._usage, gid)
+        for uid in weights.sampled:
+            if uid in seen or uid not in metadata.topology.uids_in(gid):
+                continue
+            seen.update(members := metadata.colocation.members(uid))
+            obstacle = Obstacle.NONE
+            if not metadata.moves.is_movable(uid):
+                obstacle = Obstacle.BOUND
+            elif weights.sampled[uid]:
+                obstacle = Obstacle.SHARED
+            elif is_held or not placed.isdisjoint(members) or uid in metadata.moves.plans:
+                obstacle = Obstacle.PLACED
+            elif self._is_backing_off(uid) or len(metadata.colocation.by_shard(uid)) > 1:
+                obstacle = Obstacle.BACKING_OFF
+            weight = sum([weights.by_uid.get(each, 0) for each in members])
+            yield Backlog(uid, round(scale.factor * weight), obstacle)

@@ -1,0 +1,94 @@
+"""Says why no queue moves, and what an operator can do. Any node can, from the reports of the others.
+
+Users who may only monitor read these sentences, so they name no queue.
+"""
+
+from cluster.membership.disk_shares import FILL_GAP_MIN, LEAVING, NEGLIGIBLE, DiskShares
+from cluster.membership.usage import Usage
+from cluster.multiraft.host import Host
+from cluster.replication.envelope import Health
+from cluster.roster import Roster, State
+from node.broker.version import Behaviour
+from node.control.queue_moves.disk_balance import Obstacle
+
+DISABLED = "The setting move_queues is off on this node. Turn it on, or use `warren queues move`."
+MEASURING = "The nodes are measuring their disks and queues after a change. Moves may follow shortly."
+FULLY_REPLICATED = "Every node stores every queue, so no move can free disk space. Add nodes for more room."
+EVEN = "The disks are evenly used."
+ALL_FULL = "All disks are about equally full. Add nodes, grow the disks, or consume or purge queues."
+SHARDS_MAX = 3
+"""So many shards are explained, the largest first."""
+
+_CAUSES: dict[int, str] = {
+    Obstacle.DISABLED: "move_queues is off on its leader. Turn it on, or use `warren queues move`.",
+    Obstacle.DELAYED: "the backlog may soon be consumed. They will move if the difference lasts.",
+    Obstacle.NO_TARGET: (
+        "no other shard is on emptier nodes, and as well spread over hosts and zones. A node that was low on "
+        "disk takes none for a while. If this lasts, add a node in each zone."
+    ),
+    Obstacle.NO_ROOM: (
+        "no other shard has room for one of them on all its nodes. If this lasts, add nodes until {replicas} "
+        "have room, grow the disks, or consume or purge queues."
+    ),
+    Obstacle.TOO_LARGE: (
+        "each is so large that it would only fill other nodes instead. Consume or purge them, grow the disks, "
+        "or spread the messages over more queues."
+    ),
+    Obstacle.SHARED: (
+        "they share their messages, as after a fanout, and a move would store those once more. Consume or purge "
+        "them, or add nodes with room for the whole shard."
+    ),
+    Obstacle.BOUND: (
+        "they belong to persistent MQTT sessions. Let the clients read them, end the sessions, or add nodes "
+        "with room for the whole shard."
+    ),
+    Obstacle.PLACED: "an operator has moved a queue there in the last hour. Wait, or use `warren queues move`.",
+    Obstacle.BACKING_OFF: "their last move has just ended or was cancelled. They will be tried again.",
+}
+
+
+def disturbance(host: Host) -> str:
+    """What keeps the balancer from planning any move; empty if nothing does. A cutover needs every member."""
+    roster, detector, names = host.roster, host.health.detector, host.membership.names
+    if down := sorted(detector.peers.keys() - set(detector.contacts)):
+        return f"A move needs every node, and {names[down[0]]} is down. Start it, or drain it."
+    if joining := roster.ids(State.JOINING):
+        return f"Queues move once {names[joining[0]]} has joined."
+    for node, shortage in ({detector.node: host.health.shortage} | detector.shortages()).items():
+        if Health.LOW_ON_MEMORY in shortage:
+            return f"A move takes memory, and {names[node]} is low on it. Follow the advice of its alarm."
+    for gid, handle in host.handles.items():
+        if not handle.leader:
+            return "Queues move once every shard has a leader."
+        if handle.version < Behaviour.RELEASE_1_1:
+            return "Queues move once all nodes run this release. Finish the upgrade."
+        if gid and handle.configuration.voters != roster.placements[gid].voters:
+            return "Queues move once the replicas of the shards are in place."
+    return ""
+
+
+def explain_disks(roster: Roster, usage: Usage) -> list[str]:
+    """For a steady cluster whose figures are up to date."""
+    shares = DiskShares(roster, usage)
+    if not (overfull := shares.overfull()):
+        if not (low := sorted(roster.nodes_of(usage.evacuating & roster.members.keys()))):
+            return [EVEN]
+        if shares.mean_fill > 1 - 2 * FILL_GAP_MIN:
+            return [ALL_FULL]
+        sentence = (
+            f"The queues on {', '.join(low)} take no more than a fair share, and the space of messages that have "
+            "left is being freed. If the disk alarm lasts, look for other files there, or grow the disks."
+        )
+        return [sentence]
+    sentences = []
+    for gid in sorted(range(1, len(roster.placements)), key=usage.size_of, reverse=True):
+        names = sorted(overfull & shares.holders(roster.placements[gid].voters))
+        cause = _CAUSES.get(usage.obstacles.get(gid, Obstacle.NONE))
+        if cause and any(usage.size_of(gid) > NEGLIGIBLE * shares.excess(name) for name in names):
+            trouble = (
+                "holds up a drain" if LEAVING in names else f"is on the fullest disks ({', '.join(names)})"
+            )
+            sentences.append(
+                f"Shard {gid} {trouble}. Its queues stay, because {cause.format(replicas=roster.replicas)}"
+            )
+    return sentences[:SHARDS_MAX] or [MEASURING]

@@ -1,0 +1,132 @@
+"""Estimates which part of a shard's bytes belongs to each queue, without reading the log.
+
+A queue knows the number of its messages and the bytes of their bodies. It does not know which other queues have the
+same messages, as those of a fanout do. So a few messages of each large queue are looked up in all queues.
+"""
+
+from collections import Counter
+from collections.abc import Generator, Iterator, Sequence
+from dataclasses import dataclass, field
+from heapq import nlargest
+from statistics import fmean
+from typing import TypeVar
+
+from node.broker.queues.machine import QueueMachine
+from node.broker.queues.moves.places import Place
+from node.broker.queues.state import columns, packed
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET
+
+OVERHEAD_BYTES = 64
+OVERHEAD_BYTES_MAX = 4096
+"""What a message takes beside its body: usually, and with many headers or a page of its own."""
+SAMPLED_QUEUES_MAX = 128
+SAMPLES = 8
+SHARED_SAMPLES_MAX = 0.25
+"""A queue is shared if other queues have a larger part of its samples."""
+QUEUE_COST = 4
+BLOCK_COST = 16
+"""To look at a queue with messages, or into a block. To pass over either costs 1."""
+
+T = TypeVar("T")
+
+
+@dataclass(slots=True)
+class Weights:
+    """Args:
+    by_uid: the `weight_of` each queue with messages.
+    sampled: the heaviest queues, and whether each is shared.
+    total: in which a shared message counts once.
+    bytes_max: the messages take no more than this. The rest of the shard is dead.
+    """
+
+    by_uid: dict[int, int] = field(default_factory=dict)
+    sampled: dict[int, bool] = field(default_factory=dict)
+    total: float = 0
+    bytes_max: float = 0
+
+
+def weight_of(queue: Queue) -> int:
+    """About the bytes that a move copies."""
+    history = queue.kind.history
+    body_bytes = queue.stored_bytes + (history.size_bytes if history is not None else 0)
+    return body_bytes + OVERHEAD_BYTES * _message_count(queue)
+
+
+def _message_count(queue: Queue) -> int:
+    count = queue.ready_count + queue.unacked_count + queue.delayed.count + queue.outbox.message_count
+    return count + (queue.kind.history.count if queue.kind.history is not None else 0)
+
+
+def weigh(machine: QueueMachine) -> Generator[int, None, Weights]:
+    """Yields the cost of each step. Entries may be applied between two steps."""
+    by_uid: dict[int, int] = {}
+    count = 0
+    for uid in list(machine.stored_queues()):
+        queue = machine.stored_queues().get(uid)
+        if queue is not None and not queue.is_drained() and (weight := weight_of(queue)) > 0:
+            by_uid[uid] = weight
+            count += _message_count(queue)
+        yield QUEUE_COST if uid in by_uid else 1
+    samples: dict[int, list[Place]] = {}
+    for uid in nlargest(SAMPLED_QUEUES_MAX, by_uid, key=by_uid.__getitem__):
+        if (queue := machine.stored_queues().get(uid)) is not None and (places := _sample(queue)):
+            samples[uid] = places
+        yield BLOCK_COST
+    if not samples:
+        return Weights()
+    holders = yield from _count_holders(machine, list(by_uid), {p for each in samples.values() for p in each})
+    parts = {uid: fmean([1 / max(holders[p], 1) for p in places]) for uid, places in samples.items()}
+    whole, sampled = sum(by_uid.values()), sum([by_uid[uid] for uid in parts])
+    total = sum([by_uid[uid] * part for uid, part in parts.items()]) + (whole - sampled) * fmean(
+        parts.values()
+    )
+    shared = {
+        uid: fmean([holders[p] > 1 for p in each]) > SHARED_SAMPLES_MAX for uid, each in samples.items()
+    }
+    return Weights(by_uid, shared, total, 2 * total + OVERHEAD_BYTES_MAX * count * total / whole)
+
+
+def _sample(queue: Queue) -> list[Place]:
+    """Some of its messages, evenly spaced."""
+    blocks = _spaced(list(queue.blocks()), SAMPLES)
+    runs: list[Sequence[int]] = [
+        columns.record(block, position)
+        for block in blocks
+        for position in _spaced(range(columns.length(block)), SAMPLES // len(blocks))
+    ]
+    runs = runs or [run[:4] for run in _spaced(queue.loose_runs(), SAMPLES)]
+    return [(run[LOG_INDEX], run[OFFSET], run[FIRST] + run[COUNT] // 2) for run in runs]
+
+
+def _spaced(items: Sequence[T], count_max: int) -> list[T]:
+    count = min(len(items), count_max)
+    return [items[(2 * number + 1) * len(items) // (2 * count)] for number in range(count)]
+
+
+def _count_holders(
+    machine: QueueMachine, uids: list[int], places: set[Place]
+) -> Generator[int, None, Counter[Place]]:
+    """How many of these queues have each message."""
+    records: dict[tuple[int, int], list[int]] = {}  # by log index and command offset
+    for index, offset, record in places:
+        records.setdefault((index, offset), []).append(record)
+    indexes, holders = sorted({index for index, _ in records}), Counter[Place]()
+
+    def held(index: int, offset: int, first: int, count: int) -> Iterator[Place]:
+        return ((index, offset, each) for each in records[index, offset] if first <= each < first + count)
+
+    for uid in uids if len(uids) > 1 else ():
+        if (queue := machine.stored_queues().get(uid)) is None:
+            continue
+        runs, blocks = queue.loose_runs(), list(queue.blocks())
+        found = {place for run in runs if run[:2] in records for place in held(*run[:4])}
+        yield QUEUE_COST + len(runs) // BLOCK_COST
+        for block in blocks:
+            if may_have := packed.may_have_entries(indexes, block):
+                for position, command in enumerate(zip(*columns.decode(block, FIRST), strict=True)):
+                    if command in records:
+                        found.update(held(*columns.record(block, position)[:4]))
+            yield BLOCK_COST if may_have else 1
+        holders.update(found)
+    return holders
