@@ -66,7 +66,10 @@ class Cluster(Resource, path="cluster", read_tag=Tag.MONITORING):
 
     @takes(query=ClusterQuery)
     async def get(self, request: ApiRequest) -> dict[str, Any]:
-        """Get all of it. `moves` and `queue_moves` are empty at rest; `is_current` is false without a quorum."""
+        """Get all of it. `moves` and `queue_moves` are empty at rest; `is_current` is false without a quorum.
+
+        `why_no_moves` says why no queue moves.
+        """
         draining = request.params(ClusterQuery).draining
         if draining:
             request.require_tag(Tag.ADMINISTRATOR)
@@ -225,6 +228,7 @@ async def _queue_moves(request: ApiRequest) -> dict[str, Any]:
     moves = await describe_moves(core, request.node.queries, core.metadata.moves.plans)
     return {
         "queue_moves": [move if request.may_enter(move["vhost"]) else move | unnamed for move in moves],
+        "why_no_moves": [] if moves else core.move_policy.explain(),
     }
 
 
