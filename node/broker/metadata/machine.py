@@ -208,7 +208,8 @@ class MetadataMachine(MetadataParts):
         """Only shards act on its uids. A restore sets them back too, and a recovery skips uids (uid_gaps.py)."""
 
     def serves(self) -> bool:
-        return self.is_needed
+        """Clients of all nodes wait for each step of a cutover, and so for any node that learns of it late."""
+        return self.is_needed or bool(self.moves.plans or self.moves.active)
 
     def live(self) -> Mapping[int, int]:
         """No entry's data is needed once it is applied."""

@@ -8,8 +8,9 @@ import pytest
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.records import Phase, QueueRecord
-from node.broker.queues.moves.marks import MoveMarks, Stage
+from node.broker.queues.moves.marks import NO_MARK, MoveMarks, Stage
 from node.control.queue_moves.coordinator import CLAIM_MS_MAX, STANDBY_MS
+from node.control.queue_moves.transfers import Transfer
 from node.protocols.amqp091.wire import methods
 from node.session.topology.moving_queues import MovingQueues
 from tests.amqp_client import ChannelGone, ClientEvent, Confirmed, Received, Replied
@@ -126,6 +127,16 @@ def test_queue_moves_under_traffic_and_nobody_notices(nodes, consuming):
     assert sum(core.mover.moved for core in cluster.cores.values()) == 3
 
 
+def test_cutover_waits_for_no_heartbeat_to_a_node_without_clients():
+    cluster, _ = with_queue()
+    moves = cluster.cores[1].frontend.moves
+    for _ in range(3):
+        begin(cluster)
+        until(cluster, lambda: moves.has_work)
+        until(cluster, lambda: not moves.has_work, limit_ms=150)
+        wait(cluster, 500)
+
+
 STEPS = ["begin", "stop", "seal", "import", "switch", "claim"]
 VICTIMS = ["source", "target", "metadata"]
 
@@ -159,7 +170,10 @@ def test_move_ends_by_itself_when_a_leader_crashes(after, victim):
     until(cluster, lambda: any(map(reached, cluster.cores.values())))
     cluster.crash(leader)
     wait(cluster, 1_000)
-    until(cluster, lambda: is_at_rest(cluster))
+    until(
+        cluster,
+        lambda: not any(cluster.cores[node].frontend.moves.is_moving(uid) for node in cluster.running()),
+    )
     wait(cluster, 1_500)
     stream.check()
     assert holders(cluster) == {record_of(cluster).group}
@@ -239,6 +253,7 @@ def test_followers_end_a_move_whose_leader_takes_no_step(monkeypatch):
     cluster, client = with_queue()
     leader = cluster.cores[1].host.handles[record_of(cluster).group].leader
     monkeypatch.setattr(cluster.cores[leader].mover, "_advance", lambda *_: None)
+    monkeypatch.setattr(Transfer, "_mark", lambda *_: NO_MARK)  # so it sends no seal
     stream = Stream(client, client, period_ms=50)
     begin(cluster)
     wait(cluster, STANDBY_MS + 1_000)
