@@ -50,7 +50,7 @@ class Behaviour(IntEnum):
     Nodes tell a new subscriber's node when their retained messages are routed.
     Each user has its own sections of the audit trail, which knows who has made each queue, exchange and binding.
     After a rollback, streams skip offsets, and stored sessions do not trust their packet ids.
-    A move has a plan, and copies its queue with all messages.
+    A move has a plan, and copies its queue with all messages. Those that no node claims afterwards are requeued.
     Its source keeps the queue until the move is settled, and a twin that a recovery has left is dropped.
     Queues with the same x-colocate are declared in one shard, and are planned, begun and sealed together.
     Messages that return from a dead node or after a consumer timeout are flagged as possible duplicates."""

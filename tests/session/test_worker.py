@@ -24,7 +24,6 @@ from tests.session.loopback import Loopback
 from tests.session.monitoring.test_events import Audit, declare, hold_shards
 from tests.session.monitoring.test_firehose import Traced
 from tests.sim.scenarios import test_queue_moves as moves
-from tests.sim.scenarios.test_partitions import wait
 
 
 class Bug(Exception):
@@ -157,9 +156,9 @@ def test_queue_moves_and_nobody_notices(monkeypatch: pytest.MonkeyPatch) -> None
     cluster, client = moves.with_queue()
     stream, hit = moves.Stream(client, client, period_ms=20), plant(monkeypatch)
     _, target = moves.begin(cluster)
-    wait(cluster, 1_500)
-    assert {"MovingQueues._reach", "MoveCoordinator._hand_over", "MoveCoordinator._end"} <= hit
-    assert moves.is_at_rest(cluster) and moves.holders(cluster) == {target}
+    moves.until(cluster, lambda: moves.record_of(cluster).group == target and moves.is_at_rest(cluster))
+    assert {"MovingQueues._reach", "Transfer.run", "MoveCoordinator._end"} <= hit
+    assert moves.holders(cluster) == {target}
     stream.check()
 
 

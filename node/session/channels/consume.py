@@ -63,7 +63,7 @@ Got = tuple[int, GetResult, bytes, int]
 
 
 class _GaveWay(Exception):
-    """A get that could not send its message has returned it, so that the queue can move."""
+    """A get has taken nothing, and begins anew after a cutover."""
 
 
 def share_prefetch(channel: ClientChannel, prefetch: int) -> None:
@@ -268,9 +268,12 @@ def _attach_in_turn(
                 group, request_id, parts, will_return=True
             )
             channel.attaching = None
-            if value is not Rejection.PRECEDED:
+            if value is Rejection.PRECEDED:
+                yield from successions.pause(channel, newcomer)
+            elif channel.session.context.moves.has_namesake(value):
+                yield from channel.wait(channel.session.context.moves.ended, has_deadline=True)
+            else:
                 return value
-            yield from successions.pause(channel, newcomer)
             record = yield from find_queue(channel, name)  # it may have moved meanwhile
             consumer.group, consumer.uid = record.group, record.uid
 
@@ -359,6 +362,7 @@ def get(channel: ClientChannel, name: str, *, no_ack: bool) -> Generator[None, A
             pass
         finally:
             del session.context.moves.users[getter]
+        yield from channel.wait(session.context.moves.ended, has_deadline=True)
         record = yield from find_queue(channel, name)
         getter = _getter_of(channel, record)
 
@@ -377,7 +381,8 @@ def _take(
             getter.request(channel.request(record.group))
             value = yield
             if isinstance(value, Rejection):
-                raise rejection_error(session, value, record.name)
+                is_early = session.context.moves.has_namesake(value)
+                raise _GaveWay if is_early else rejection_error(session, value, record.name)
             if not isinstance(value, GetResult):
                 _found_nothing(channel, getter)
                 return None

@@ -13,6 +13,7 @@ from enum import Enum, auto
 from functools import partial
 from typing import Any
 
+from node.broker.effects import Rejection
 from node.broker.metadata.records import Move, Phase, QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.moves import commands as moving
@@ -97,6 +98,13 @@ class MovingQueues:
         if local is not None and local.diversion is not None:
             return local.diversion.group
         return (self._node.metadata.topology.queue_by_uid(record.uid) or record).group
+
+    def has_namesake(self, reply: object) -> bool:
+        """Whether a new holder must try again after `ended`.
+
+        An arriving queue may bring a holder with the same id, of this node's previous process. The claim ends that.
+        """
+        return reply is Rejection.DUPLICATE and bool(self._local or self._node.metadata.moves.active)
 
     def retry_soon(self, ticks: int = 1) -> None:
         """Fire `ended` after so many ticks, for a message that waits for no move. Its attempts take long turns."""

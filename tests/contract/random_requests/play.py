@@ -157,6 +157,8 @@ def _held(core: NodeCore) -> dict[str, Any]:
             if core.node_id in shard.state_of(MqttState).sessions.by_node
         ],
         "open requests and waits": frontend.open_requests,
+        "sessions with holders": list(context.moves.diversions.sessions),
+        "commits and gets": list(context.moves.users),
         "pauses": list(context.pressure.paused),
         "pending bytes": frontend.pending_bytes,
         "bytes of transactions": context.transactions.size_bytes,

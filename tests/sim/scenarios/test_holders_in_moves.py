@@ -1,17 +1,27 @@
 """What consumers and getters hold stays theirs while their queue moves."""
 
+import itertools
+
 import pytest
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
+from node.broker.queues.moves.marks import MoveMarks
+from node.broker.version import Behaviour
+from node.control.queue_moves.copy_sender import CopySender
 from node.protocols.amqp091.wire import methods
+from node.session.delivery.fanouts import Fanouts
+from node.session.flow_control.output_budget import OutputBudget
+from node.session.topology.moving_queues import MovingQueues
 from tests.amqp_client import ChannelGone, ConnectionGone, Received, Replied
+from tests.broker.queues.copying import seal_queue
+from tests.protocols.mqtt.session.fleet import Fleet
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.cutovers import EACH_HALT, counts_of, cutover
 from tests.sim.scenarios.test_backlog_moves import arrive
 from tests.sim.scenarios.test_cluster import step
 from tests.sim.scenarios.test_partitions import client_of, declare, started, wait
-from tests.sim.scenarios.test_queue_moves import begin, record_of, until
+from tests.sim.scenarios.test_queue_moves import Stream, begin, record_of, until
 
 
 def filled(count: int, arguments: dict | None = None, nodes: int = 3) -> tuple[SimCluster, int]:
@@ -105,6 +115,92 @@ def test_queue_that_is_deleted_in_its_cutover_cancels_its_consumers(halt):
     staying.amqp.ack(1, 3, multiple=True)
     step(cluster, staying, 200)
     assert isinstance(staying.events[-1].method, methods.BasicCancel) and not leaving.is_open
+
+
+@pytest.mark.parametrize("is_get", [False, True])
+def test_restarted_node_uses_the_id_of_an_arriving_consumer(monkeypatch, is_get):
+    cluster, uid = filled(3)
+    cluster.cores[2].next_id = itertools.count(10_000).__next__
+    holding_three(cluster)
+    (number,), source = cluster.cores[2].frontend.context.consumers.by_id, record_of(cluster).group
+    flags = {"durable": True, "exclusive": False, "auto_delete": False}
+    cluster.cores[1].submit(
+        0, changes.declare_queue(0, "/", "other", arguments={}, group=3 - source, session=0, **flags)
+    )
+    monkeypatch.setattr(MovingQueues, "_claim", lambda *_: None)
+    with monkeypatch.context() as halting:
+        halting.setattr(CopySender, "finish", lambda *_: iter([None]))
+        _, target = begin(cluster)
+        until(cluster, lambda: cluster.cores[1].shards[source].is_sealed(uid))
+        cluster.crash(2)
+        cluster.world.start(2)
+        wait(cluster, 2_000)
+        client = client_of(cluster, 2)
+        client.amqp.publish(1, "", "other", b"7")
+        step(cluster, client, 100)
+    for core in cluster.cores.values():
+        core.transfers._jobs.step({})  # the halted job begins anew
+    until(cluster, lambda: cluster.cores[2].shards[target].has_queue(uid))
+    wait(cluster, 100)
+    cluster.cores[2].next_id = itertools.count(number).__next__
+    (client.amqp.get if is_get else client.amqp.consume)(1, "other")
+    step(cluster, client, 100)
+    assert received(client) == []
+    monkeypatch.undo()
+    wait(cluster, 500)
+    assert (received(client), rest_of(cluster)) == ([(7, False)], [(0, True), (1, True), (2, True)])
+
+
+@EACH_HALT
+@pytest.mark.parametrize("is_get", [False, True])
+def test_messages_that_cannot_be_sent_yet_follow_their_queue(monkeypatch, is_get, halt):
+    cluster, uid = filled(3)
+    client = client_of(cluster, 2)
+    monkeypatch.setattr(OutputBudget, "may_send", lambda *_: False)
+    monkeypatch.setattr(OutputBudget, "portion", lambda *_, **__: 0)
+    for _ in range(3 if is_get else 1):
+        (client.amqp.get if is_get else client.amqp.consume)(1, "q", no_ack=True)
+    step(cluster, client, 100)
+    with cutover(cluster, uid, halt):
+        assert received(client) == []
+        monkeypatch.undo()
+    assert (received(client), counts_of(cluster, uid)[:2]) == ([(0, False), (1, False), (2, False)], (0, 0))
+
+
+def test_message_of_a_fanout_that_waits_for_its_turn_follows_its_queue(monkeypatch):
+    cluster, uid = filled(0)
+    client, names = client_of(cluster, 2), [f"q{number}" for number in range(40)]
+    flags = {"durable": True, "exclusive": False, "auto_delete": False, "group": record_of(cluster).group}
+    for name in names:
+        cluster.cores[2].submit(0, changes.declare_queue(0, "/", name, arguments={}, session=0, **flags))
+    for name in ("q", *names):
+        client.amqp.bind(1, name, "amq.fanout", "")
+        client.amqp.consume(1, name, name)
+    consumers = cluster.cores[2].frontend.context.consumers
+    monkeypatch.setattr(Fanouts, "step", lambda _: consumers.due.clear())
+    client.amqp.publish(1, "amq.fanout", "", b"7")
+    client.flush()
+    until(
+        cluster, lambda: any(each.uid == uid and each.read_ahead.shared for each in consumers.by_id.values())
+    )
+    arrive(cluster, begin(cluster)[1])
+    assert received(client) == [(7, False)]
+
+
+def test_clients_follow_an_empty_queue_that_a_leader_of_release_1_0_moves():
+    cluster = Fleet(shards=2, upgraded_from=Behaviour.RELEASE_1_0).cluster
+    client, core = client_of(cluster, 2), cluster.cores[1]
+    declare(cluster, client, "q", durable=True)
+    stream, record = Stream(client, client), record_of(cluster)
+    uid, source, target = record.uid, record.group, 3 - record.group
+    wait(cluster, 100)
+    core.submit(METADATA_GROUP, changes.begin_move(0, uid, source=source, target=target))
+    until(cluster, lambda: len(core.shards[source].state_of(MoveMarks).get(uid).nodes) == 3)
+    until(cluster, lambda: counts_of(cluster, uid)[:2] == (0, 0))
+    core.submit(source, seal_queue(0, uid, core.metadata.moves.last(uid).id, target))
+    until(cluster, lambda: record_of(cluster).group == target)
+    wait(cluster, 500)
+    stream.check()
 
 
 def work(client: SimClient, style: str, got: list[int]) -> None:
