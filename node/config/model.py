@@ -253,7 +253,7 @@ class Config(BaseSettings):
     )
     move_queues: bool = Field(
         True,
-        description="move short queues between shards: to their clients and for balance, or to pack a small cluster",
+        description="move queues between shards automatically, to even out disks and load or to pack a small cluster",
     )
 
     standby_of: PrimaryField = Field(

@@ -77,7 +77,7 @@ class DiskPolicy:
                 del self._shrinking[gid]
         kept = {gid: each for gid, each in self._scales.items() if each.machine is self._shards.get(gid)}
         led = [gid for gid in self._shards if usage.disks and host.handles[gid].leads]
-        self._scales = {gid: kept.get(gid) or ShardScale(self._shards[gid]) for gid in led}
+        self._scales = {gid: kept.get(gid) or self._take_over(gid) for gid in led}
         budget = URGENT_WEIGHING_BUDGET if usage.backing_off else WEIGHING_BUDGET
         for gid, scale in sorted(self._scales.items(), key=lambda each: each[1].as_of_ms or 0):
             moved_ms = self._moved_ms.get(gid, 0)
@@ -93,6 +93,12 @@ class DiskPolicy:
                 last_bytes=usage.size_of(gid),
                 is_shrinking=gid in self._shrinking,
             )
+
+    def _take_over(self, gid: int) -> ShardScale:
+        """After a restart, only the last leader's report shows that queues have left."""
+        if self._usage.size_of(gid) < (stored_bytes := self._usage.stored.get(gid, 0)):
+            self._shrinking.setdefault(gid, (self._host.clock.now_ms + SHRINKING_MS, stored_bytes))
+        return ShardScale(self._shards[gid])
 
     @property
     def is_measured(self) -> bool:

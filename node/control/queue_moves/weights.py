@@ -59,12 +59,16 @@ def _message_count(queue: Queue) -> int:
 
 
 def weigh(machine: QueueMachine) -> Generator[int, None, Weights]:
-    """Yields the cost of each step. Entries may be applied between two steps."""
+    """Yields the cost of each step. Entries may be applied between two steps. A sealed queue counts as gone."""
     by_uid: dict[int, int] = {}
     count = 0
     for uid in list(machine.stored_queues()):
         queue = machine.stored_queues().get(uid)
-        if queue is not None and not queue.is_drained() and (weight := weight_of(queue)) > 0:
+        if (
+            queue is not None
+            and not (queue.is_sealed or queue.is_drained())
+            and (weight := weight_of(queue)) > 0
+        ):
             by_uid[uid] = weight
             count += _message_count(queue)
         yield QUEUE_COST if uid in by_uid else 1
