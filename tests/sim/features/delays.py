@@ -40,6 +40,7 @@ class Delays(Feature):
     def delivered(self, consumer: Consumer, message: Message, event: Received) -> None:
         delay_ms, at_ms = self.waits[message]
         arrival = self.arrival(message)
-        early_ms = max(arrival.ts + delay_ms, at_ms) - self.run.model.groups[arrival.group].ts
+        now = max(self.run.model.groups[gid].ts for gid in self.run.homes[self.name])
+        early_ms = max(arrival.ts + delay_ms, at_ms) - now
         if early_ms > 0:
             self.run.violate("delivered early", f"{message}: {early_ms} ms")

@@ -6,8 +6,10 @@ from typing import Any
 import pytest
 
 from node.broker.queues.checkpoint.machine_rows import DirtyQueues
+from node.broker.queues.commands import Parts
+from node.broker.queues.commands.publishing import enqueue_layout
 from node.broker.queues.engine import Engine
-from node.broker.queues.moves import handlers
+from node.broker.queues.moves import copy_commands, handlers
 from node.broker.queues.moves.marks import MoveMarks
 from node.broker.queues.moves.places import PlaceTable
 from node.broker.queues.state.queue import Queue
@@ -24,9 +26,17 @@ def a_cancelled_plan_leaves_its_copy(patch: Patch) -> None:
     patch.setattr(MoveCoordinator, "_drop_unplanned", lambda *_: None)
 
 
-def a_round_skips_its_first_messages(patch: Patch) -> None:
-    original = CopySender._send_messages
-    patch.setattr(CopySender, "_send_messages", lambda sender, spans: original(sender, list(spans)[1:]))
+def copied_messages_swap_their_bodies(patch: Patch) -> None:
+    original = copy_commands.copy_messages
+
+    def copy_messages(*head: int, source: tuple[int, int], copies: list[Any]) -> Parts:
+        singles = [parts for _, parts in copies if enqueue_layout(parts[0], 0)[1] == 1]
+        left = list(singles)
+        return original(
+            *head, source, [(place, left.pop() if parts in singles else parts) for place, parts in copies]
+        )
+
+    patch.setattr(copy_commands, "copy_messages", copy_messages)
 
 
 def copied_runs_begin_with_their_command(patch: Patch) -> None:
@@ -122,9 +132,9 @@ def _clear_in_translation(patch: Patch, field: int) -> None:
 
 
 MUTANTS = [
-    (a_cancelled_plan_leaves_its_copy, 1),
-    (a_round_skips_its_first_messages, 1),
-    (copied_runs_begin_with_their_command, 1),
+    (a_cancelled_plan_leaves_its_copy, 3),
+    (copied_messages_swap_their_bodies, 1),
+    (copied_runs_begin_with_their_command, 3),
     (copied_runs_forget_their_returns, 1),
     (deleted_rows_stay_in_the_copy, 1),
     (publishers_are_not_held, 1),

@@ -142,7 +142,7 @@ class Streams(Part):
         self._checked[sim.id] = (sim.boot, group.applied)
         if machine is not None and (stream := machine.stream(self.stream.uid)) is not None:
             self.stream.check_replica(stream)
-            consumers = machine._queues[self.stream.uid].consumers.by_key.values()
+            consumers = machine.stored_queues()[self.stream.uid].consumers.by_key.values()
             named = [each for each in consumers if each.name and each.attached]
             active = sorted([each.name for each in named if not each.is_standby])
             require(
