@@ -34,6 +34,7 @@ from node.broker.version import Behaviour
 from node.control.alarms import propagate_alarms
 from node.control.arrival_times import ArrivalTimes
 from node.control.auditor import Auditor
+from node.control.copy_pacing import CopyPacing
 from node.control.drain import drain_clients
 from node.control.exit_counts import ExitCounts
 from node.control.flows import QueueFlows
@@ -43,6 +44,7 @@ from node.control.leader_tasks import LeaderTaskRunner
 from node.control.memory_reports import MemoryReports
 from node.control.name_eviction import NameEviction
 from node.control.queue_moves.coordinator import MoveCoordinator
+from node.control.queue_moves.gathering import Gathering
 from node.control.queue_moves.policy import MovePolicy
 from node.control.queue_moves.transfers import Transfers
 from node.control.queue_placement import QueuePlacement
@@ -195,6 +197,8 @@ class NodeCore:
         )
         self.mover = MoveCoordinator(directory, metadata, shards, frontend)
         self.transfers = Transfers(host, metadata, shards, self.mover, frontend.context.requests)
+        self.copy_pacing = CopyPacing(host, self.transfers.running, frontend.context)
+        self._gathering = Gathering(host, metadata, shards, self.mover)
         self.move_policy = MovePolicy(
             host, metadata=metadata, shards=shards, transfers=self.transfers, is_enabled=moves_queues
         )
@@ -465,6 +469,7 @@ class NodeCore:
         if self.metadata.moves.plans:
             self.transfers.step()
             has_tasks = True
+        has_tasks |= self.copy_pacing.tick()
         if has_tasks or self.metadata.moves.active or self._flows.is_urgent or self.frontend.is_draining:
             self.host.rest.note_activity()
 
@@ -477,6 +482,7 @@ class NodeCore:
             *[service.start_pass for service in self._services],
             self.name_eviction.start_pass,
             self.mover.sweep,
+            self._gathering.start_pass,
             self.move_policy.start_pass,
         ]
         for start in passes:

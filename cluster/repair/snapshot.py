@@ -53,6 +53,8 @@ class SnapshotSender:
     moved_at_ms: int
     sent: int = 0  # number of parts
     received: int = 0
+    sent_bytes: int = 0
+    sent_index: int = 0  # all live entries up to here were sent
     finished: bool = False  # the last part was sent
     lacks_entry: bool = False  # the next part waits for an entry that must come from another member first
     is_follow_up: bool = False  # the member stands where its last snapshot has left it
@@ -95,7 +97,10 @@ class SnapshotSender:
                 break
             self.sent += 1
             self.finished = part.last
-            self._in_flight_max = PARTS_IN_FLIGHT_MAX if part_bytes(part) <= OWN_BYTES else 1
+            self.sent_bytes += (size_bytes := part_bytes(part))
+            if part.rows or part.entries:
+                self.sent_index = self.meta.index if part.rows else part.entries[-1].index
+            self._in_flight_max = PARTS_IN_FLIGHT_MAX if size_bytes <= OWN_BYTES else 1
             parts.append(part)
         return parts
 

@@ -3,7 +3,8 @@
 A group is pinned from the offer until the member has caught up, so that the member finds the log after the snapshot.
 But a pinned log only grows. So the pin goes when the log is too long or the disk is low, and the transfer goes on
 without it. The member then needs another snapshot, which brings only the live entries after the first one. Such
-a follow-up stands in for the log, and like the log it has no rate limit: a backlog could outrun that for ever.
+a follow-up stands in for the log, and like the log it has no rate limit. Publishers who outrun even that are slowed
+(node/control/copy_pacing.py).
 """
 
 from collections.abc import Callable, Mapping

@@ -30,6 +30,7 @@ from node.session.interfaces import (
     CheckLogin,
     ClientsClosed,
     Close,
+    CopyOutrun,
     EventsDropped,
     Fault,
     LoginRefused,
@@ -255,7 +256,7 @@ class Listener:
             if isinstance(output, CheckLogin | CheckAccess):
                 self._check(output)
                 continue
-            if isinstance(output, EventsDropped | ClientsClosed | QueueMoved):
+            if isinstance(output, EventsDropped | ClientsClosed | QueueMoved | CopyOutrun):
                 _log(output)
                 continue
             if isinstance(output, Fault):
@@ -316,7 +317,7 @@ class Listener:
             self._refusals.log(f"a request from {client.peer}", output.reason)
 
 
-def _log(output: EventsDropped | ClientsClosed | QueueMoved) -> None:
+def _log(output: EventsDropped | ClientsClosed | QueueMoved | CopyOutrun) -> None:
     match output:
         case EventsDropped():
             logger.warning(
@@ -324,6 +325,13 @@ def _log(output: EventsDropped | ClientsClosed | QueueMoved) -> None:
                 "or a node is low on disk or memory",
                 output.events,
                 output.exchange,
+            )
+        case CopyOutrun():
+            logger.warning(
+                "publishers outrun the copy of %s: they are slowed to about %d bytes/s so that it ends. "
+                "A higher copy_bytes_per_s_max or a faster network avoids this",
+                output.subject,
+                output.bytes_per_s,
             )
         case ClientsClosed():
             logger.warning(CLOSED, output.clients, output.reason)

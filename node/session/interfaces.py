@@ -357,6 +357,14 @@ class ClientsClosed(NamedTuple):
     conn: int = 0
 
 
+class CopyOutrun(NamedTuple):
+    """Publishers outrun the copy of `subject`, and are slowed from now on. Write it to the log."""
+
+    subject: str
+    bytes_per_s: int
+    conn: int = 0
+
+
 class QueueMoved(NamedTuple):
     """A queue has moved between shards, or (not `is_done`) a cutover was aborted. Write it to the log.
 
@@ -387,4 +395,5 @@ Output = (
     | EventsDropped
     | ClientsClosed
     | QueueMoved
+    | CopyOutrun
 )

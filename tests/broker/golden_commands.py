@@ -202,6 +202,7 @@ def _move_out(rng: random.Random) -> Parts:
     made += moving.stop_publishing(1, uid, 1) + moving.keep_queue(1, uid, rng.randint(0, 1))
     if rng.random() < 0.5:
         made += commands.enqueue(1, commands.targets([uid]), 2, [_records(rng, 2)])
+    made += moving.seal_backlog(1, uid, 1, 3, [(1, 1)])
     made += seal_queue(1, uid, 1, 2) + moving.seal_backlog(1, uid, 1, 2)
     made += moving.trim_mark(1, uid, rng.randint(0, 2))
     return made + commands.enqueue(1, commands.targets([uid]), 1, [_records(rng, 1)])
@@ -380,7 +381,7 @@ def _declare_for_federation(rng: random.Random) -> Parts:
 def _declare_queue(rng: random.Random) -> Parts:
     place = {"group": rng.randint(1, 3), "session": rng.randint(1, 3)}
     flags = {"durable": True, "exclusive": rng.random() < 0.2, "auto_delete": rng.random() < 0.2}
-    kind: Table = rng.choice(({}, {}, {"x-queue-type": "quorum"}))
+    kind: Table = rng.choice(({}, {"x-colocate": "a"}, {"x-queue-type": "quorum"}))
     arguments = rng.choice(list(QUEUES.values())) | kind
     return changes.declare_queue(1, "/", _name(rng), arguments=arguments, **place, **flags)
 
@@ -414,7 +415,9 @@ def _set_limits(rng: random.Random) -> Parts:
 
 def _set_policy(rng: random.Random) -> Parts:
     operator, length = rng.random() < 0.3, {"max-length": rng.choice((2, 4))}
-    definition: Table = length if operator else rng.choice((length, {"alternate-exchange": "a"}))
+    definition: Table = (
+        length if operator else rng.choice((length, {"alternate-exchange": "a", "colocate": "a"}))
+    )
     values = {
         "pattern": rng.choice(("", "^[a-c]$")),
         "priority": rng.choice((-1, 0, 1)),

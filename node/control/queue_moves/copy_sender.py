@@ -57,6 +57,7 @@ class CopySender:
 
     Attributes:
         copied_bytes: of the messages that the target has, or is being sent.
+        sent_bytes: of all commands of this sender.
     """
 
     def __init__(
@@ -70,15 +71,32 @@ class CopySender:
         self._token = int.from_bytes(job.requests.node.random_bytes(7))
         self._end: Place = (0, 0, 0)
         self._sent_rows: dict[bytes, bytes] = {}
-        self._unanswered_bytes = self._round_bytes = 0
+        self._unanswered_bytes = self.sent_bytes = 0
         self.copied_bytes = 0
-        self._copied_count = self._missing_count = 0
+        self._copied_count = self._missing_count = self._round_count = self._received_count = 0
 
     @property
     def percent(self) -> int:
         """How many of the messages are copied, as of the snapshot of the present round."""
         total = self._copied_count + self._missing_count
         return 100 * self._copied_count // total if total else 100 * bool(self._sent_rows)
+
+    @property
+    def has_bulk(self) -> bool:
+        """Whether its first round has yet to end."""
+        return not self._sent_rows
+
+    def race(self) -> tuple[int, int]:
+        """How many messages this round has copied, and at most how many have come meanwhile and are still there."""
+        done, queue = (
+            self._round_count - self._missing_count,
+            self._job.machine.stored_queues().get(self._uid),
+        )
+        if queue is None:
+            return done, 0
+        history = queue.kind.history
+        kept = queue.held_count + queue.outbox.message_count + (history.count if history is not None else 0)
+        return done, min(queue.books.received - self._received_count, kept)
 
     def begin(self) -> Generator[None, Any, int]:
         """Go on where the last sender has stopped. Returns the last move of the queue that the target knows."""
@@ -102,12 +120,14 @@ class CopySender:
         """Returns the bytes that it took. Raises `MessagesLost`."""
         while self._source.is_amid_entry:
             yield from self._job.pause()
-        present, sent, self._round_bytes = self._job.machine.export_rows(self._uid), self._sent_rows, 0
+        machine, before_bytes = self._job.machine, self.sent_bytes
+        present, sent = machine.export_rows(self._uid), self._sent_rows
+        self._received_count = machine.stored_queues()[self._uid].books.received if present else 0
         changed = [(key, value) for key, value in present.items() if sent.get(key) != value]
         yield from self._send_messages((yield from self._missing_spans(changed)))
         yield from self._send_rows([*changed, *[(key, None) for key in sent if key not in present]])
         self._sent_rows = present
-        return self._round_bytes
+        return self.sent_bytes - before_bytes
 
     def finish(self, move: int) -> Script:
         """Have the target import the copy. The last round must have begun after the seal."""
@@ -130,6 +150,7 @@ class CopySender:
             missing += sum(map(itemgetter(COUNT), spans))
             yield from self._job.spend(len(runs) / STEP_RUNS_MAX)
         self._copied_count, self._missing_count = max(self._copied_count, total - missing), missing
+        self._round_count = missing
         return heapq.merge(*map(_spans_of, blocks))
 
     def _send_messages(self, spans: Iterable[Span]) -> Script:
@@ -184,7 +205,7 @@ class CopySender:
     def _send(self, size_bytes: int, command: Callable[[int, int, int], Parts]) -> Script:
         yield from self._pace(size_bytes)
         token, self._token = self._token, self._token + 1
-        self._round_bytes += size_bytes
+        self.sent_bytes += size_bytes
         self._unanswered_bytes += size_bytes
         if self._unanswered_bytes < WINDOW_BYTES:
             self._job.requests.node.submit(self._plan.target, command(0, self._uid, token))

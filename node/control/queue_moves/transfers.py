@@ -1,6 +1,7 @@
 """The job of a source's leader for each planned move: it copies the queue, and then leads the cutover.
 
 The cutover (coordinator.py) begins when a round of the copy was short. If it is aborted, the copy stays for the next.
+The queues of a colocation group share one cutover, which the job of the oldest plan leads.
 """
 
 from collections import deque
@@ -14,21 +15,29 @@ from cluster.roster import node_name_of
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.records import MovePlan, Phase
+from node.broker.metadata.records import MovePlan, MoveReason, Phase
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves import commands as moving
 from node.broker.queues.moves.marks import MoveMark, MoveMarks, Stage
 from node.broker.version import Behaviour
+from node.control.convergence import Convergence
 from node.control.jobs import Job, JobKind, Jobs
 from node.control.queue_moves.coordinator import MoveCoordinator
 from node.control.queue_moves.copy_sender import CopySender, MessagesLost
 from node.session.pending_requests import PendingRequests, Script, Task
 
 RUNNING_MAX = 8
-"""Queues of one shard that are copied at once."""
+"""Queues of one shard that are copied at once, beside those that must switch with them."""
 SHORT_ROUND_BYTES = 256 << 10
 SHORT_ROUND_MS = 200
 """Clients wait for the last round. It begins after one that was within either limit."""
+PATIENT_ROUNDS = 4
+"""So many rounds may fail to shrink. What no limit of publishers holds back, such as retries, then needs more: the copy
+ignores its rate limit, and each further such round doubles `SHORT_ROUND_MS`."""
+FUTILE_ROUNDS_MAX = 9
+"""Beyond these the plan is cancelled, because the target keeps the messages of all rounds until the import."""
+KEEP_UP_MS = 200
+"""Between the rounds of a copy that waits for its companions to catch up."""
 RETRY_MS_MIN = 2_000
 RETRY_MS_MAX = 60_000
 CUTOVERS_MAX = 6
@@ -40,14 +49,19 @@ class Activity(StrEnum):
     """What a move does, or waits for."""
 
     COPYING = "copying"
+    THROTTLING = "throttling"  # it copies, and slows the publishers of the queue
     SWITCHING = "switching"
     AWAITS_UPGRADE = "awaits_upgrade"
     AWAITS_ROOM = "awaits_room"  # a node of the target is low on disk
     AWAITS_NODES = "awaits_nodes"  # a cutover needs every member
     AWAITS_QUEUE = "awaits_queue"  # changed arguments are being applied to its messages
+    AWAITS_GROUP = "awaits_group"  # for the queues that share its cutover
     AWAITS_TURN = "awaits_turn"  # another cutover is under way
     AWAITS_RETRY = "awaits_retry"  # a cutover was aborted
     AWAITS_REPAIR = "awaits_repair"  # messages are damaged on all replicas
+
+
+_SENDING = (Activity.COPYING, Activity.THROTTLING)
 
 
 class Transfers:
@@ -80,12 +94,15 @@ class Transfers:
     def step(self) -> None:
         """Call this in every turn while there are plans, or any is `running`."""
         led: dict[int, QueueMachine] = {}
+        groups: set[object] = set()
         self._due.clear()
         for uid, plan in self.metadata.moves.plans.items():
             if plan.source in self._shards and self.host.handles[plan.source].leads:
                 machine = led[plan.source] = self._shards[plan.source]
                 due = self._due.setdefault(machine, {})
-                if len(due) < RUNNING_MAX or machine.is_sealed(uid):
+                group = (plan.source, self.metadata.colocation.key_of(uid) or uid)
+                if len(due) < RUNNING_MAX or group in groups or machine.is_sealed(uid):
+                    groups.add(group)
                     due[uid, plan] = None
         self._jobs.step(led)
         self.has_more = bool(self.running) and self._jobs.budget <= 0
@@ -111,15 +128,24 @@ class Transfer:
         self.plan = plan
         self.sender = CopySender(job, self._host.groups[plan.source], uid, plan, self._pace)
         self.activity = Activity.COPYING
+        self._convergence = Convergence()
+        self._is_caught_up = self._is_idle = False  # idle: it has stopped its rounds for a while
         self._late: list[str] = []  # the members that the last cutover has waited for
 
     @property
     def abort_cause(self) -> str:
         """Of the last cutover, for operators."""
+        if self._convergence.futile_rounds > FUTILE_ROUNDS_MAX:
+            return "it changes faster than it can be copied"
         if not self._late:
             return "its shard did not seal it in time"
         nodes = ", ".join(sorted(set(map(node_name_of, self._late))))
         return f"{nodes} did not pause its clients in time (an open transaction, or overload)"
+
+    def publish_limit(self) -> int:
+        """Bytes a second for all who publish to the queue. 0: there is none."""
+        is_racing = self.activity in (*_SENDING, Activity.AWAITS_GROUP) and not self._is_idle
+        return self._convergence.limit(self._host.clock.now_ms) if is_racing else 0
 
     def run(self) -> Script:
         job, uid, plan, node = self._job, self._uid, self.plan, self._job.requests.node
@@ -151,24 +177,62 @@ class Transfer:
             yield from job.shield(self._transfers.coordinator.switch, record, mark.move, plan.target)
 
     def _copy_until_sealed(self) -> Generator[None, Any, bool]:
-        """False: too many cutovers were aborted."""
-        job, clock, backoff, aborts = self._job, self._host.clock, Backoff(RETRY_MS_MIN, RETRY_MS_MAX), 0
+        """False: too many cutovers were aborted, or too many rounds have not shrunk."""
+        backoff, aborts = Backoff(RETRY_MS_MIN, RETRY_MS_MAX), 0
         while not self._is_sealed():
-            self.activity, began_ms = Activity.COPYING, clock.now_ms
-            size_bytes = yield from self.sender.send_round()
-            if size_bytes > SHORT_ROUND_BYTES and clock.now_ms - began_ms > SHORT_ROUND_MS:
-                continue
-            if self._obstacle() is not None:
+            yield from self._send_round()
+            if not self._is_caught_up:
+                if self._convergence.futile_rounds > FUTILE_ROUNDS_MAX and not self._is_sealed():
+                    return False
+            elif self._obstacle() is not None:
+                self._is_idle = True
                 while not self._is_sealed() and (obstacle := self._obstacle()) is not None:
                     yield from self._wait(obstacle)
+                self._is_caught_up = self._is_idle = False
+            elif not self._may_lead_cutover():
+                until_ms = self._host.clock.now_ms + KEEP_UP_MS
+                while (
+                    not (self._is_sealed() or self._may_lead_cutover()) and self._host.clock.now_ms < until_ms
+                ):
+                    yield from self._wait(Activity.AWAITS_GROUP)
             elif (yield from self._cut_over()) and not self._is_sealed():
                 aborts += 1
-                is_cheap = self.plan.is_automatic and self.sender.copied_bytes <= SHORT_ROUND_BYTES
-                if is_cheap or aborts >= CUTOVERS_MAX:
+                if aborts >= CUTOVERS_MAX or all(each._is_cheap() for each in self._companions() or [self]):
                     return False
                 self.activity = Activity.AWAITS_RETRY
-                yield from job.sleep(backoff.grow())
+                yield from self._job.sleep(backoff.grow())
         return True
+
+    def _send_round(self) -> Script:
+        clock, convergence = self._host.clock, self._convergence
+        self.activity, began_ms = self._sending(), clock.now_ms
+        convergence.begin_round(self.sender.sent_bytes, began_ms)
+        size_bytes = yield from self.sender.send_round()
+        short_ms = SHORT_ROUND_MS << max(convergence.futile_rounds - PATIENT_ROUNDS, 0)
+        self._is_caught_up = size_bytes <= SHORT_ROUND_BYTES or clock.now_ms - began_ms <= short_ms
+        if self._is_caught_up:
+            convergence.catch_up(clock.now_ms)
+        else:
+            convergence.end_round(self.sender.sent_bytes, clock.now_ms)
+
+    def _sending(self) -> Activity:
+        return Activity.THROTTLING if self._convergence.limit(self._host.clock.now_ms) else Activity.COPYING
+
+    def _companions(self) -> list["Transfer"]:
+        """See `Moves.companions`. Empty: some have no job yet."""
+        uids, running = self._moves.companions(self._uid), self._transfers.running
+        return [running[uid] for uid in uids] if all(uid in running for uid in uids) else []
+
+    def _may_lead_cutover(self) -> bool:
+        companions = self._companions()
+        return companions[:1] == [self] and all(
+            each._is_caught_up and not each._is_idle for each in companions
+        )
+
+    def _is_cheap(self) -> bool:
+        """Whether little is lost if the plan is cancelled."""
+        is_optional = self.plan.is_automatic and self.plan.reason is not MoveReason.COLOCATION
+        return is_optional and self.sender.copied_bytes <= SHORT_ROUND_BYTES
 
     def _give_up(self, task: Task) -> Script:
         """It outlasts the job, which ends with the plan."""
@@ -187,7 +251,13 @@ class Transfer:
             return Activity.AWAITS_NODES
         if not machine.has_queue(self._uid) or self._uid in machine.backfill_pending:
             return Activity.AWAITS_QUEUE
-        return None if detector.peers.keys() <= set(detector.contacts) else Activity.AWAITS_NODES
+        if not detector.peers.keys() <= set(detector.contacts):
+            return Activity.AWAITS_NODES
+        is_near = all(
+            each is self or (each.activity in (*_SENDING, Activity.AWAITS_GROUP) and not each.sender.has_bulk)
+            for each in self._companions()
+        )
+        return None if is_near else Activity.AWAITS_GROUP
 
     def _cut_over(self) -> Generator[None, Any, bool]:
         """Go up to the seal or the abort. False: no cutover has begun."""
@@ -201,14 +271,23 @@ class Transfer:
             return False
         move = self._moves.last(uid)
         while move.phase is Phase.DRAINING and self._moves.active.get(uid) == move and not self._is_sealed():
-            mark = self._mark()
-            if is_stopping := mark[:2] == (move.id, Stage.STOPPING):
-                members = self._host.roster.members
-                self._late = [member.name for node, member in members.items() if node not in mark.nodes]
-            if is_stopping and not self._late:
-                yield from job.ask(plan.source, moving.seal_backlog, uid, move.id, plan.target)
+            moves = {each: self._moves.last(each).id for each in self._moves.companions(uid)}
+            if self._have_all_stopped({uid: move.id, **moves}):
+                others = [each for each in moves.items() if each[0] != uid]
+                yield from job.ask(plan.source, moving.seal_backlog, uid, move.id, plan.target, others)
             else:
                 yield from job.pause()
+        return True
+
+    def _have_all_stopped(self, moves: Mapping[int, int]) -> bool:
+        """Whether no member uses these queues any more. Each has the id of its move."""
+        marks, members = self._job.machine.state_of(MoveMarks), self._host.roster.members
+        for uid, move in moves.items():
+            if (mark := marks.get(uid))[:2] != (move, Stage.STOPPING):
+                return False
+            self._late = [member.name for node, member in members.items() if node not in mark.nodes]
+            if self._late:
+                return False
         return True
 
     def _pace(self, size_bytes: int) -> Script:
@@ -217,10 +296,13 @@ class Transfer:
         while not self._is_sealed():
             if self._lacks_room():
                 yield from self._wait(Activity.AWAITS_ROOM)
-            elif not limit.has_refilled(0, clock.now_ms):
-                yield from self._wait(Activity.COPYING)
+                self._convergence.interrupt()
+            elif self._convergence.futile_rounds < PATIENT_ROUNDS and not limit.has_refilled(0, clock.now_ms):
+                yield from self._wait(self._sending())
             else:
-                self.activity = Activity.COPYING
+                done, added = self.sender.race()
+                self._convergence.observe(self.sender.sent_bytes, clock.now_ms, done=done, added=added)
+                self.activity = self._sending()
                 break
         limit.take(size_bytes, clock.now_ms)
         self._transfers.sent_bytes += size_bytes

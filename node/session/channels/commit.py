@@ -83,6 +83,8 @@ def commit(channel: ClientChannel, transaction: Transaction) -> Script:
     replies = _Replies(channel, transaction)
     bundles, returned, settled = transaction.bundles, transaction.returned, transaction.settled
     transaction.clear()
+    if channel.session.context.throttles.copies.active:
+        channel.session.context.throttles.pace(channel.session, bundles)
     for count, packed in returned:
         channel.send_returned(count, packed)
     moves, queues = channel.session.context.moves, _Queues(bundles, settled)

@@ -28,14 +28,15 @@ class Throttle:
         buffered: bytes that were received and are not handled yet.
         count: messages that it has published since it last waited.
         is_waiting: its socket is not read, because it was too fast.
+        resume_ms: it waits at least until then, because it outruns a copy.
     """
 
-    __slots__ = ("buckets", "buffered", "count", "is_waiting")
+    __slots__ = ("buckets", "buffered", "count", "is_waiting", "resume_ms")
 
     def __init__(self) -> None:
         self.buckets: tuple[TokenBucket, ...] = ()
         self.buffered = b""
-        self.count = 0
+        self.count = self.resume_ms = 0
         self.is_waiting = False
 
     def spend(self, count: int, now_ms: int) -> None:
@@ -45,6 +46,8 @@ class Throttle:
 
     def is_over(self, now_ms: int) -> bool:
         """Whether the client has published, and a bucket is in debt."""
+        if now_ms < self.resume_ms:
+            return True
         return self.count > 0 and not all(bucket.has_refilled(0, now_ms) for bucket in self.buckets)
 
 

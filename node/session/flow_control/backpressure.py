@@ -246,7 +246,8 @@ class BackPressure:
         """Whether a client gets no credit, or its socket is not read, and not just for a while or for its backlog."""
         if session.conn not in self.paused:
             return self.is_notified(session)
-        return self.has_alarm(session) if session.core.has_backlog else not session.pause_count
+        is_paced = session.throttle is not None and session.node.now_ms() < session.slowed_until_ms
+        return self.has_alarm(session) if session.core.has_backlog or is_paced else not session.pause_count
 
     def is_notified(self, session: ClientConnection) -> bool:
         return session.conn in self._notified

@@ -4,9 +4,11 @@ A faster client is read more slowly, so TCP slows it down, and no message is ref
 small chunks, and buffers the rest while a token bucket is in debt. If the input budget has no room for that, the
 bytes are handled at once, and the client waits longer. Clients that do not publish notice nothing, and those without a
 limit cost nothing.
+
+A client that outruns the copy of a queue or a shard (copy_limits.py) is slowed in the same way.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from cluster.cluster_time import TICK_MS
@@ -17,8 +19,11 @@ from node.limits import NEVER_MS
 from node.session.clients.connection import ClientConnection, Throttle
 from node.session.clients.timers import Timers
 from node.session.flow_control.backpressure import BackPressure
+from node.session.flow_control.consumer_lag import FLOW_STATE_MS
+from node.session.flow_control.copy_limits import CopyLimits
 from node.session.flow_control.input_budget import InputBudget
 from node.session.interfaces import HTTP_API, NodeInterface
+from node.session.publishing.bundle import Bundle
 
 BURST_MS: Final = 1_000
 """A bucket holds the tokens of this time."""
@@ -31,7 +36,7 @@ class Throttles:
     """The token buckets of users and vhosts, and the clients that wait for them."""
 
     __slots__ = (
-        "_buckets", "_input", "_node", "_pressure", "_sessions", "_timers", "_waiting", "timer_due_ms",
+        "_buckets", "_input", "_node", "_pressure", "_sessions", "_timers", "_waiting", "copies", "timer_due_ms",
     )  # fmt: skip
 
     def __init__(
@@ -49,6 +54,7 @@ class Throttles:
         self._buckets: dict[tuple[Scope, str], TokenBucket] = {}
         self._waiting: dict[int, ClientConnection] = {}  # in the order of their turns
         self._input = input_budget
+        self.copies = CopyLimits()
         self.timer_due_ms = NEVER_MS
 
     def apply_limits(self, session: ClientConnection) -> None:
@@ -80,8 +86,18 @@ class Throttles:
             at += CHUNK_BYTES
             self.check(session, throttle)
         throttle.buffered = data[at:]
-        if not throttle.buckets and not throttle.is_waiting:
+        if not (throttle.buckets or throttle.is_waiting or self.copies.active):
             session.throttle = None
+
+    def pace(self, session: ClientConnection, bundles: Iterable[Bundle]) -> None:
+        """Count what a client submits while there are limits of `copies`."""
+        now_ms = self._node.now_ms()
+        wait_ms = max([self.copies.take(each.plan, each.packed_bytes, now_ms) for each in bundles], default=0)
+        if wait_ms and session.kind is not HTTP_API:
+            throttle = session.throttle = session.throttle or Throttle()
+            throttle.resume_ms = max(throttle.resume_ms, now_ms + wait_ms)
+            session.slowed_until_ms = throttle.resume_ms + FLOW_STATE_MS
+            self.check(session, throttle)
 
     def check(self, session: ClientConnection, throttle: Throttle) -> None:
         """Let a client wait if it has published too fast."""
@@ -97,6 +113,8 @@ class Throttles:
         for conn, session in list(self._waiting.items()):
             throttle = session.throttle
             assert throttle is not None, "a client keeps its throttle while it waits"
+            if now_ms < throttle.resume_ms:
+                continue
             if all(bucket.has_refilled(expected.get(bucket, 0), now_ms) for bucket in throttle.buckets):
                 for bucket in throttle.buckets:
                     expected[bucket] = expected.get(bucket, 0) + throttle.count

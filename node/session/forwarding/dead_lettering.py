@@ -255,6 +255,9 @@ class DeadLetterForwarder:
             except NoPlanYet:  # the next tick tries again
                 more = False
                 break
+            if self._context.throttles.copies.active and not self._sender.admit(plan, len(packed)):
+                more = False
+                break
             if batch is None or batch.plan is not plan or batch.options != options:
                 self._submit(batch, low)
                 batch = DeadLetterBatch(number, plan, options, is_moved=dead_letter.target > 0)

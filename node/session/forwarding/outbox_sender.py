@@ -73,7 +73,7 @@ class OutboxSender:
         self._report = report
         self._pause_ms = pause_ms
         self._resume_ms = 0
-        self._has_failed = False
+        self._has_failed = self._has_waited = False
         self._in_flight: deque[_Batch] = deque()
         self.in_flight_bytes = self.sent = 0
 
@@ -87,6 +87,16 @@ class OutboxSender:
 
     def pause(self) -> None:
         self._resume_ms = self._context.node.now_ms() + self._pause_ms
+
+    def admit(self, plan: RoutePlan, size_bytes: int) -> bool:
+        """Count a message against the limits of copies. False: it must not be sent before the end of a pause."""
+        copies, now_ms = self._context.throttles.copies, self._context.node.now_ms()
+        if wait_ms := copies.take(plan, 0, now_ms) if not self._has_waited else 0:
+            self._resume_ms = max(self._resume_ms, now_ms + wait_ms)
+        else:
+            copies.take(plan, size_bytes, now_ms)
+        self._has_waited = wait_ms > 0  # the next one passes, or clients could starve it
+        return not wait_ms
 
     def restart(self) -> None:
         """Give up the batches in flight. Their replies no longer matter."""

@@ -51,6 +51,8 @@ class Receipt:
                 self._marks = [*(self._marks or ()), *bundle.marks.items()]
             if bundle.plan.only != self.only:
                 self.only = 0
+        if session.context.throttles.copies.active:
+            session.context.throttles.pace(session, bundles)
         is_deferred = not self.ranges and session.context.lag_control.apply_backpressure(
             publisher, self.only, self._count, self.size_bytes
         )

@@ -9,7 +9,7 @@ from node.broker.queues.commands.framing import decode_one
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.consuming import end_consumers
 from node.broker.queues.legacy import empty_moves
-from node.broker.queues.moves.commands import decode_windows
+from node.broker.queues.moves.commands import decode_seal, decode_windows
 from node.broker.queues.moves.marks import MoveMark, MoveMarks, Stage
 from node.broker.queues.moves.rows import import_rows
 from node.broker.queues.reservations import NO_NODE
@@ -32,16 +32,27 @@ def stop_publishing(marks: MoveMarks, origin: int, uid: int, move: int, _rest: b
 
 
 def seal_backlog(marks: MoveMarks, _origin: int, uid: int, move: int, rest: bytes) -> None:
-    engine, target = marks.engine, decode_one(rest, 0, len(rest))
-    mark, queue = marks.get(uid), engine.queues.get(uid)
-    if mark[:2] != (move, Stage.STOPPING) or queue is None or engine.version < Behaviour.RELEASE_1_1:
-        return
-    if queue.backfill_pending[1] or any(
-        node not in (NO_NODE, *mark.nodes) for node, _ in queue.consumers.by_key
-    ):
-        return  # a range of this log means nothing in the next, and a node that has not stopped would not follow
+    target, moves = decode_seal(rest)
+    moves[uid] = move
+    if all(_can_seal(marks, *each) for each in moves.items()):
+        for each in sorted(moves):
+            _seal(marks, each, moves[each], target)
+
+
+def _can_seal(marks: MoveMarks, uid: int, move: int) -> bool:
+    mark, queue = marks.get(uid), marks.engine.queues.get(uid)
+    if mark[:2] != (move, Stage.STOPPING) or queue is None or marks.engine.version < Behaviour.RELEASE_1_1:
+        return False
     if queue.consumers.pending_gets:
-        return  # the reply would name a place in the next log
+        return False  # the reply would name a place in the next log
+    # A range of this log means nothing in the next, and a node that has not stopped would not follow.
+    return not queue.backfill_pending[1] and all(
+        node in (NO_NODE, *mark.nodes) for node, _ in queue.consumers.by_key
+    )
+
+
+def _seal(marks: MoveMarks, uid: int, move: int, target: int) -> None:
+    engine, queue = marks.engine, marks.engine.queues[uid]
     for _, consumer in sorted(queue.consumers.by_key.items()):
         if consumer.attached:
             queue.consumers.drop_read_ahead(consumer)

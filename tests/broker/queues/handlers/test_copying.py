@@ -183,3 +183,13 @@ def test_new_sender_keeps_the_messages_and_ends_the_old_sender():
     target.run(copy_commands.begin_copy(1, UID, 60, 2))
     check_restart(target)
     assert not target.machine.live() and target.machine.state_of(MoveMarks).incoming.pinned_count == 0
+
+
+def test_queues_of_one_seal_are_all_sealed_or_none():
+    source, other = with_six(), UID + 1
+    source.queue(other, CONFIG)
+    both = moving.seal_backlog(0, UID, MOVE, 2, [(other, MOVE + 1)])
+    source.run(moving.stop_publishing(0, UID, MOVE), both)
+    assert not any(map(source.machine.is_sealed, (UID, other)))
+    source.run(moving.stop_publishing(0, other, MOVE + 1), both)
+    assert all(map(source.machine.is_sealed, (UID, other)))

@@ -1,0 +1,115 @@
+"""Brings a colocation group that is in several shards into the one that has most of its bytes.
+
+Only a replica knows the size of a queue, so the leaders of those shards tell the leader of the metadata. That one plans
+the move of one member, and the others follow (`Moves`). A group with a plan is on its way, and is left alone.
+"""
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+from itertools import islice
+from typing import Final
+
+from cluster.backoff import Backoff
+from cluster.multiraft.host import Host
+from cluster.replication.envelope import ColocatedBytes
+from cluster.types import METADATA_GROUP
+from node.broker.metadata.machine import MetadataMachine
+from node.broker.metadata.records import MoveReason
+from node.broker.metadata.state.colocation import Key
+from node.broker.metadata.state.moves import PLANS_MAX, TOGETHER_MAX
+from node.broker.queues.machine import QueueMachine
+from node.broker.version import Behaviour
+from node.control.queue_moves.coordinator import MoveCoordinator
+
+GROUPS_MAX: Final = 32
+WEIGHED_MAX: Final = 256
+"""Groups that one pass weighs, and the queues of each in one shard. They stand for the others."""
+QUEUE_BYTES: Final = 4096
+"""What the move of an empty queue counts for."""
+OWN_PLANS_MAX: Final = PLANS_MAX // 4
+"""It adds no plan beyond so many, which leaves room for operators and for full disks."""
+RETRY_MS_MIN: Final = 10_000
+RETRY_MS_MAX: Final = 600_000
+"""After a plan that was cancelled, or has not come about."""
+
+
+@dataclass(slots=True)
+class _SplitGroup:
+    sizes: dict[int, int] = field(default_factory=dict)  # by shard
+    retry: Backoff = field(default_factory=lambda: Backoff(RETRY_MS_MIN, RETRY_MS_MAX))
+
+
+class Gathering:
+    def __init__(
+        self,
+        host: Host,
+        metadata: MetadataMachine,
+        shards: Mapping[int, QueueMachine],
+        mover: MoveCoordinator,
+    ) -> None:
+        self._host = host
+        self._moves = metadata.moves
+        self._colocation = metadata.colocation
+        self._shards = shards
+        self._mover = mover
+        self._reported: dict[Key, _SplitGroup] = {}
+        self._passes = 0
+        host.messenger.on(ColocatedBytes, self._receive)
+
+    def start_pass(self) -> None:
+        """Call this about once a second."""
+        split, handle = self._colocation.split, self._host.handles[METADATA_GROUP]
+        self._reported = {key: each for key, each in self._reported.items() if key in split and handle.leads}
+        if not split or not handle.leader or handle.version < Behaviour.RELEASE_1_1:
+            return
+        self._host.rest.note_activity()
+        self._passes += 1
+        start = self._passes % -(-len(split) // GROUPS_MAX) * GROUPS_MAX
+        keys = list(islice(split, start, start + GROUPS_MAX))
+        groups = [self._colocation.groups[key] for key in keys]
+        for shard, machine in self._shards.items():
+            parts = [group[shard] for group in groups if shard in group]
+            if parts and self._host.handles[shard].leads:
+                report = ColocatedBytes(shard, tuple([_weigh(machine, uids) for uids in parts]))
+                if handle.leader == self._host.membership.node:
+                    self._receive(handle.leader, report)
+                else:
+                    self._host.messenger.send(handle.leader, report)
+        if handle.leads:
+            self._plan(keys)
+
+    def _receive(self, _node: int, report: ColocatedBytes) -> None:
+        for uid, size_bytes in report.counts:
+            if (key := self._colocation.key_of(uid)) is not None:
+                self._reported.setdefault(key, _SplitGroup()).sizes[report.group] = size_bytes
+
+    def _plan(self, keys: list[Key]) -> None:
+        now_ms, count = self._host.clock.now_ms, len(self._moves.plans)
+        on_their_way = set(map(self._colocation.key_of, [*self._moves.plans, *self._moves.active]))
+        for key in filter(self._reported.__contains__, keys):
+            shards, group = self._colocation.groups[key], self._reported[key]
+            if key in on_their_way:
+                group.sizes.clear()
+                group.retry.due_ms = now_ms + group.retry.delay_ms
+            elif count < OWN_PLANS_MAX and group.retry.is_due(now_ms) and shards.keys() <= group.sizes.keys():
+                *sources, target = self._rank({shard: group.sizes[shard] for shard in shards})
+                uid = min(shards[sources[0]])
+                self._mover.begin(uid, source=sources[0], target=target, reason=MoveReason.COLOCATION)
+                group.retry.start(now_ms)
+                count += min(sum([len(shards[source]) for source in sources]), TOGETHER_MAX)
+
+    def _rank(self, sizes: dict[int, int]) -> list[int]:
+        """The best target is last. Room for the rest of the group counts before the bytes to copy."""
+        free, total = self._host.membership.lifecycle.usage.free, sum(sizes.values())
+
+        def has_room(shard: int) -> bool:
+            voters = self._host.handles[shard].configuration.voters if shard in self._host.handles else ()
+            return all(free.get(node, total) >= total - sizes[shard] for node in voters)
+
+        return sorted(sizes, key=lambda shard: (has_room(shard), sizes[shard], -shard))
+
+
+def _weigh(machine: QueueMachine, uids: Collection[int]) -> tuple[int, int]:
+    """One of the queues, and the bytes of all."""
+    sample = list(islice(uids, WEIGHED_MAX))
+    return sample[0], (sum(map(machine.stored_bytes, sample)) // len(sample) + QUEUE_BYTES) * len(uids)

@@ -1,0 +1,136 @@
+"""Queues with the same `x-colocate` come together, and stay so while they move."""
+
+import pytest
+
+from cluster.types import METADATA_GROUP
+from node.broker.metadata import changes
+from node.control.queue_moves import copy_sender, transfers
+from node.protocols.amqp091.wire import methods
+from tests.amqp_client import Received, Replied
+from tests.sim.cluster import SimClient, SimCluster
+from tests.sim.scenarios.test_cluster import step
+from tests.sim.scenarios.test_partitions import client_of, declare, started, wait
+from tests.sim.scenarios.test_queue_moves import begin, is_at_rest, record_of, until
+
+SHOP = {"x-colocate": "shop"}
+
+
+def shards_of(cluster: SimCluster) -> set[int]:
+    return {record.group for record in cluster.cores[cluster.running()[0]].metadata.topology.queues()}
+
+
+def fill(cluster: SimCluster, client: SimClient, queue: str, count: int, size_bytes: int = 0) -> None:
+    for number in range(count):
+        client.amqp.publish(1, "", queue, b"%*d" % (size_bytes, number))
+    step(cluster, client, 100)
+
+
+def with_group(*names: str) -> tuple[SimCluster, SimClient]:
+    cluster = started(3, 2)
+    until(cluster, cluster.is_placed)
+    client = client_of(cluster, 1)
+    for name in names:
+        client.amqp.declare(1, name, SHOP, durable=True)
+    step(cluster, client, 500)
+    return cluster, client
+
+
+def arrive_together(cluster: SimCluster, target: int) -> None:
+    """No node ever finds two queues that it may use in different shards."""
+
+    def has_arrived() -> bool:
+        for node in cluster.running():
+            metadata = cluster.cores[node].metadata
+            usable = [each for each in metadata.topology.queues() if each.uid not in metadata.moves.active]
+            assert len({each.group for each in usable}) <= 1
+        return shards_of(cluster) == {target} and is_at_rest(cluster)
+
+    until(cluster, has_arrived)
+
+
+def test_queues_that_are_declared_at_once_through_different_nodes_share_a_shard():
+    cluster = started()
+    for client in [client_of(cluster, node) for node in (1, 2, 3)]:
+        client.amqp.declare(1, f"q{client.node}", SHOP, durable=True)
+        client.flush()
+    until(cluster, lambda: cluster.cores[1].metadata.topology.queue_count == 3)
+    assert len(shards_of(cluster)) == 1
+
+
+@pytest.mark.parametrize(("nodes", "largest"), [(3, 2), (5, 3)])
+def test_policy_gathers_queues_where_most_bytes_are_and_then_nothing_moves(nodes, largest):
+    cluster = started(nodes, nodes)
+    until(cluster, cluster.is_placed)
+    for node in (1, 2, 3):
+        client = client_of(cluster, node)
+        declare(cluster, client, f"q{node}", durable=True)
+        fill(cluster, client, f"q{node}", *((2, 9_000) if node == largest else (20, 10)))
+    home = record_of(cluster, f"q{largest}").group
+    assert len(shards_of(cluster)) == 3
+    policy = changes.set_policy(0, "/", "p", pattern="^q", definition={"colocate": "shop"})
+    cluster.cores[1].submit(METADATA_GROUP, policy)
+    until(cluster, lambda: shards_of(cluster) == {home})
+    wait(cluster, 4_000)
+    assert is_at_rest(cluster) and sum(core.mover.moved for core in cluster.cores.values()) == 2
+
+
+def test_group_follows_its_smallest_queue_which_waits_for_the_largest(monkeypatch):
+    monkeypatch.setattr(copy_sender, "COMMAND_BYTES_MAX", 2_000)
+    cluster, client = with_group("q", *[f"q{n}" for n in range(transfers.RUNNING_MAX)], "large")
+    fill(cluster, client, "large", 100, 2_000)
+    for core in cluster.cores.values():
+        core.host.senders.limit.per_s = 100_000
+    _, target = begin(cluster)
+    declare(cluster, client, "late", SHOP, durable=True)
+    arrive_together(cluster, target)
+    wait(cluster, 3_000)
+    assert shards_of(cluster) == {target} and not any(core.mover.aborted for core in cluster.cores.values())
+
+
+@pytest.mark.parametrize("moment", ["begun", "sealed"])
+def test_group_stays_together_when_the_leader_of_its_source_dies(moment):
+    cluster, client = with_group("q", "out")
+    for name in ("q", "out"):
+        fill(cluster, client, name, 10)
+    source, target = begin(cluster)
+    leader, uid = cluster.cores[cluster.cores[1].host.handles[source].leader], record_of(cluster).uid
+    until(
+        cluster,
+        lambda: leader.metadata.moves.active if moment == "begun" else leader.shards[source].is_sealed(uid),
+    )
+    cluster.crash(leader.node_id)
+    cluster.world.after(1_500, lambda: cluster.world.start(leader.node_id))
+    arrive_together(cluster, target)
+
+
+def test_each_commit_is_in_one_log_entry_while_its_group_moves():
+    cluster, client = with_group("q", "out")
+    fill(cluster, client, "q", total := 150)
+    uids, commits = [record_of(cluster, name).uid for name in ("q", "out")], []
+    worker = SimClient(cluster, 3)
+    step(cluster, worker, 100)
+
+    def forward(event) -> None:
+        if isinstance(event, Received):
+            worker.amqp.publish(1, "", "out", event.body)
+            worker.amqp.ack(1, event.method.delivery_tag)
+            worker.amqp.send(1, methods.TxCommit())
+        elif event == Replied(1, methods.TxCommitOk()):
+            commits.append(event)
+
+    def check_sum(sim, _turn) -> None:
+        for gid, machine in sim.process.shards.items():
+            if all(map(machine.has_queue, uids)) and not sim.process.host.groups[gid].is_amid_entry:
+                assert sum(sum(machine.counts(uid)[:2]) for uid in uids) == total
+
+    worker.on_event = forward
+    worker.amqp.open_channel(1)
+    worker.amqp.send(1, methods.TxSelect())
+    worker.amqp.qos(1, 3)
+    worker.amqp.consume(1, "q", "c")
+    step(cluster, worker, 50)
+    cluster.world.on_turn.append(check_sum)
+    for _ in range(3):
+        arrive_together(cluster, begin(cluster)[1])
+    assert 0 < len(commits) < total
+    until(cluster, lambda: len(commits) == total)
