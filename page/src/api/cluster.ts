@@ -27,6 +27,20 @@ export interface Move {
   waits_for: string;
 }
 
+export interface QueueMove {
+  /** Both are null unless the user may enter the virtual host. */
+  vhost: string | null;
+  queue: string | null;
+  from_shard: number;
+  to_shard: number;
+  reason: string;
+  state: string;
+  /** Both are null until the copy runs. */
+  percent: number | null;
+  copied_bytes: number | null;
+  waits_for: string;
+}
+
 export interface Cluster {
   /** The node that serves the page. */
   node: string;
@@ -37,6 +51,9 @@ export interface Cluster {
   standby?: Site | null;
   members: Member[];
   moves: Move[];
+  /** An older release has neither. */
+  queue_moves?: QueueMove[];
+  why_no_moves?: string[];
 }
 
 export function drain(name: string): Promise<void> {
@@ -45,4 +62,8 @@ export function drain(name: string): Promise<void> {
 
 export function undrain(name: string): Promise<void> {
   return request(["cluster", "members", name, "drain"], { method: "DELETE" });
+}
+
+export function cancelMove(vhost: string, queue: string): Promise<void> {
+  return request(["queues", vhost, queue, "move"], { method: "DELETE" });
 }

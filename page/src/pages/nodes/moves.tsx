@@ -1,12 +1,13 @@
-/** The joins, drains and rebalances in flight, each with its progress and what it waits for. */
-import type { Move } from "../../api/cluster";
+/** The joins, drains, rebalances and queue moves in flight, each with its progress and what it waits for. */
+import type { Move, QueueMove } from "../../api/cluster";
 import { NodeText } from "../../components/node-text";
 import { t } from "../../i18n";
 import { count, size } from "../../i18n/format";
+import { QueueMoveItem } from "./queue-move";
 
-export function Moves({ moves }: { moves: readonly Move[] }) {
+export function Moves({ moves, ofQueues }: { moves: readonly Move[]; ofQueues: readonly QueueMove[] }) {
   const texts = t.value.members;
-  if (moves.length === 0) return null;
+  if (moves.length + ofQueues.length === 0) return null;
   return (
     <ul class="moves" aria-label={texts.moves}>
       {moves.map(({ kind, node, groups_done: done, groups, copied_bytes: copied, waits_for: reason }) => {
@@ -21,6 +22,7 @@ export function Moves({ moves }: { moves: readonly Move[] }) {
           </li>
         );
       })}
+      {ofQueues.map((move, index) => <QueueMoveItem key={JSON.stringify([move.vhost, move.queue ?? index])} move={move} />)}
     </ul>
   );
 }

@@ -62,7 +62,8 @@ export function Nodes({ cluster, nodes, shards }: { cluster: Cluster; nodes: rea
         </table>
       </div>
       {members.filter(({ note }) => note !== "").map(({ name, note }) => <p key={name} class="hint">{name} <NodeText text={note} />.</p>)}
-      <Moves moves={cluster.moves} />
+      {cluster.why_no_moves?.map((text) => <p key={text} class="hint"><NodeText text={text} /></p>)}
+      <Moves moves={cluster.moves} ofQueues={cluster.queue_moves ?? []} />
     </section>
   );
 }
