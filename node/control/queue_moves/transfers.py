@@ -24,6 +24,7 @@ from node.control.convergence import Convergence
 from node.control.jobs import Job, JobKind, Jobs
 from node.control.queue_moves.coordinator import MoveCoordinator
 from node.control.queue_moves.copy_sender import CopySender, MessagesLost
+from node.control.queue_moves.disk_balance import room_for_copy
 from node.session.pending_requests import PendingRequests, Script, Task
 
 RUNNING_MAX = 8
@@ -308,8 +309,13 @@ class Transfer:
         self._transfers.sent_bytes += size_bytes
 
     def _lacks_room(self) -> bool:
-        free = self._host.membership.lifecycle.usage.free
-        return any(free.get(node) == 0 for node in self._host.handles[self.plan.target].configuration.voters)
+        host, usage, plan = self._host, self._host.membership.lifecycle.usage, self.plan
+        full = [node for node in host.handles[plan.target].configuration.voters if usage.free.get(node) == 0]
+        if full and MoveReason.DISK in [
+            self._moves.plans[uid].reason for uid in self._moves.planned_with(self._uid)
+        ]:
+            return not all(room_for_copy(host.roster, usage, plan.source, node) for node in full)
+        return bool(full)
 
     def _wait(self, activity: Activity) -> Script:
         self.activity = activity
