@@ -42,6 +42,7 @@ class Usage:
         live: like `stored`, without the bytes that are about to be freed.
         obstacles: by shard: why its leader moves no queue for the sake of the disks.
         unsettled: the shards between which a backlog moves, or has just moved.
+        own_messages_per_s: that have come into the replicas of this member lately; not smoothed.
     """
 
     load: dict[int, int] = field(default_factory=dict)
@@ -54,6 +55,7 @@ class Usage:
     live: dict[int, int] = field(default_factory=dict)
     obstacles: dict[int, int] = field(default_factory=dict)
     unsettled: frozenset[int] = frozenset()
+    own_messages_per_s: int = 0
 
     def size_of(self, gid: int) -> int:
         return self.live.get(gid, self.stored.get(gid, 0))

@@ -113,8 +113,9 @@ class UsageReports:
         groups, load, now_ms = self._directory.groups, self._usage.load, self._directory.clock.now_ms
         passed_ms, self._reported_ms = now_ms - self._reported_ms, now_ms
         previous, self._applied = self._applied, {shard: groups[shard].applied for shard in self._shards}
-        for shard, machine in self._shards.items():
-            work = machine.take_enqueued()
+        enqueued = {shard: machine.take_enqueued() for shard, machine in self._shards.items()}
+        self._usage.own_messages_per_s = 1000 * sum(enqueued.values()) // max(passed_ms, 1)
+        for shard, work in enqueued.items():
             if groups[shard].leads and shard in previous:
                 work += ENTRY_WEIGHT * max(self._applied[shard] - previous[shard], 0)
                 unchanged_ms = now_ms - passed_ms - self._usage.moved_ms.get(shard, -SMOOTHING_MS)

@@ -44,6 +44,10 @@ RETRY_MS_MAX = 60_000
 CUTOVERS_MAX = 6
 """Each that is aborted has paused the clients. After so many, the plan is cancelled."""
 GIVEN_UP_MAX = 64
+BUSY_MESSAGES_PER_S = 4_000
+DUTY_MS, CYCLE_MS = 100, 400
+"""On a node with such traffic, the bulk of a copy is sent only in this part of each cycle. At full speed, it would
+take half of the clients' rate."""
 
 
 class Activity(StrEnum):
@@ -298,7 +302,9 @@ class Transfer:
             if self._lacks_room():
                 yield from self._wait(Activity.AWAITS_ROOM)
                 self._convergence.interrupt()
-            elif self._convergence.futile_rounds < PATIENT_ROUNDS and not limit.has_refilled(0, clock.now_ms):
+            elif self._convergence.futile_rounds < PATIENT_ROUNDS and (
+                not limit.has_refilled(0, clock.now_ms) or self._gives_way(clock.now_ms)
+            ):
                 yield from self._wait(self._sending())
             else:
                 done, added = self.sender.race()
@@ -307,6 +313,12 @@ class Transfer:
                 break
         limit.take(size_bytes, clock.now_ms)
         self._transfers.sent_bytes += size_bytes
+
+    def _gives_way(self, now_ms: int) -> bool:
+        """Not while it slows publishers, who would only be slowed for longer."""
+        is_busy = self._host.membership.lifecycle.usage.own_messages_per_s >= BUSY_MESSAGES_PER_S
+        is_off = is_busy and self.sender.has_bulk and now_ms % CYCLE_MS >= DUTY_MS
+        return is_off and not self._convergence.limit(now_ms)
 
     def _lacks_room(self) -> bool:
         host, usage, plan = self._host, self._host.membership.lifecycle.usage, self.plan

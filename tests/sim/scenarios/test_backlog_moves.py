@@ -7,7 +7,7 @@ import pytest
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.queues.moves.marks import MoveMarks
-from node.control.queue_moves import copy_sender
+from node.control.queue_moves import copy_sender, transfers
 from node.message.properties import BasicProperties
 from tests.amqp_client import Received
 from tests.sim.checks.queues import audit
@@ -130,3 +130,15 @@ def test_cancelled_move_leaves_nothing_in_the_target():
     arrive(cluster, source)
     assert dict(cluster.cores[1].shards[target].live()) == live
     assert [each[1] for each in consume(cluster, "q")] == list(range(COUNT))
+
+
+def test_copy_on_a_busy_node_leaves_most_of_each_cycle_to_the_clients(monkeypatch):
+    monkeypatch.setattr(transfers, "BUSY_MESSAGES_PER_S", 0)
+    cluster, phases_ms = filled({}), []
+    source, target = begin(cluster)
+    core = cluster.cores[cluster.cores[1].host.handles[source].leader]
+    while (sent_bytes := core.transfers.sent_bytes) < 35_000:
+        until(cluster, lambda: core.transfers.sent_bytes > sent_bytes)
+        phases_ms.append(core.now_ms() % transfers.CYCLE_MS)
+    assert max(phases_ms) < transfers.DUTY_MS
+    arrive(cluster, target)
