@@ -538,6 +538,8 @@ class NodeCore:
                 self._quotas.watch_moves()
                 frontend.moves.step()
                 self.mover.step()
+            elif self.metadata.moves.unsettled:
+                self.mover.step()
             if self.metadata.moves.plans or self.transfers.running or self.transfers.has_more:
                 self.transfers.step()
             if self._flows.is_urgent:
