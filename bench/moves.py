@@ -102,7 +102,7 @@ def full_nodes(trial: Trial, size_mb: int) -> None:
     """Three nodes are under the disk alarm, with queues that share their log entries, and a stream. Three more join."""
     servers, each = trial.servers, size_mb * MESSAGES_PER_MB // (QUEUES + 1)
     loads = {
-        "full": (QUEUES * each, BACKLOG | {"queues": QUEUES}),
+        "full": (QUEUES * each, BACKLOG | {"queues": QUEUES, "scatter": 1}),
         "stream": (each, BACKLOG | {"kind": "stream"}),
     }
     with trial.step("filling"):

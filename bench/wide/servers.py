@@ -36,6 +36,7 @@ class Servers(Warren):
     ) -> None:
         super().__init__(nodes, checkout=checkout)
         self.settings = dict(settings or {})
+        self._amqp_hosts, self.hosts = self.hosts, self.hosts[:NODES]  # clients use the founders
         self.amqps_hosts, self.mqtts_hosts = self.stomp_hosts, self.web_stomp_hosts  # their ports are free
         self._memory_bytes = memory_bytes
         self._cores = 0.0
@@ -90,7 +91,7 @@ class Servers(Warren):
             "data": str(self.data / f"n{node + 1}"),
             "cluster": addresses[node],
             "http": self.http(node).removeprefix("http://"),
-            "amqp": self.hosts[node],
+            "amqp": self._amqp_hosts[node],
             "amqps": self.amqps_hosts[node],
             "mqtt": self.mqtt_hosts[node],
             "mqtts": self.mqtts_hosts[node],
