@@ -33,6 +33,7 @@ class Obstacle(IntEnum):
     BOUND = 8  # to a session
     PLACED = 9  # by an operator
     BACKING_OFF = 10
+    MANY_NAMES = 11
 
 
 class Backlog(NamedTuple):

@@ -16,6 +16,7 @@ from node.broker.queues.machine import QueueMachine
 from node.control.queue_moves.coordinator import MoveCoordinator
 from node.control.queue_moves.disk_balance import Backlog, Obstacle, choose_disk_moves, is_urgent
 from node.control.queue_moves.shard_scale import ShardScale
+from node.control.queue_moves.weights import is_slow_to_switch
 from node.control.usage_reports import SIZES_MS
 
 SETTLING_MS = SIZES_MS + 2_000
@@ -96,7 +97,7 @@ class DiskPolicy:
 
     def _take_over(self, gid: int) -> ShardScale:
         """After a restart, only the last leader's report shows that queues have left."""
-        if self._usage.size_of(gid) < (stored_bytes := self._usage.stored.get(gid, 0)):
+        if 0 < self._usage.size_of(gid) < (stored_bytes := self._usage.stored.get(gid, 0)):
             self._shrinking.setdefault(gid, (self._host.clock.now_ms + SHRINKING_MS, stored_bytes))
         return ShardScale(self._shards[gid])
 
@@ -145,7 +146,7 @@ class DiskPolicy:
     def _backlogs(self, gid: int) -> Iterator[Backlog]:
         metadata, scale, placed = self._metadata, self._scales[gid], self.lately_placed(gid)
         weights, seen = scale.weights, set[int]()
-        is_held = bool(placed) and not is_urgent(self._host.roster, self._usage, gid)
+        can_wait = not is_urgent(self._host.roster, self._usage, gid)
         for uid in weights.sampled:
             if uid in seen or uid not in metadata.topology.uids_in(gid):
                 continue
@@ -155,7 +156,9 @@ class DiskPolicy:
                 obstacle = Obstacle.BOUND
             elif weights.sampled[uid]:
                 obstacle = Obstacle.SHARED
-            elif is_held or not placed.isdisjoint(members) or uid in metadata.moves.plans:
+            elif can_wait and any(is_slow_to_switch(scale.machine, each) for each in members):
+                obstacle = Obstacle.MANY_NAMES
+            elif (placed and can_wait) or not placed.isdisjoint(members) or uid in metadata.moves.plans:
                 obstacle = Obstacle.PLACED
             elif self._is_backing_off(uid) or len(metadata.colocation.by_shard(uid)) > 1:
                 obstacle = Obstacle.BACKING_OFF

@@ -27,7 +27,7 @@ from node.control.queue_moves.disk_balance import is_as_safe, is_downhill
 from node.control.queue_moves.disk_policy import DiskPolicy
 from node.control.queue_moves.traffic import TrafficMeter
 from node.control.queue_moves.transfers import Activity, Transfer, Transfers
-from node.control.queue_moves.weights import weight_of
+from node.control.queue_moves.weights import is_slow_to_switch, weight_of
 from node.control.queue_placement import (
     MOVES_MAX,
     choose_moves,
@@ -340,7 +340,7 @@ class MovePolicy:
             return False
         if record.settings.expires_ms and not machine.counts(uid)[2]:
             return False  # it might expire while a use of it waits
-        return weight_of(machine.stored_queues()[uid]) <= bytes_max
+        return weight_of(machine.stored_queues()[uid]) <= bytes_max and not is_slow_to_switch(machine, uid)
 
     def _is_backing_off(self, uid: int) -> bool:
         return uid in self._pasts and not self._pasts[uid].backoff.is_due(self._host.clock.now_ms)

@@ -93,7 +93,7 @@ def until_all_say(cluster: SimCluster, words: str) -> None:
     raise AssertionError([each.explain() for each in policies])
 
 
-@pytest.mark.parametrize(("joining", "count"), [("abc", 4), ("a", 6)])
+@pytest.mark.parametrize(("joining", "count"), [("abc", 4), pytest.param("a", 6, marks=pytest.mark.long)])
 def test_new_nodes_take_their_share_and_no_more_while_the_space_is_freed(joining: str, count: int) -> None:
     cluster = grown(joining)
     until_all_say(cluster, "is being freed")
@@ -106,11 +106,12 @@ def test_new_nodes_take_their_share_and_no_more_while_the_space_is_freed(joining
 
 
 def test_queues_that_share_their_messages_stay() -> None:
-    cluster = grown(shared=len(NAMES))
+    cluster = grown("a", shared=len(NAMES))
     until_all_say(cluster, "fanout")
     assert not moved(cluster)
 
 
+@pytest.mark.long
 def test_queues_that_are_kept_together_count_as_one() -> None:
     cluster = grown(together=4)
     until_all_say(cluster, "is being freed")
