@@ -145,7 +145,7 @@ class Transfer:
         if not self._late:
             return "its shard did not seal it in time"
         nodes = ", ".join(sorted(set(map(node_name_of, self._late))))
-        return f"{nodes} did not pause its clients in time (an open transaction, or overload)"
+        return f"{nodes} did not pause its clients in time"
 
     def publish_limit(self) -> int:
         """Bytes a second for all who publish to the queue. 0: there is none."""

@@ -112,6 +112,7 @@ def test_kept_session_without_a_connection(fleet: Fleet, api: ApiDriver) -> None
         2,
     ]
     assert shown["expires_at_ms"] > 0
+    assert "persistent MQTT session" in api("POST", f"queues/%2F/{shown['queue']}/move").json["reason"]
     totals: dict[tuple[str, ...], float] = {}
     for metric in [each for core in fleet.cores.values() for each in metrics.metrics(core)]:
         for labels, value in metric.samples:

@@ -112,6 +112,27 @@ def test_move_that_waits_for_a_node_names_it_and_can_be_cancelled(site: Site) ->
     ]
 
 
+def test_drain_of_a_dead_node_ends_the_wait_for_it() -> None:
+    site = Site(nodes=4)
+    site.cluster.crash(4)
+    wait(site.cluster, 3_000)
+    site.begin()
+    assert site.api("PUT", "cluster/members/n4/drain").status == 204
+    assert site.rest() == site.target
+
+
+def test_move_is_listed_without_a_majority_and_goes_on_after_restarts(site: Site) -> None:
+    site.begin_slowly()
+    for node in (2, 3):
+        site.cluster.crash(node)
+    wait(site.cluster, 5_000)
+    assert "no leader" in moves_at(site.api)[0]["waits_for"]
+    for node in (2, 3):
+        site.cluster.world.start(node)
+    assert site.rest() == site.target
+    assert apis_of(site.cluster)[2]("GET", QUEUE).json["messages"] == COUNT
+
+
 def test_last_request_decides(site: Site) -> None:
     site.begin_slowly()
     assert site.api("POST", MOVE, {}).json["move"]["to_shard"] == site.target
