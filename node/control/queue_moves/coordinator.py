@@ -140,7 +140,7 @@ class MoveCoordinator:
             if (mark.exported or self._shards[group].is_sealed(uid)) and move.id >= mark.move + is_unsettled:
                 self._submit(uid, group, lambda number: moving.trim_mark(number, uid, mark.move))
         elif mark.stage is Stage.SEALED and mark.move >= move.id:
-            self._worker(uid).run(self._hand_over, record, mark)
+            self._worker(uid).run(self._hand_over, record, mark._replace(target=mark.target or move.target))
         elif move.phase is Phase.DRAINING and (mark.move < move.id or mark[:2] == (move.id, Stage.STOPPING)):
             if self._is_overdue(move, DRAIN_MS_MAX):
                 self._submit(uid, group, lambda number: moving.keep_queue(number, uid, move.id))

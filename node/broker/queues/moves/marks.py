@@ -25,7 +25,7 @@ class MoveMark(NamedTuple):
     Args:
         move: the id that the metadata has given to the move.
         nodes: ascending.
-        target: of a sealed queue.
+        target: of a sealed queue. 0: a recovery has caused the tombstone.
         exported: the state of a queue that release 1.0 has sealed, until the metadata names the target.
     """
 

@@ -74,7 +74,8 @@ class MovePart(ShardPart):
         """
         engine, marks = self._engine, self.state
         for uid in sorted(marks.incoming.by_uid.keys() - engine.stored.keys() - engine.expired.keys()):
-            marks.put(uid, marks.get(uid)._replace(stage=Stage.SEALED))
+            if marks.get(uid).move < marks.incoming.by_uid[uid].head.plan:
+                marks.put(uid, marks.get(uid)._replace(stage=Stage.SEALED))
         for uid, queue in engine.sealed.items():
             if (stream := stream_of(queue)) is not None:
                 stream.skip_lost_offsets(engine.now)
