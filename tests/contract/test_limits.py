@@ -2,6 +2,7 @@
 
 import pytest
 
+from cluster.replication.envelope import PublishLimit
 from node.broker.metadata.records import Scope
 from tests.contract.broker import VHOST, WITNESS, Broker
 from tests.contract.client import DONE, REFUSED
@@ -95,3 +96,16 @@ def test_publish_rate_slows_a_publisher_and_loses_nothing(
     sees("`max-publish-rate`", publisher)
     broker.wait(1_500)
     assert (len(subscriber.messages), publisher.outcome) == (60, DONE)
+
+
+@pytest.mark.parametrize("is_confirmed", [True, False], ids=["confirmed", "unconfirmed"])
+def test_limit_of_a_copy_slows_a_publisher_until_it_lapses(broker: Broker, is_confirmed: bool) -> None:
+    store, publisher, core = broker.add_store(), broker.client(), broker.cores[1]
+    queues = core.shards[store.group].stored_queues
+    publisher.publish(body=b"first")
+    core.host.messenger.receive(2, PublishLimit(store.group, store.uid, 20_000))
+    publisher.publish(body=bytes(4_000), count=9, is_confirmed=is_confirmed)
+    publisher.publish(body=bytes(4_000), count=50, is_confirmed=is_confirmed)
+    assert 2 <= queues()[store.uid].books.received <= 10
+    broker.wait(2_000)
+    assert (queues()[store.uid].books.received, publisher.outcome) == (60, DONE)

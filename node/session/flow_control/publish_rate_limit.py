@@ -113,8 +113,9 @@ class Throttles:
         for conn, session in list(self._waiting.items()):
             throttle = session.throttle
             assert throttle is not None, "a client keeps its throttle while it waits"
-            if now_ms < throttle.resume_ms:
+            if now_ms < throttle.resume_ms and self.copies.active:
                 continue
+            throttle.resume_ms = 0
             if all(bucket.has_refilled(expected.get(bucket, 0), now_ms) for bucket in throttle.buckets):
                 for bucket in throttle.buckets:
                     expected[bucket] = expected.get(bucket, 0) + throttle.count

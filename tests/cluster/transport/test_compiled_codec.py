@@ -12,6 +12,7 @@ from cluster.replication.envelope import (
     Batch,
     Beat,
     ColocatedBytes,
+    DiskReport,
     Envelope,
     Expect,
     Health,
@@ -50,7 +51,7 @@ CONFIGURATIONS = st.builds(Configuration, NODES, NODES, NODES, NODES, FLAG)
 STATUSES = st.builds(
     RelayStatus, U32, st.builds(SnapshotMeta, U64, U64, U64, CONFIGURATIONS, U32), U64, U64, U64
 )
-WITHOUT_SHAPE = (SnapshotPart, ChecksumReport, UnreadReport, PublishLimit, ColocatedBytes)
+WITHOUT_SHAPE = (SnapshotPart, ChecksumReport, UnreadReport, PublishLimit, ColocatedBytes, DiskReport)
 ENVELOPES = st.builds(
     Envelope,
     st.just(1),
