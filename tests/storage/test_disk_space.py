@@ -4,13 +4,14 @@ import errno
 import os
 from pathlib import Path
 
+import lmdb
 import pytest
 
 from cluster.interfaces import GroupWrite
 from node.runtime.resource_alarms import disk_alarm
 from node.storage import flusher, writer
 from node.storage.disk_space import RESERVE_SEGMENTS, release_reserve
-from node.storage.errors import DiskFull
+from node.storage.errors import DiskFull, described
 from node.storage.journal.aio import AsyncWrite
 from tests.management.advice import advice_of
 from tests.storage.conftest import FIRST, SEGMENT_BYTES, Harness, entries, entry
@@ -158,3 +159,12 @@ def test_no_store_is_begun_on_a_full_disk(tmp_path: Path, monkeypatch: pytest.Mo
     with pytest.raises(DiskFull, match="0 MiB are free"):
         Harness(tmp_path)
     assert not (tmp_path / "data.mdb").exists()
+
+
+def test_short_write_of_lmdb_is_lack_of_space_only_on_a_full_disk(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    error, disk = lmdb.Error(f"mdb_txn_commit: {os.strerror(errno.EIO)}"), os.statvfs(tmp_path)
+    assert not isinstance(described(error, tmp_path), DiskFull)
+    monkeypatch.setattr(os, "statvfs", lambda _: os.statvfs_result((*disk[:3], 0, 0, *disk[5:])))
+    assert isinstance(described(error, tmp_path), DiskFull)
