@@ -3,7 +3,7 @@
 One source moves backlogs at a time. The next decision waits until all nodes have measured the result.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterator, Mapping
 
 from cluster.membership import trades
 from cluster.membership.disk_shares import DiskShares
@@ -25,6 +25,8 @@ SHRINKING_MS = 300_000
 """The bytes that a queue has left behind count as freed, until the shard has not shrunk for so long."""
 DELAY_MS = trades.DELAY_MS + 2 * REVIEW_MS
 """An imbalance that is not urgent must last so long. A trade comes first, because it pauses no client."""
+OTHER_PLAN_MS = 30_000
+"""So long the balancers wait for the move of an operator or a colocation group, which may be stuck for good."""
 PLACED_MS = 3_600_000
 """For so long, a queue stays where an operator has put it. So do the queues beside it, unless that is urgent."""
 WEIGHING_BUDGET = 2_000
@@ -59,13 +61,17 @@ class DiskPolicy:
         self._wanted_ms: dict[int, int] = {}  # by shard: from when on each review has found moves
         self._review_ms = 0
 
-    def note(self, plan: MovePlan) -> None:
-        """Call this in each pass for the plans since the last. One that waits for room must not hold up the relief."""
-        usage, now_ms, target = self._usage, self._host.clock.now_ms, self._host.handles.get(plan.target)
-        has_room = target is not None and all(usage.free.get(node) for node in target.configuration.voters)
-        if plan.reason is MoveReason.DISK or (has_room and plan.reason is not MoveReason.LOAD):
+    def note(self, plan: MovePlan, *, has_ended: bool) -> None:
+        """Call this in each pass for the plans since the last one."""
+        if plan.reason is MoveReason.LOAD:
+            return
+        now_ms, age_ms = (
+            self._host.clock.now_ms,
+            self._host.directory.log_time(METADATA_GROUP) - plan.since_ms,
+        )
+        self._shrinking[plan.source] = (now_ms + SHRINKING_MS, self._usage.stored.get(plan.source, 0))
+        if plan.reason is MoveReason.DISK or has_ended or age_ms < OTHER_PLAN_MS:
             self._moved_ms |= {plan.source: now_ms, plan.target: now_ms}
-            self._shrinking[plan.source] = (now_ms + SHRINKING_MS, usage.stored.get(plan.source, 0))
 
     def measure(self) -> None:
         """Call this in each pass, also if this node moves no queues: the others need its figures."""
@@ -99,7 +105,11 @@ class DiskPolicy:
         """After a restart, only the last leader's report shows that queues have left."""
         if 0 < self._usage.size_of(gid) < (stored_bytes := self._usage.stored.get(gid, 0)):
             self._shrinking.setdefault(gid, (self._host.clock.now_ms + SHRINKING_MS, stored_bytes))
-        return ShardScale(self._shards[gid])
+        return ShardScale(self._shards[gid], self._unit_of)
+
+    def _unit_of(self, uid: int) -> Hashable:
+        """A colocation group counts once, and so do all queues that cannot move."""
+        return self._metadata.colocation.key_of(uid) or uid if self._metadata.moves.is_movable(uid) else None
 
     @property
     def is_measured(self) -> bool:

@@ -200,8 +200,8 @@ class MovePolicy:
         if roster.members.keys() != self._members:
             self._members, self._pasts = set(roster.members), {}
         self.watch()
-        for plan in self._watched.values():
-            self._disks.note(plan)
+        for uid, plan in self._watched.items():
+            self._disks.note(plan, has_ended=uid not in self._metadata.moves.plans)
         for uid in [uid for uid in self._watched if uid not in self._metadata.moves.plans]:
             move, record = self._watched.pop(uid), topology.queue_by_uid(uid)
             past = self._pasts.setdefault(uid, _Past())

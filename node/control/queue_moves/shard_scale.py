@@ -4,7 +4,7 @@ The bytes that the shard stores are divided among its queues. But those of a que
 by hollowing. Until then the other queues must not seem to have grown, or too many of them would follow.
 """
 
-from collections.abc import Generator
+from collections.abc import Callable, Generator, Hashable
 
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves.marks import MoveMarks
@@ -23,7 +23,8 @@ class ShardScale:
         factor: the bytes of a unit of weight.
     """
 
-    def __init__(self, machine: QueueMachine) -> None:
+    def __init__(self, machine: QueueMachine, unit_of: Callable[[int], Hashable]) -> None:
+        self._unit_of = unit_of
         self.machine = machine
         self.weights = Weights()
         self.as_of_ms: int | None = None
@@ -42,7 +43,11 @@ class ShardScale:
                 self.as_of_ms = now_ms
             if self.as_of_ms == now_ms or (now_ms < self._due_ms and self.is_newer(moved_ms)):
                 return budget
-            self._weighing, self._began_ms, self._changes = weigh(self.machine), now_ms, self.machine.changes
+            self._weighing, self._began_ms, self._changes = (
+                weigh(self.machine, self._unit_of),
+                now_ms,
+                self.machine.changes,
+            )
         try:
             while budget > 0:
                 budget -= next(self._weighing)

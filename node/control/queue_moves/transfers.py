@@ -4,7 +4,7 @@ The cutover (coordinator.py) begins when a round of the copy was short. If it is
 The queues of a colocation group share one cutover, which the job of the oldest plan leads.
 """
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Generator, Mapping
 from enum import StrEnum
 from typing import Any
@@ -28,7 +28,8 @@ from node.control.queue_moves.disk_balance import room_for_copy
 from node.session.pending_requests import PendingRequests, Script, Task
 
 RUNNING_MAX = 8
-"""Queues of one shard that are copied at once, beside those that must switch with them."""
+"""Queues of one shard that are copied at once, beside those that must switch with them. Each reason has as many, so
+moves that wait for room cannot hold up those that would make it."""
 SHORT_ROUND_BYTES = 256 << 10
 SHORT_ROUND_MS = 200
 """Clients wait for the last round. It begins after one that was within either limit."""
@@ -100,14 +101,16 @@ class Transfers:
         """Call this in every turn while there are plans, or any is `running`."""
         led: dict[int, QueueMachine] = {}
         groups: set[object] = set()
+        taken: Counter[tuple[int, MoveReason]] = Counter()
         self._due.clear()
         for uid, plan in self.metadata.moves.plans.items():
             if plan.source in self._shards and self.host.handles[plan.source].leads:
                 machine = led[plan.source] = self._shards[plan.source]
                 due = self._due.setdefault(machine, {})
                 group = (plan.source, self.metadata.colocation.key_of(uid) or uid)
-                if len(due) < RUNNING_MAX or group in groups or machine.is_sealed(uid):
+                if taken[plan.source, plan.reason] < RUNNING_MAX or group in groups or machine.is_sealed(uid):
                     groups.add(group)
+                    taken[plan.source, plan.reason] += 1
                     due[uid, plan] = None
         self._jobs.step(led)
         self.has_more = bool(self.running) and self._jobs.budget <= 0

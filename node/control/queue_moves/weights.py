@@ -5,7 +5,7 @@ same messages, as those of a fanout do. So a few messages of each large queue ar
 """
 
 from collections import Counter
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Hashable, Iterator, Sequence
 from dataclasses import dataclass, field
 from heapq import nlargest
 from statistics import fmean
@@ -21,6 +21,8 @@ OVERHEAD_BYTES = 64
 OVERHEAD_BYTES_MAX = 4096
 """What a message takes beside its body: usually, and with many headers or a page of its own."""
 SAMPLED_QUEUES_MAX = 128
+ROUNDS_MAX = 4
+"""If most of them are shared, another round samples the queues that have none of those messages."""
 SAMPLES = 8
 SHARED_SAMPLES_MAX = 0.25
 """A queue is shared if other queues have a larger part of its samples."""
@@ -65,9 +67,13 @@ def _message_count(queue: Queue) -> int:
     return count + (queue.kind.history.count if queue.kind.history is not None else 0)
 
 
-def weigh(machine: QueueMachine) -> Generator[int, None, Weights]:
-    """Yields the cost of each step. Entries may be applied between two steps. A sealed queue counts as gone."""
+def weigh(machine: QueueMachine, unit_of: Callable[[int], Hashable]) -> Generator[int, None, Weights]:
+    """Yields the cost of each step. Entries may be applied between two steps. A sealed queue counts as gone.
+
+    Of the queues with the same `unit_of`, only the heaviest is sampled.
+    """
     by_uid: dict[int, int] = {}
+    heaviest: dict[Hashable, int] = {}
     count = 0
     for uid in list(machine.stored_queues()):
         queue = machine.stored_queues().get(uid)
@@ -78,24 +84,34 @@ def weigh(machine: QueueMachine) -> Generator[int, None, Weights]:
         ):
             by_uid[uid] = weight
             count += _message_count(queue)
+            if weight > by_uid[heaviest.setdefault(unit := unit_of(uid), uid)]:
+                heaviest[unit] = uid
         yield QUEUE_COST if uid in by_uid else 1
-    samples: dict[int, list[Place]] = {}
-    for uid in nlargest(SAMPLED_QUEUES_MAX, by_uid, key=by_uid.__getitem__):
-        if (queue := machine.stored_queues().get(uid)) is not None and (places := _sample(queue)):
-            samples[uid] = places
-        yield BLOCK_COST
-    if not samples:
-        return Weights()
-    holders = yield from _count_holders(machine, list(by_uid), {p for each in samples.values() for p in each})
-    parts = {uid: fmean([1 / max(holders[p], 1) for p in places]) for uid, places in samples.items()}
-    whole, sampled = sum(by_uid.values()), sum([by_uid[uid] for uid in parts])
-    total = sum([by_uid[uid] * part for uid, part in parts.items()]) + (whole - sampled) * fmean(
-        parts.values()
+    parts: dict[int, float] = {}  # how much of its weight each queue bears
+    shared: dict[int, bool] = {}
+    usual = 1.0
+    for _ in range(ROUNDS_MAX):
+        samples: dict[int, list[Place]] = {}
+        unknown = [uid for uid in heaviest.values() if uid not in parts]
+        for uid in nlargest(SAMPLED_QUEUES_MAX, unknown, key=by_uid.__getitem__):
+            if (queue := machine.stored_queues().get(uid)) is not None and (places := _sample(queue)):
+                samples[uid] = places
+            yield BLOCK_COST
+        if not samples:
+            break
+        holders, examples = yield from _count_holders(machine, list(by_uid), set().union(*samples.values()))
+        parts = {uid: 1 / holders[place] for uid, place in examples.items()} | parts
+        for uid, places in samples.items():
+            parts[uid] = fmean([1 / max(holders[each], 1) for each in places])
+            shared[uid] = fmean([holders[each] > 1 for each in places]) > SHARED_SAMPLES_MAX
+        usual = fmean([parts[uid] for uid in samples])
+        if 2 * sum([shared[uid] for uid in samples]) < len(samples):
+            break
+    total, whole = (
+        sum([weight * parts.get(uid, usual) for uid, weight in by_uid.items()]),
+        sum(by_uid.values()),
     )
-    shared = {
-        uid: fmean([holders[p] > 1 for p in each]) > SHARED_SAMPLES_MAX for uid, each in samples.items()
-    }
-    return Weights(by_uid, shared, total, 2 * total + OVERHEAD_BYTES_MAX * count * total / whole)
+    return Weights(by_uid, shared, total, 2 * total + OVERHEAD_BYTES_MAX * count * total / max(whole, 1))
 
 
 def _sample(queue: Queue) -> list[Place]:
@@ -117,8 +133,9 @@ def _spaced(items: Sequence[T], count_max: int) -> list[T]:
 
 def _count_holders(
     machine: QueueMachine, uids: list[int], places: set[Place]
-) -> Generator[int, None, Counter[Place]]:
-    """How many of these queues have each message."""
+) -> Generator[int, None, tuple[Counter[Place], dict[int, Place]]]:
+    """How many of these queues have each message, and by uid one of the messages that it has."""
+    examples: dict[int, Place] = {}
     records: dict[tuple[int, int], list[int]] = {}  # by log index and command offset
     for index, offset, record in places:
         records.setdefault((index, offset), []).append(record)
@@ -140,4 +157,6 @@ def _count_holders(
                         found.update(held(*columns.record(block, position)[:4]))
             yield BLOCK_COST if may_have else 1
         holders.update(found)
-    return holders
+        if found:
+            examples[uid] = min(found)
+    return holders, examples

@@ -6,7 +6,7 @@ from cluster.membership import lifecycle, low_disks
 from cluster.replication.envelope import Health
 from node.broker.metadata.records import MoveReason
 from node.control import usage_reports
-from node.control.queue_moves import copy_sender, disk_policy, explanation, policy
+from node.control.queue_moves import copy_sender, disk_policy, explanation, policy, transfers, weights
 from node.control.usage_reports import DiskGauges
 from tests.sim.cluster import SimCluster
 from tests.sim.scenarios.test_cluster import step
@@ -116,6 +116,27 @@ def test_queues_that_are_kept_together_count_as_one() -> None:
     cluster = grown(together=4)
     until_all_say(cluster, "is being freed")
     assert moved(cluster) == NAMES[:4]
+
+
+def test_fanout_and_group_hide_no_other_queue_from_the_samples(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(weights, "SAMPLED_QUEUES_MAX", 2)
+    cluster = grown("", shared=4)
+    uids = [record_of(cluster, name).uid for name in NAMES]
+    steps = weights.weigh(cluster.cores[1].shards[1], lambda uid: "group" if uid in uids[4:7] else uid)
+    with pytest.raises(StopIteration) as end:
+        while True:
+            next(steps)
+    assert {uid for uid, is_shared in end.value.value.sampled.items() if not is_shared} >= {uids[-1]}
+
+
+def test_move_that_waits_for_room_does_not_hold_up_the_relief(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(transfers, "RUNNING_MAX", 1)
+    monkeypatch.setattr(disk_policy, "OTHER_PLAN_MS", 1_000)
+    cluster = grown("a")
+    until(cluster, lambda: cluster.roster.shard_count > 1)
+    cluster.cores[1].mover.begin(record_of(cluster, "q0").uid, source=1, target=2, reason=MoveReason.OPERATOR)
+    until(cluster, lambda: moved(cluster), limit_ms=30_000)
+    assert "q0" not in moved(cluster)
 
 
 def test_only_an_operator_moves_queues_without_move_queues() -> None:
