@@ -4,6 +4,7 @@ import pytest
 
 from cluster.membership import lifecycle, low_disks
 from cluster.replication.envelope import Health
+from cluster.replication.steps import finish
 from node.broker.metadata.records import MoveReason
 from node.control import usage_reports
 from node.control.queue_moves import copy_sender, disk_policy, explanation, policy, transfers, weights
@@ -123,10 +124,7 @@ def test_fanout_and_group_hide_no_other_queue_from_the_samples(monkeypatch: pyte
     cluster = grown("", shared=4)
     uids = [record_of(cluster, name).uid for name in NAMES]
     steps = weights.weigh(cluster.cores[1].shards[1], lambda uid: "group" if uid in uids[4:7] else uid)
-    with pytest.raises(StopIteration) as end:
-        while True:
-            next(steps)
-    assert {uid for uid, is_shared in end.value.value.sampled.items() if not is_shared} >= {uids[-1]}
+    assert finish(steps).sampled.get(uids[-1]) is False
 
 
 def test_move_that_waits_for_room_does_not_hold_up_the_relief(monkeypatch: pytest.MonkeyPatch) -> None:
