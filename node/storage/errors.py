@@ -67,7 +67,7 @@ def lacks_space(error: Exception) -> bool:
 
 
 def lmdb_lacks_space(error: Exception, path: Path) -> bool:
-    """LMDB also reports a write that has fitted only in part as EIO (mdb.c: `mdb_page_flush`).
+    """LMDB also reports a write that has fitted only in part as EIO (mdb.c: mdb_page_flush).
 
     To mistake a real EIO on a full disk does no harm: the transaction has failed, and a retry writes its pages anew.
     """

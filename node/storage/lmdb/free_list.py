@@ -1,7 +1,7 @@
 """Reads LMDB's list of free pages from its file. py-lmdb has no access to it.
 
 The list is a B-tree with a record for each transaction that has freed pages. LMDB reuses the oldest record first, and
-its lowest pages first. The file grows only if no free pages fit (mdb.c: `mdb_page_alloc`).
+its lowest pages first. The file grows only if no free pages fit (mdb.c: mdb_page_alloc).
 """
 
 import os
@@ -78,7 +78,7 @@ class FreeList:
 
 
 def first_unreusable(environment: Any) -> int:
-    """The records from this id on have pages that a reader or the older meta page needs (mdb.c: `mdb_find_oldest`).
+    """The records from this id on have pages that a reader or the older meta page needs (mdb.c: mdb_find_oldest).
 
     Call it within a write transaction.
     """
