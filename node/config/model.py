@@ -249,7 +249,7 @@ class Config(BaseSettings):
     copy_bytes_per_s_max: SizeField = Field(
         64 << 20,
         ge=64 << 10,
-        description="rate limit of the snapshots and moving queues that this node sends, and of the snapshots that it receives",
+        description="rate limit of the snapshots and queues that this node sends, and of the snapshots it receives",
     )
     move_queues: bool = Field(
         True,

@@ -1,5 +1,6 @@
 """`.../move`: move a queue or a stream to another shard, with all that it has."""
 
+from collections import Counter
 from functools import partial
 from typing import Any
 
@@ -12,6 +13,7 @@ from node.broker.metadata.audit.commands import Detail
 from node.broker.metadata.records import MoveReason, QueueRecord
 from node.broker.metadata.state.moves import PLANS_MAX
 from node.broker.version import Behaviour
+from node.control.queue_moves.weights import OVERHEAD_BYTES
 from node.errors import ResourceLocked
 from node.management.api import errors
 from node.management.api.parsing.models import Count, Model, takes
@@ -21,6 +23,8 @@ from node.management.api.resources.topology.queues import find_queue, find_settl
 from node.management.interfaces import Command
 from node.management.queue_moves import GivenUpMove, describe_moves
 from node.management.stats.queue_reader import read_queues
+from node.management.stats.replicas import IDLE, QueueStats
+from node.system.cooperative import yield_if_due
 
 
 class Destination(Model):
@@ -101,21 +105,45 @@ def _choose_target(request: ApiRequest, record: QueueRecord, destination: Destin
 
 
 async def _check_room(request: ApiRequest, record: QueueRecord, target: int) -> None:
-    """A node that has both shards needs the room too, because the source keeps the queue until the end."""
-    host, plans = request.node.core.host, request.metadata.moves.plans
-    if record.uid in plans and plans[record.uid].target == target:
+    """A node that has both shards needs the room too, because the source keeps the queue until the end.
+
+    Other moves count in full, as the reports of free space lag behind their copies.
+    """
+    host, metadata = request.node.core.host, request.metadata
+    targets = {uid: plan.target for uid, plan in metadata.moves.plans.items()}
+    if targets.get(record.uid) == target:
         return
-    group = map(request.metadata.topology.queue_by_uid, request.metadata.colocation.members(record.uid))
-    moving = [each for each in group if each is not None and each.group != target]
-    reader, free = await read_queues(request.node.stats, moving), host.membership.lifecycle.usage.free
-    size_bytes = sum([stats.size_bytes or 0 for stats in map(reader.queue_stats, moving) if stats])
-    for node in host.roster.placements[target].voters:
-        if node in free and free[node] <= size_bytes:
-            raise errors.bad_request(
-                f"shard {target} has no room for {size_bytes / (1 << 20):.1f} MiB: its node "
-                f"{node_name_of(request.node.names[node])} has {free[node] / (1 << 20):.1f} MiB left before its "
-                "disk alarm. Choose another shard, or add nodes"
+    targets |= (own := dict.fromkeys(metadata.colocation.members(record.uid), target))
+    records = list(filter(None, map(metadata.topology.queue_by_uid, targets)))
+    reader, roster = await read_queues(request.node.stats, records), host.roster
+    size_bytes, reserved = 0, Counter[str]()  # by node
+    for each in records:
+        weight = _weight(reader.queue_stats(each) or IDLE) if each.group != targets[each.uid] else 0
+        if each.uid in own:
+            size_bytes += weight
+        else:
+            reserved.update(
+                dict.fromkeys(roster.nodes_of(roster.placements[targets[each.uid]].voters), weight)
             )
+        await yield_if_due()
+    for node in roster.placements[target].voters:
+        name, free = node_name_of(request.node.names[node]), host.membership.lifecycle.usage.free.get(node)
+        if free is not None and free <= size_bytes + reserved[name]:
+            others = f", and other moves need up to {_mib(reserved[name])}" if reserved[name] else ""
+            raise errors.bad_request(
+                f"shard {target} has no room for {_mib(size_bytes)}: its node {name} has {_mib(free)} left "
+                f"before its disk alarm{others}. Choose another shard, or add nodes"
+            )
+
+
+def _weight(stats: QueueStats) -> int:
+    """About the bytes that a copy takes."""
+    count = stats.ready + stats.unacked + stats.delayed + stats.dead_letters
+    return (stats.size_bytes or 0) + OVERHEAD_BYTES * (count + (stats.retained[0] if stats.retained else 0))
+
+
+def _mib(size_bytes: int) -> str:
+    return f"{size_bytes / (1 << 20):.1f} MiB"
 
 
 async def _plan(request: ApiRequest, record: QueueRecord, target: int) -> None:

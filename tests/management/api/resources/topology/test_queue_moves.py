@@ -192,6 +192,15 @@ def test_refusals_say_why_and_leave_no_record(site: Site) -> None:
     assert not site.api("GET", "audit?action=move_begun").json["items"]
 
 
+def test_room_that_other_moves_need_is_not_given_twice(site: Site) -> None:
+    """The bodies alone would fit."""
+    declare(site.cluster, site.client, "other", durable=True)
+    site.begin_slowly()
+    site.cluster.cores[1].host.membership.lifecycle.usage.free[2] = 1010 * COUNT
+    shard = record_of(site.cluster, "other").group % 3 + 1
+    assert "other moves need" in site.api("POST", "queues/%2F/other/move", {"shard": shard}).json["reason"]
+
+
 def test_no_move_begins_during_an_upgrade() -> None:
     cluster = SimCluster(1, 3, 2, is_upgraded=True, old_version=Behaviour.RELEASE_1_0)
     wait(cluster, 1_500)
