@@ -51,7 +51,8 @@ class DiskShares:
         self.held: Counter[str] = Counter()
         for gid, placement in enumerate(roster.placements):
             for node in placement.voters:
-                self.add(node, usage.size_of(gid))
+                if node in roster.members:  # a recovery plans without the lost ones
+                    self.add(node, usage.size_of(gid))
         self.mean_fill = self.held.total() / sum(self.capacity.values())
 
     def add(self, node: int, size_bytes: int) -> None:
