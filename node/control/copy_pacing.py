@@ -13,6 +13,7 @@ from cluster.replication.envelope import Health, PublishLimit
 from cluster.replication.group import Group
 from cluster.roster import node_name_of
 from cluster.types import METADATA_GROUP
+from node.broker.queues.machine import QueueMachine
 from node.broker.version import Behaviour
 from node.control.convergence import Convergence
 from node.control.queue_moves.transfers import Transfer
@@ -22,13 +23,15 @@ from node.session.interfaces import CopyOutrun
 
 RENEW_MS: Final = LEASE_MS // 4
 WRITER_MS: Final = 2 * WAIT_MS_MAX
-"""The nodes that have written to a shard within this time share its limits evenly."""
+"""The nodes that have published to a queue, or written to a shard, within this time share its limit evenly."""
 PROMOTION_MS: Final = 5_000
 """A learner that keeps up is watched for so long, in case that it falls behind before it gets its vote."""
 ROUND_MS_MIN: Final = 500
 
 Copy = tuple[int, int, int]
 """A shard, with the uid of a queue and 0, or with `WHOLE_SHARD` and the member that gets a replica."""
+Writes = dict[int, tuple[object, int]]
+"""By node: a value that changes with its writes, and when it last did."""
 
 
 class CopyPacing:
@@ -40,9 +43,7 @@ class CopyPacing:
         self._context = context
         self._limits = context.throttles.copies
         self._replicas: dict[tuple[int, int], ReplicaCopy] = {}  # by shard and member
-        self._writes: dict[
-            int, dict[int, tuple[object, int]]
-        ] = {}  # by shard and node: a position, since when
+        self._writes: dict[tuple[int, int], Writes] = {}  # by shard and uid
         self._renewed_ms = 0
         self.limited: dict[Copy, int] = {}
         host.messenger.on(PublishLimit, self._receive)
@@ -77,6 +78,8 @@ class CopyPacing:
 
     def _wanted_limits(self, now_ms: int) -> Iterator[tuple[Copy, int]]:
         """A majority exists to hide an ailing member, so nobody waits for one."""
+        if self._host.groups[METADATA_GROUP].version < Behaviour.RELEASE_1_1:
+            return  # older nodes take no limit
         for uid, transfer in self._transfers.items():
             yield (transfer.plan.source, uid, 0), transfer.publish_limit()
         for (shard, member), copy in self._replicas.items():
@@ -87,19 +90,25 @@ class CopyPacing:
         host, self._renewed_ms = self._host, now_ms
         by_falling_limit = sorted(self.limited.items(), key=lambda each: -each[1])
         lowest = {copy[:2]: limit for copy, limit in by_falling_limit if copy[0] in host.groups}
-        self._writes = {shard: self._last_writes(shard, now_ms) for shard, _ in lowest}
-        is_known = host.groups[METADATA_GROUP].version >= Behaviour.RELEASE_1_1
+        self._writes = {key: self._last_writes(*key, now_ms) for key in lowest}
         for (shard, uid), limit in lowest.items():
-            writers = sum([now_ms - since_ms < WRITER_MS for _, since_ms in self._writes[shard].values()])
+            writers = sum(
+                [now_ms - since_ms < WRITER_MS for _, since_ms in self._writes[shard, uid].values()]
+            )
             message = PublishLimit(shard, uid, limit // max(writers, 1))
             self._receive(0, message)
-            for node in host.health.detector.contacts if is_known else ():
+            for node in host.health.detector.contacts:
                 host.messenger.send(node, message)
 
-    def _last_writes(self, shard: int, now_ms: int) -> dict[int, tuple[object, int]]:
-        origins, before = self._host.groups[shard].origins, self._writes.get(shard, {})
-        positions = {node: origins.get(node) for node in self._host.roster.members}
-        return {
+    def _last_writes(self, shard: int, uid: int, now_ms: int) -> Writes:
+        group, before = self._host.groups[shard], self._writes.get((shard, uid), {})
+        assert isinstance(group.machine, QueueMachine)
+        positions: Mapping[int, object] = (
+            {node: group.origins.get(node) for node in self._host.roster.members}
+            if uid == WHOLE_SHARD
+            else group.machine.published_to(uid)
+        )
+        return before | {
             node: before[node] if node in before and before[node][0] == position else (position, now_ms)
             for node, position in positions.items()
         }

@@ -558,6 +558,10 @@ class QueueMachine:
         engine.published, engine.effects.delivered = new_counts(), new_counts()
         return traffic
 
+    def published_to(self, uid: int) -> dict[int, int]:
+        """By node, the new messages of one queue since the last `take_traffic`."""
+        return {node: by_uid[uid] for node, by_uid in self._engine.published.items() if uid in by_uid}
+
     def source_uids(self) -> list[int]:
         """The uids of all queues that have sent dead letters to queues of this group, or numbered messages."""
         inbox = self._engine.inbox

@@ -13,6 +13,7 @@ from cluster.backoff import Backoff
 from cluster.multiraft.host import Host
 from cluster.replication.envelope import ColocatedBytes
 from cluster.types import METADATA_GROUP
+from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import MoveReason
 from node.broker.metadata.state.colocation import Key
@@ -36,6 +37,7 @@ RETRY_MS_MAX: Final = 600_000
 @dataclass(slots=True)
 class _SplitGroup:
     sizes: dict[int, int] = field(default_factory=dict)  # by shard
+    planned_bytes: int = 0
     retry: Backoff = field(default_factory=lambda: Backoff(RETRY_MS_MIN, RETRY_MS_MAX))
 
 
@@ -76,6 +78,7 @@ class Gathering:
                 else:
                     self._host.messenger.send(handle.leader, report)
         if handle.leads:
+            self._cancel_without_room()
             self._plan(keys)
 
     def _receive(self, _node: int, report: ColocatedBytes) -> None:
@@ -86,27 +89,42 @@ class Gathering:
     def _plan(self, keys: list[Key]) -> None:
         now_ms, count = self._host.clock.now_ms, len(self._moves.plans)
         on_their_way = set(map(self._colocation.key_of, [*self._moves.plans, *self._moves.active]))
+        reserved = sum([each.planned_bytes for key, each in self._reported.items() if key in on_their_way])
         for key in filter(self._reported.__contains__, keys):
             shards, group = self._colocation.groups[key], self._reported[key]
             if key in on_their_way:
                 group.sizes.clear()
                 group.retry.due_ms = now_ms + group.retry.delay_ms
             elif count < OWN_PLANS_MAX and group.retry.is_due(now_ms) and shards.keys() <= group.sizes.keys():
-                *sources, target = self._rank({shard: group.sizes[shard] for shard in shards})
-                uid = min(shards[sources[0]])
-                self._mover.begin(uid, source=sources[0], target=target, reason=MoveReason.COLOCATION)
-                group.retry.start(now_ms)
-                count += min(sum([len(shards[source]) for source in sources]), TOGETHER_MAX)
+                sizes = {shard: group.sizes[shard] for shard in shards}
+                if target := self._choose_target(sizes, reserved):
+                    sources = sorted(shards.keys() - {target})
+                    uid = min(shards[sources[0]])
+                    self._mover.begin(uid, source=sources[0], target=target, reason=MoveReason.COLOCATION)
+                    group.retry.start(now_ms)
+                    group.planned_bytes = sum(sizes.values()) - sizes[target]
+                    reserved += group.planned_bytes
+                    count += min(sum([len(shards[source]) for source in sources]), TOGETHER_MAX)
 
-    def _rank(self, sizes: dict[int, int]) -> list[int]:
-        """The best target is last. Room for the rest of the group counts before the bytes to copy."""
-        free, total = self._host.membership.lifecycle.usage.free, sum(sizes.values())
+    def _choose_target(self, sizes: dict[int, int], reserved_bytes: int) -> int:
+        """0: no shard of the group has room for the rest, beside the other groups that are being gathered."""
+        total = reserved_bytes + sum(sizes.values())
+        roomy = [shard for shard in sorted(sizes) if self._has_room(shard, total - sizes[shard])]
+        return max(roomy, key=sizes.__getitem__, default=0)
 
-        def has_room(shard: int) -> bool:
-            voters = self._host.handles[shard].configuration.voters if shard in self._host.handles else ()
-            return all(free.get(node, total) >= total - sizes[shard] for node in voters)
+    def _cancel_without_room(self) -> None:
+        """Such a copy would keep the disk alarm on. Whoever has moved a member on purpose decides for that group."""
+        plans, key_of = self._moves.plans, self._colocation.key_of
+        spared = {key_of(uid) for uid, plan in plans.items() if plan.reason is not MoveReason.COLOCATION}
+        for uid, plan in plans.items():
+            if key_of(uid) not in spared and not self._has_room(plan.target, 1):
+                spared.add(key_of(uid))
+                self._host.directory[METADATA_GROUP].submit(changes.cancel_plan(0, uid, plan.id))
 
-        return sorted(sizes, key=lambda shard: (has_room(shard), sizes[shard], -shard))
+    def _has_room(self, shard: int, size_bytes: int) -> bool:
+        free, handle = self._host.membership.lifecycle.usage.free, self._host.handles.get(shard)
+        voters = handle.configuration.voters if handle is not None else ()
+        return all(free.get(node, size_bytes) >= size_bytes for node in voters)
 
 
 def _weigh(machine: QueueMachine, uids: Collection[int]) -> tuple[int, int]:

@@ -108,6 +108,7 @@ def test_large_group_follows_in_waves():
     waves = []
     while targets(driver):
         assert begin(driver, min(targets(driver)))
+        assert {each.reason for each in driver.machine.moves.plans.values()} == {MoveReason.OPERATOR}
         waves.append(len(driver.machine.moves.active))
         for uid, move in list(driver.machine.moves.active.items()):
             driver.run(

@@ -11,7 +11,7 @@ from node.broker.metadata import changes
 from node.broker.metadata.effects import QueueDeleted, QueueEnd, RowsChanged
 from node.broker.metadata.events import events_of
 from node.broker.metadata.mqtt import changes as mqtt_changes
-from node.broker.metadata.records import Scope
+from node.broker.metadata.records import MoveReason, Scope
 from node.broker.topics.names import matches, split_share
 from node.broker.topics.subscriptions import (
     IDENTIFIER_MAX,
@@ -139,8 +139,16 @@ def test_subscribing_raises_the_revision_and_leaves_the_routes_of_amqp_alone(dri
 
 def test_the_queue_of_a_session_never_leaves_its_home_shard(driver):
     kept, shared = driver.run(subscribe("c", "a"), share("$share/g/a"))
+    for each in (kept, shared):
+        driver.run(changes.plan_move(1, each.uid, source=each.group, target=1, reason=MoveReason.OPERATOR))
     assert driver.one(changes.begin_move(1, kept.uid, source=2, target=1)) is False
     assert driver.one(changes.begin_move(1, shared.uid, source=3, target=1)) is True
+
+
+def test_the_queue_of_a_session_joins_no_colocation_group(driver):
+    driver.run(changes.set_policy(1, "/", "all", pattern="", definition={"colocate": "shop"}))
+    _, shared = driver.run(subscribe("c", "a"), share("$share/g/a"))
+    assert driver.machine.colocation.members(shared.uid) == [shared.uid]
 
 
 def test_a_vhost_takes_its_filters_along_and_comes_back_with_another_uid(driver):

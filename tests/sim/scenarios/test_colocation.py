@@ -4,7 +4,8 @@ import pytest
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
-from node.control.queue_moves import copy_sender, transfers
+from node.control.queue_moves import copy_sender, gathering, transfers
+from node.control.usage_reports import DiskGauges
 from node.protocols.amqp091.wire import methods
 from tests.amqp_client import Received, Replied
 from tests.sim.cluster import SimClient, SimCluster
@@ -72,6 +73,25 @@ def test_policy_gathers_queues_where_most_bytes_are_and_then_nothing_moves(nodes
     until(cluster, lambda: shards_of(cluster) == {home})
     wait(cluster, 4_000)
     assert is_at_rest(cluster) and sum(core.mover.moved for core in cluster.cores.values()) == 2
+
+
+def test_gathering_gives_way_to_a_full_disk_and_resumes_with_room(monkeypatch):
+    monkeypatch.setattr(gathering, "RETRY_MS_MIN", 1_000)
+    monkeypatch.setattr(copy_sender, "COMMAND_BYTES_MAX", 2_000)
+    cluster = started()
+    for node in (1, 2):
+        client = client_of(cluster, node)
+        declare(cluster, client, f"q{node}", durable=True)
+        fill(cluster, client, f"q{node}", 30, 2_000)
+        cluster.cores[node].host.senders.limit.per_s = 20_000
+        cluster.cores[node].submit(METADATA_GROUP, changes.change_queue(0, "/", f"q{node}", SHOP))
+    until(cluster, lambda: not is_at_rest(cluster))
+    cluster.cores[3].usage_reports._disk = DiskGauges(free_bytes=lambda: 0)
+    until(cluster, lambda: is_at_rest(cluster))
+    wait(cluster, 3_000)
+    assert is_at_rest(cluster) and len(shards_of(cluster)) == 2
+    cluster.cores[3].usage_reports._disk = DiskGauges()
+    until(cluster, lambda: len(shards_of(cluster)) == 1)
 
 
 def test_group_follows_its_smallest_queue_which_waits_for_the_largest(monkeypatch):

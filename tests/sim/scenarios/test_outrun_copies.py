@@ -100,11 +100,13 @@ def test_only_the_publishers_of_a_moving_queue_are_slowed_and_only_until_it_has_
     cluster.world.on_turn.append(lambda _, turn: outputs.extend(turn.outputs))
     declare(cluster, client_of(cluster, LEADER), "other", durable=True)
     assert record_of(cluster, "other").group == record_of(cluster).group
-    flood, neighbour = Flood(cluster, 1), Flood(cluster, 1, "other")
+    flood, neighbour = Flood(cluster, 1), Flood(cluster, 3, "other")
     wait(cluster, 1_000)
     _, target = begin(cluster)
     until(cluster, lambda: is_limited(cluster))
     assert flood.is_slowed() and not neighbour.is_slowed()
+    (limit,) = cluster.cores[1].frontend.context.throttles.copies.active.values()
+    assert limit.bucket.per_s > COPY_BYTES_PER_S // 3, "its only publisher gets the whole limit"
     assert [each.activity for each in cluster.cores[LEADER].transfers.running.values()] == [
         Activity.THROTTLING
     ]

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import replace
-from heapq import nsmallest
+from itertools import filterfalse, islice
 from typing import Any, NamedTuple
 
 from cluster.replication.state_machine import Meta
@@ -130,10 +130,10 @@ class Moves(MetadataPart):
         self._put_plan(
             uid, MovePlan(self._context.new_uid(meta), source, target, MoveReason(reason), meta.ts)
         )
-        self._plan_followers(meta, uid, target)
+        self._plan_followers(meta, uid, target, self.plans[uid])
         return True
 
-    def _plan_followers(self, meta: Meta, uid: int, target: int) -> bool:
+    def _plan_followers(self, meta: Meta, uid: int, target: int, cause: MovePlan | None) -> bool:
         """Send the rest of a queue's colocation group to `target`. Returns whether that has added a plan."""
         if self._context.version < Behaviour.RELEASE_1_1 or self._colocation.key_of(uid) is None:
             return False
@@ -142,12 +142,16 @@ class Moves(MetadataPart):
                 self._drop_plan(rival)
         count = len(self.plans)
         count_max = min(count - len(self.planned_with(uid)), PLANS_MAX) + TOGETHER_MAX
-        for source, uids in sorted(self._colocation.by_shard(uid).items()):
-            unplanned = (each for each in uids if each not in self.plans)
-            for each in nsmallest(count_max - len(self.plans), unplanned) if source != target else ():
+        shards = self._colocation.by_shard(uid)
+        has_waves = sum(map(len, shards.values())) > TOGETHER_MAX  # they outlast the plan that has the reason
+        reason = cause.reason if cause is not None and has_waves else MoveReason.COLOCATION
+        for source in sorted(shards.keys() - {target}):
+            if (room := count_max - len(self.plans)) <= 0:
+                break
+            for each in islice(filterfalse(self.plans.__contains__, sorted(shards[source])), room):
                 if not self._is_any_draining([each]):
                     plan_id = self._context.new_uid(meta)
-                    self._put_plan(each, MovePlan(plan_id, source, target, MoveReason.COLOCATION, meta.ts))
+                    self._put_plan(each, MovePlan(plan_id, source, target, reason, meta.ts))
         return len(self.plans) > count
 
     def _rivals(self, uid: int, target: int) -> list[int]:
@@ -171,7 +175,7 @@ class Moves(MetadataPart):
         is_planned = uid in self.plans and self.plans[uid].target == target
         if self._context.version >= Behaviour.RELEASE_1_1 and not is_planned:
             return False
-        if self._plan_followers(meta, uid, target):
+        if self._plan_followers(meta, uid, target, self.plans.get(uid)):
             return False  # they have joined the group since, and must be copied first
         uids = self.companions(uid) or [uid]
         # One source at a time: each has chosen its target without knowing of the others.
@@ -208,12 +212,13 @@ class Moves(MetadataPart):
         self._drop_placed(uid)
         if uid in self.plans and not self.plans[uid].is_automatic:
             self._put_placed(uid, Placed(self._context.new_uid(meta), meta.ts))
+        plan = self.plans.get(uid)
         self._drop_plan(uid)
         self._topology.replace_queue(replace(record, group=target))
         if move > last.id:
             yield from self._context.rows.sort()
         if not self.planned_with(uid):
-            self._plan_followers(meta, uid, target)
+            self._plan_followers(meta, uid, target, plan)
         return True
 
     def apply_end(self, _meta: Meta, uid: int, move: int) -> bool:
