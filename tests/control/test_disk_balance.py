@@ -167,7 +167,7 @@ def test_operator_learns_what_is_in_the_way() -> None:
     assert full().join(GIB).settle().why() == explanation.ALL_FULL
     for obstacle, words in (
         (Obstacle.SHARED, "fanout"),
-        (Obstacle.BOUND, "MQTT"),
+        (Obstacle.BOUND, "sessions"),
         (Obstacle.PLACED, "operator"),
     ):
         model = full().join(DISK, DISK, DISK)

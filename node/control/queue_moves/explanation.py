@@ -39,7 +39,7 @@ _CAUSES: dict[int, str] = {
         "them, or add nodes with room for the whole shard."
     ),
     Obstacle.BOUND: (
-        "they belong to persistent MQTT sessions. Let the clients read them, end the sessions, or add nodes "
+        "they belong to persistent sessions. Let the clients read them, end the sessions, or add nodes "
         "with room for the whole shard."
     ),
     Obstacle.PLACED: "an operator has moved a queue there in the last hour. Wait, or use `warren queues move`.",
