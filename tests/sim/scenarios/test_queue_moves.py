@@ -120,6 +120,7 @@ def test_queue_moves_under_traffic_and_nobody_notices(nodes, consuming):
     stream = Stream(client, client if consuming == 1 else client_of(cluster, consuming))
     for _ in range(3):
         wait(cluster, 100)
+        until(cluster, lambda: not cluster.cores[1].metadata.moves.unsettled)  # the next cutover waits for it
         _, target = begin(cluster)
         wait(cluster, 500)
         assert is_at_rest(cluster) and holders(cluster) == {target} == {record_of(cluster).group}
