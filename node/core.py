@@ -322,6 +322,13 @@ class NodeCore:
         stream = self.shards[group].stream(uid) if group in self.shards else None
         return stream is not None and name in (stream.marks if is_publisher else stream.offsets)
 
+    def has_sealed(self, group: int, uid: int) -> bool:
+        return (
+            group in self.shards
+            and self.shards[group].is_sealed(uid)
+            and not self.host.groups[group].is_amid_entry
+        )
+
     def is_empty(self, group: int, uid: int) -> bool:
         return group in self.shards and self.shards[group].is_empty(uid)
 

@@ -118,6 +118,9 @@ class NodeInterface(Protocol):
     def knows_name(self, group: int, uid: int, name: bytes, *, is_publisher: bool) -> bool:
         """Whether the local replica of a stream has a stored offset, or a publisher, of this name. False: unknown."""
 
+    def has_sealed(self, group: int, uid: int) -> bool:
+        """Whether the local replica of a shard has sealed a queue, and has applied all of that entry."""
+
     def is_empty(self, group: int, uid: int) -> bool:
         """Whether a basic.get would find nothing and change nothing, by the local replica of a shard. False: unknown.
 

@@ -148,6 +148,9 @@ class Loopback:
         stream = self.machines[group].stream(uid) if group not in self.relayed else None
         return stream is not None and name in (stream.marks if is_publisher else stream.offsets)
 
+    def has_sealed(self, group: int, uid: int) -> bool:
+        return group not in self.relayed and self.machines[group].is_sealed(uid)
+
     def is_empty(self, group: int, uid: int) -> bool:
         return group <= SHARDS and group not in self.relayed and self.machines[group].is_empty(uid)
 

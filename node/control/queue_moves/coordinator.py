@@ -80,6 +80,7 @@ class MoveCoordinator:
         self._frontend = frontend
         self._workers: dict[int, Worker] = {}  # by uid: a queue has one command in flight
         self._seen_ms: dict[Move, int] = {}  # when its present phase was first seen
+        self._leaders: dict[Move, int] = {}  # of the target, since then
         self._import_ends: dict[
             int, int
         ] = {}  # by unsettled move: an index of the target that is behind its import
@@ -96,6 +97,10 @@ class MoveCoordinator:
         """Advance the active and the unsettled moves. Call this in every turn while there are any."""
         for uid, move in list(self._metadata.moves.active.items()):
             group = move.source if move.phase is Phase.DRAINING else move.target
+            if move.phase is Phase.SWITCHED and group in self._shards:
+                leader = self._directory.handles[group].leader
+                if not leader or self._leaders.get(move) != leader:  # nobody could claim so far
+                    self._leaders[move], self._seen_ms[move] = leader, self._directory.clock.now_ms
             if self._leads(group) or (group in self._shards and self._is_overdue(move, STANDBY_MS)):
                 self._advance(group, uid)
         for uid, move in list(self._metadata.moves.unsettled.items()):
@@ -106,6 +111,7 @@ class MoveCoordinator:
         """Clean up after ended moves, and finish those that a recovery has taken out of the metadata."""
         active = self._metadata.moves.active.values()
         self._seen_ms = {move: ms for move, ms in self._seen_ms.items() if move in active}
+        self._leaders = {move: leader for move, leader in self._leaders.items() if move in active}
         unsettled = {move.id for move in self._metadata.moves.unsettled.values()}
         self._import_ends = {move: index for move, index in self._import_ends.items() if move in unsettled}
         self._workers = {uid: worker for uid, worker in self._workers.items() if worker.is_busy}

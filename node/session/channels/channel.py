@@ -416,7 +416,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
         if (getter := self.getters.get(uid)) is not None:
             if getter.id in self.session.context.consumers.getters:
                 getter.return_read_ahead()
-            getter.group = group
+            getter.group, getter.has_moved = group, True
         for number, holder in self.holders.items():
             if holder.uid == uid:
                 self.holders[number] = holder._replace(group=group)

@@ -314,6 +314,9 @@ def _attach_link(
     channel.attaching = consumer
     value = yield
     channel.attaching = None
+    if channel.session.context.moves.has_namesake(value):
+        yield from channel.wait(channel.session.context.moves.ended, has_deadline=True)
+        return (yield from _attach_link(channel, consumer, link, priority))
     if isinstance(value, bytes):
         consumer.sequences = unpack_sequences(value)
         channel.last_link = (link, consumer)
@@ -429,7 +432,7 @@ def _getter_of(channel: ClientChannel, record: QueueRecord) -> Getter:
             f"are not supported by {settings.type} queues with single active consumer"
         )
     getter = channel.getters.get(record.uid)
-    if getter is not None and getter.group == record.group:  # one that has taken nothing follows no move
+    if getter is not None and getter.group == record.group and not getter.has_moved:
         return getter
     if getter is None and (refusal := session.context.memory.take(session, charges.GETTER)):
         raise ResourceError(refusal)
@@ -440,6 +443,7 @@ def _getter_of(channel: ClientChannel, record: QueueRecord) -> Getter:
     channel.holders[getter.id] = Holder(
         record.group, record.uid, name, traffic, ConsumerOptions({}), getter.progress, getter
     )
+    channel.evict_holders()
     return getter
 
 

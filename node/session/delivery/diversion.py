@@ -14,7 +14,7 @@ from node.broker.metadata.records import Move
 from node.broker.queues.commands import Parts
 from node.broker.queues.moves.commands import claim_consumers
 from node.broker.queues.moves.locating import decode_places, locate_held
-from node.session.delivery.consumer import ClientConsumer, Consumers
+from node.session.delivery.consumer import ENDED, ClientConsumer, Consumers
 from node.session.pending_requests import SHELL, PendingRequests
 
 
@@ -111,6 +111,14 @@ class Diversions:
     def find(self, uid: int, move: Move) -> Diversion:
         """The present holders of a queue. Nothing changes for them yet."""
         return Diversion(uid, move, self.sessions.items())
+
+    def is_attaching(self, uid: int) -> bool:
+        """Whether a new consumer of a queue still waits for the reply of its group."""
+        return any(
+            each is not None and each.state is not ENDED and each.id not in self._consumers.by_id
+            for session in self.sessions.values()
+            for each in session.holders_of(uid).values()
+        )
 
     def begin(self, diversion: Diversion) -> None:
         diversion.end_read_ahead()

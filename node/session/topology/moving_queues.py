@@ -9,7 +9,7 @@ A leader of release 1.0 moves a queue without a plan, and only if it drains. So 
 
 from collections.abc import Callable, Generator, Iterable
 from dataclasses import dataclass
-from enum import Enum, auto
+from enum import IntEnum, auto
 from functools import partial
 from typing import Any
 
@@ -23,14 +23,17 @@ from node.session.pending_requests import PendingRequests, Script, Signal, Task
 from node.session.publishing.bundle import Bundle
 from node.session.worker import Worker
 
+FLUSH_MS_MAX = 300
+"""After the switch, a node waits longer for the source only if its holders need that."""
 
-class Progress(Enum):
+
+class Progress(IntEnum):
     """What the groups have applied of this node's part."""
 
     NOTHING = auto()
     JOINED = auto()  # the target has this node's epoch, so it does not take the node for dead
     STOPPED = auto()
-    FLUSHED = auto()  # the source is sealed, and all its effects have come
+    FLUSHED = auto()  # the source is sealed, and no effect that matters is still to come
     CLAIMED = auto()
 
 
@@ -42,6 +45,7 @@ class _LocalMove:
     worker: Worker
     progress: Progress = Progress.NOTHING
     diversion: Diversion | None = None
+    switched_ms: int | None = None
 
 
 class MovingQueues:
@@ -143,16 +147,22 @@ class MovingQueues:
         """Take the next step. Returns whether the queue may be used again."""
         node, move = self._node, local.move
         record, last = node.metadata.topology.queue_by_uid(uid), node.metadata.moves.last(uid)
-        may_submit = not local.worker.is_busy and node.has_group(move.source) and node.has_group(move.target)
+        has_groups = node.has_group(move.source) and node.has_group(move.target)
         if last.id == move.id and last.phase is Phase.DRAINING:
-            if may_submit and local.progress in (Progress.NOTHING, Progress.JOINED):
+            if has_groups and not local.worker.is_busy and local.progress < Progress.STOPPED:
                 self._stop_publishing(uid, local)
             return False
         is_ended = last.id != move.id or last.phase is Phase.ENDED
         if local.progress is Progress.CLAIMED or (record is not None and record.group == move.source):
             self._end_diversion(local, move.source)
             return is_ended
-        if not may_submit:
+        if (
+            record is not None
+            and local.progress < Progress.FLUSHED
+            and self._needs_no_flush(uid, local, is_ended=is_ended)
+        ):
+            local.progress, local.worker = Progress.FLUSHED, Worker(self._requests, repeats=False)
+        if local.worker.is_busy or not has_groups:
             return False
         if local.progress is not Progress.FLUSHED:
             local.worker.run(self._reach, local, Progress.FLUSHED, move.source, commands.sync_point)
@@ -165,6 +175,21 @@ class MovingQueues:
             self._end_diversion(local, move.source)
             return True
         return False
+
+    def _needs_no_flush(self, uid: int, local: _LocalMove, *, is_ended: bool) -> bool:
+        """A sync point costs a round, and the source may have lost its majority since the seal.
+
+        Once the move has ended, the target has no holder of this node, and the claim only cancels its consumers.
+        """
+        if local.progress is Progress.STOPPED and self._node.has_sealed(local.move.source, uid):
+            return True
+        if local.switched_ms is None:
+            local.switched_ms = self._node.now_ms()
+        if self._node.now_ms() < local.switched_ms + FLUSH_MS_MAX:
+            return False
+        if local.diversion is not None and not local.diversion.sessions:
+            return True
+        return is_ended and not self.diversions.is_attaching(uid)
 
     def _stop_publishing(self, uid: int, local: _LocalMove) -> None:
         move = local.move
@@ -226,4 +251,4 @@ class MovingQueues:
         if claimed is not None:  # only now the ends of sessions follow, so that a repeated claim revives none
             claimed.relocate(reply)
             self._end_diversion(local, group)
-        local.progress = goal
+        local.progress = max(local.progress, goal)  # the source may answer after it was given up

@@ -8,6 +8,7 @@ from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.queues.moves.marks import MoveMarks
 from node.broker.version import Behaviour
+from node.control.queue_moves import coordinator
 from node.control.queue_moves.copy_sender import CopySender
 from node.protocols.amqp091.wire import methods
 from node.session.delivery.fanouts import Fanouts
@@ -201,6 +202,50 @@ def test_clients_follow_an_empty_queue_that_a_leader_of_release_1_0_moves():
     until(cluster, lambda: record_of(cluster).group == target)
     wait(cluster, 500)
     stream.check()
+
+
+def test_late_ack_of_a_getter_that_was_given_up_settles_no_other_message(monkeypatch):
+    monkeypatch.setattr(coordinator, "CLAIM_MS_MAX", 200)
+    cluster, uid = filled(3)
+    client = holding_three(cluster, "getter")
+    with cutover(cluster, uid, "before the claim"):
+        until(cluster, lambda: not cluster.cores[1].metadata.moves.active)
+    client.amqp.get(1, "q")
+    client.amqp.ack(1, 1)
+    step(cluster, client, 200)
+    assert counts_of(cluster, uid) == (2, 1, 0)
+
+
+@pytest.mark.parametrize("has_seen_seal", [False, True])
+def test_queue_goes_on_although_its_former_shard_answers_no_more(monkeypatch, has_seen_seal):
+    monkeypatch.setattr(coordinator, "CLAIM_MS_MAX", 500)
+    cluster, uid = filled(3)
+    client, core = holding_three(cluster), cluster.cores[2]
+    source, target = begin(cluster)
+    until(cluster, lambda: core.shards[source].is_sealed(uid))
+    submit = core.submit
+    monkeypatch.setattr(
+        core, "submit", lambda group, *rest, **more: group == source or submit(group, *rest, **more)
+    )
+    if not has_seen_seal:
+        monkeypatch.setattr(core, "has_sealed", lambda *_: False)
+    client.amqp.publish(1, "", "q", b"3")
+    step(cluster, client, 1_000)
+    assert core.shards[target].counts(uid) == ((1, 3, 1) if has_seen_seal else (4, 0, 0))
+    assert core.frontend.consumer_count == has_seen_seal
+
+
+def test_time_for_claims_begins_anew_with_a_leader_of_the_target(monkeypatch):
+    monkeypatch.setattr(coordinator, "CLAIM_MS_MAX", 2_000)
+    cluster, uid = filled(3)
+    holding_three(cluster)
+    with cutover(cluster, uid, "before the claim"):
+        wait(cluster, 1_500)
+        leader = cluster.cores[1].host.handles[record_of(cluster).group].leader
+        assert leader == 3
+        cluster.crash(leader)
+        wait(cluster, 1_500)
+    assert counts_of(cluster, uid) == (0, 3, 1)
 
 
 def work(client: SimClient, style: str, got: list[int]) -> None:
