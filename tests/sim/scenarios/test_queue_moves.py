@@ -8,7 +8,7 @@ import pytest
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.records import Phase, QueueRecord
-from node.broker.queues.moves.marks import NO_MARK, MoveMarks, Stage
+from node.broker.queues.moves.marks import MoveMarks, Stage
 from node.control.queue_moves.coordinator import CLAIM_MS_MAX, STANDBY_MS
 from node.control.queue_moves.transfers import Transfer
 from node.protocols.amqp091.wire import methods
@@ -254,7 +254,7 @@ def test_followers_end_a_move_whose_leader_takes_no_step(monkeypatch):
     cluster, client = with_queue()
     leader = cluster.cores[1].host.handles[record_of(cluster).group].leader
     monkeypatch.setattr(cluster.cores[leader].mover, "_advance", lambda *_: None)
-    monkeypatch.setattr(Transfer, "_mark", lambda *_: NO_MARK)  # so it sends no seal
+    monkeypatch.setattr(Transfer, "_have_all_stopped", lambda *_: False)  # so it sends no seal
     stream = Stream(client, client, period_ms=50)
     begin(cluster)
     wait(cluster, STANDBY_MS + 1_000)
