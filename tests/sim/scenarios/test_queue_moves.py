@@ -295,7 +295,7 @@ def test_only_a_grown_cluster_spreads_its_queues_and_then_rests(is_grown):
     client = client_of(cluster, 1)
     for number in range(6):
         declare(cluster, client, f"q{number}", durable=True)
-    client.amqp.publish(1, "", "q0", b"backlog")
+    client.amqp.publish(1, "", "q0", bytes(300_000))
     step(cluster, client, 100)
     home = record_of(cluster, "q0").group
     if is_grown:
