@@ -7,7 +7,7 @@ a node only if it exceeds its share by a tolerance, and nothing that can wait ta
 from collections import Counter
 from collections.abc import Iterable, Mapping
 
-from cluster.membership.usage import Usage
+from cluster.membership.usage import SPARE_SHARE, Usage
 from cluster.roster import Roster, State
 
 TOLERANCE = 0.15
@@ -65,6 +65,11 @@ class DiskShares:
         """The sum over their disks, of which a full one counts 1."""
         return sum([self.held[name] / self.capacity[name] for name in sorted(self.holders(members))])
 
+    def has_room(self, node: int, added_bytes: int = 0) -> bool:
+        """Whether a member is known to keep its spare space."""
+        name = self._holders[node]
+        return self.is_known and self.held[name] + added_bytes <= (1 - SPARE_SHARE) * self.capacity[name]
+
     def excess(self, name: str) -> float:
         """The bytes above its share."""
         return self.held[name] - self.mean_fill * self.capacity[name]
@@ -90,6 +95,9 @@ class DiskShares:
                 for name, size in change.items()
             ]
         )
+
+    def is_negligible(self, change: Change) -> bool:
+        return any(abs(size) <= NEGLIGIBLE * self.tolerance(name) for name, size in change.items())
 
     def tolerates(self, change: Change, *, negligible: float = NEGLIGIBLE) -> bool:
         """Whether a change that has another purpose gives no reason for a move of queues."""

@@ -14,7 +14,7 @@ give way to the shards that overfull nodes need for their queues (outlets.py).
 from collections import Counter, defaultdict, deque
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
-from itertools import combinations
+from itertools import combinations, product
 
 from cluster.membership.copysets import gather
 from cluster.membership.disk_shares import DiskShares
@@ -134,6 +134,7 @@ class _VoterPlanner:
             if len(self._voters[gid]) != self._count(gid):
                 self._resize(gid)
                 self._keep_spread(gid)
+            self._take_back(gid)
         if self._usage.evacuating:
             for gid in sorted(groups, key=lambda gid: -self._usage.stored.get(gid, 0)):
                 self._evacuate(gid)
@@ -208,19 +209,49 @@ class _VoterPlanner:
 
         return min([tuple(voters), *choices], key=cost)
 
+    def _take_back(self, gid: int) -> None:
+        """Undo planned copies that would overfill a member. Its disk may have been unknown when they were planned."""
+        voters, voting, shares, size_bytes = (
+            self._voters[gid],
+            self._voting[gid],
+            self._shares,
+            self._usage.size_of(gid),
+        )
+        for new, old in product(sorted({*voters} - {*voting}), sorted({*voting} - {*voters})):
+            rest = [node for node in voters if node != new]
+            is_up = old in self._candidates or (old in self._active and old in self._usage.evacuating)
+            if not (gid != METADATA_GROUP and new in voters and is_up and self._is_apart(old, rest)):
+                continue
+            change = shares.change(size_bytes, [new], [old])
+            if (
+                shares.gain(change) > 0
+                and shares.has_room(old, size_bytes)
+                and not shares.is_negligible(change)
+                and shares.holders([new]) <= shares.overfull()
+                and crowding(self._roster, [*rest, old]) <= crowding(self._roster, voters)
+            ):
+                self._remove(gid, new)
+                self._add(gid, old)
+
     def _evacuate(self, gid: int) -> None:
         """Move the votes of members that are low on disk. One for which no other node has room to spare stays.
 
         If not all can go, the members take turns. So each is missing from some shard, to which queues can then move.
+        A member that has given away enough gives no more to one that would become overfull.
         """
-        voters, usage = self._voters[gid], self._usage
+        voters, usage, shares = self._voters[gid], self._usage, self._shares
         if gid != METADATA_GROUP and gid not in usage.stored:
             return
         for old in sorted(usage.evacuating.intersection(voters), key=lambda node: (-self._load[node], node)):
             unfit = [
                 node
                 for node in self._candidates
-                if node not in usage.free or self._node_of[node] == self._node_of[old]
+                if node not in usage.free
+                or self._node_of[node] == self._node_of[old]
+                or (
+                    shares.has_room(old)
+                    and not shares.tolerates(shares.change(usage.size_of(gid), [old], [node]))
+                )
             ]
             rest = [node for node in voters if node != old]
             if spare := self._best_fits(rest, self._room.cramped(gid).union(unfit)):
