@@ -51,6 +51,7 @@ class SnapshotSender:
     meta: SnapshotMeta
     transfer: int
     moved_at_ms: int
+    is_short: bool = False  # it has few entries to send
     sent: int = 0  # number of parts
     received: int = 0
     sent_bytes: int = 0

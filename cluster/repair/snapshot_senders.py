@@ -21,6 +21,8 @@ from cluster.types import Entry
 
 SENDERS_MAX = 2
 """Transfers from one node at the same time. Each reads from the disk that also serves clients."""
+SHORT_ENTRIES_MAX = 64
+"""Transfers of so few entries have as many slots again. Behind the copy of a backlog, they would wait for hours."""
 STALLED_MS_MAX = 10_000
 """A sender gives up a transfer that has not moved for this long."""
 POSTPONE_MS_MAX = 3_000
@@ -69,7 +71,8 @@ class SnapshotSenders:
         key = (group.id, peer)
         if key in self.transfers:
             return
-        is_busy = self._busy_count(peer) >= SENDERS_MAX
+        is_short = self._is_short(group, peer)
+        is_busy = self._busy_count(peer, is_short=is_short) >= SENDERS_MAX
         if is_busy or group.compactor.is_writing:
             if not is_busy:
                 # On a slow disk one checkpoint may follow the other, and then no slow member would ever get a state.
@@ -78,14 +81,26 @@ class SnapshotSenders:
             return
         meta, term = group.compactor.checkpoint, group.raft.term
         self._begun += 1
-        self.transfers[key] = SnapshotSender(group.id, peer, term, meta, self._begun, self._clock.now_ms)
+        self.transfers[key] = SnapshotSender(
+            group.id, peer, term, meta, self._begun, self._clock.now_ms, is_short
+        )
         self._pin(key)
         self._messenger.send(peer, SnapshotOffer(group.id, term, meta, self._begun))
 
-    def _busy_count(self, peer: int) -> int:
+    def _is_short(self, group: Group, peer: int) -> bool:
+        progress, machine = group.raft.progress.get(peer), group.machine
+        if (
+            progress is not None
+            and group.compactor.checkpoint.index - progress.match_index <= SHORT_ENTRIES_MAX
+        ):
+            return True
+        return not machine.is_counting and len(machine.live()) <= SHORT_ENTRIES_MAX
+
+    def _busy_count(self, peer: int, *, is_short: bool) -> int:
         """The transfers that hold up a new one to a peer. One to a stuck member holds up no other member."""
         since_ms = self._clock.now_ms - POSTPONE_MS_MAX
-        return sum([each.peer == peer or each.moved_at_ms >= since_ms for each in self.transfers.values()])
+        alike = [each for each in self.transfers.values() if each.is_short == is_short]
+        return sum([each.peer == peer or each.moved_at_ms >= since_ms for each in alike])
 
     def send(self) -> None:
         now_ms = self._clock.now_ms

@@ -13,6 +13,7 @@ from itertools import islice
 from cluster.cluster_time import TICK_MS
 from cluster.interfaces import GroupWrite, LogStore
 from cluster.raft.core import Raft
+from cluster.raft.progress import REPLICATE
 from cluster.replication import checkpoint
 from cluster.replication.checkpoint import GroupState, Loaded
 from cluster.replication.marks import Marks
@@ -28,6 +29,8 @@ CHECKPOINT_ENTRIES = 20_000
 CHECKPOINT_TICKS = 5 * 60_000 // TICK_MS
 """The same for a quiet log. Else a new replica would replay hours of entries, of all groups at once, and keep the
 memory of that peak."""
+AWAITED_TICKS_MAX = 10_000 // TICK_MS
+"""See `awaits_member`."""
 QUIET_ENTRIES_MIN = 100
 QUIET_BYTES_MIN = 1024 * 1024
 """A log below both is not compacted for its age, so an idle group writes nothing."""
@@ -115,6 +118,13 @@ class Compactor:
         """Checkpoint and compact in the next turn. After two requests, the log has none of the applied entries."""
         self._is_requested = True
         self._touch()
+
+    def awaits_member(self) -> bool:
+        """Whether a compaction would take what a member is about to get. A snapshot would close its clients."""
+        lead, index = self._raft.leadership, self._compactable.index
+        if lead is None or self._raft.clock.ticks - self._compacted_at_tick >= AWAITED_TICKS_MAX:
+            return False
+        return any(each.flow is REPLICATE and each.match_index < index for each in lead.peers)
 
     def request_checkpoint(self) -> None:
         """Checkpoint in the next turn, without compacting."""

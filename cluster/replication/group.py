@@ -650,7 +650,10 @@ class Group:
     def compact_soon(self) -> None:
         """Take one of the two steps towards a log without applied entries, because a disk is nearly full."""
         if self.applied >= self.raft.log.first_index:
-            self.compactor.request()
+            if self.compactor.awaits_member():
+                self.compactor.request_checkpoint()
+            else:
+                self.compactor.request()
 
     def stage(self, message: InstallSnapshot, rows: list[tuple[bytes, bytes]], loaded: Loaded) -> None:
         """If Raft takes the position of a snapshot, its next Ready has the snapshot, and the group writes the rows."""

@@ -13,7 +13,7 @@ from tests.amqp_client import Received
 from tests.sim.checks.queues import audit
 from tests.sim.cluster import SimCluster
 from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, declare, started, wait
+from tests.sim.scenarios.test_partitions import client_of, cut, declare, started, wait
 from tests.sim.scenarios.test_queue_moves import begin, holders, is_at_rest, record_of, until
 
 TWINS = ("q", "twin")
@@ -142,3 +142,19 @@ def test_copy_on_a_busy_node_leaves_most_of_each_cycle_to_the_clients(monkeypatc
         phases_ms.append(core.now_ms() % transfers.CYCLE_MS)
     assert max(phases_ms) < transfers.DUTY_MS
     arrive(cluster, target)
+
+
+def test_urgent_compaction_waits_a_while_for_a_member_that_lags():
+    cluster = filled({})
+    gid = record_of(cluster).group
+    leader = cluster.cores[1].host.handles[gid].leader
+    group, client = cluster.cores[leader].host.groups[gid], client_of(cluster, leader)
+    had = group.applied
+    cut(cluster, (leader, leader % 3 + 1))
+    client.amqp.publish(1, "", "q", b"1")
+    for pause_ms in (100, 100, 100, 10_000):
+        step(cluster, client, pause_ms)
+        assert group.raft.log.first_index <= had + 1
+        group.compact_soon()
+    wait(cluster, 200)
+    assert group.raft.log.first_index > had + 1
