@@ -107,7 +107,7 @@ def full_nodes(trial: Trial, size_mb: int) -> None:
     }
     with trial.step("filling"):
         for name, (count, settings) in loads.items():
-            set_up(servers, name, **settings)
+            generator.run("setup", servers.hosts[:1], {"name": name, **settings})  # all in one shard
             fill(servers, name, count, **settings, publish_at=0)
     _shrink_disks(servers, size_mb)
     trial.note_memory("when full")
