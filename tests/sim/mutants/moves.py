@@ -132,7 +132,7 @@ def _clear_in_translation(patch: Patch, field: int) -> None:
 
 
 MUTANTS = [
-    (a_cancelled_plan_leaves_its_copy, 3),
+    (a_cancelled_plan_leaves_its_copy, 9),
     (copied_messages_swap_their_bodies, 1),
     (copied_runs_begin_with_their_command, 3),
     (copied_runs_forget_their_returns, 1),
