@@ -13,9 +13,10 @@ from node.broker.queues.state.queue import Queue
 from node.broker.version import Behaviour
 from node.control.queue_moves import busy_queues, coordinator, copy_sender, policy, traffic, transfers
 from node.core import NodeCore
+from node.message.field_types import Table
 from node.session.interfaces import QueueMoved
 from tests.broker.queues.copying import seal_queue
-from tests.sim.checks.history import Violation
+from tests.sim.checks.history import Violation, require
 from tests.sim.clients.actors import Consumer
 from tests.sim.part import Part
 from tests.sim.run import Run
@@ -59,6 +60,14 @@ class Moves(Part):
         self._steps: set[object] = set()
         self._plans: dict[int, MovePlan] = {}
         self._is_moving = True
+
+    def queues(self) -> dict[str, Table]:
+        """In some runs, a few queues of the other parts stay together."""
+        known = self.run.arguments
+        if self.run.is_upgraded or self.run.seed % 3:
+            return {}
+        names = self._chance.sample(list(known), min(len(known), 3))
+        return {name: known[name] | {"x-colocate": "together"} for name in names}
 
     # -- moves, and crashes between their steps --------------------------------------------------------
 
@@ -151,6 +160,7 @@ class Moves(Part):
             "messages": True,
             "priorities": queue.by_priority,
             "keys": queue.settings.order_by,
+            "a group": "x-colocate" in self.run.arguments.get(self._names.get(queue.uid, ""), ()),
             "ids": queue.dedup_window,
             "a link": any(each.link for each in queue.consumers.by_key.values()),
             "messages during a backup or a round": any(each.running for each in managers),
@@ -242,6 +252,8 @@ class Moves(Part):
         self.run.wait(LAST_MOVES_MS)
         self._is_moving = False
         self.run.until(self._have_ended, "the moves end")
+        homes = {gid for name, gid in self.run.groups.items() if "x-colocate" in self.run.arguments[name]}
+        require(len(homes) <= 1, "group is split", f"among the shards {sorted(homes)}")
         for message in self.run.history.refused:
             if message in self.run.history.rolled_back:
                 continue
