@@ -9,12 +9,13 @@ from node.broker.queues.checkpoint.machine_rows import DirtyQueues
 from node.broker.queues.commands import Parts
 from node.broker.queues.commands.publishing import enqueue_layout
 from node.broker.queues.engine import Engine
+from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves import copy_commands, handlers
 from node.broker.queues.moves.marks import MoveMarks
 from node.broker.queues.moves.places import PlaceTable
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import FIRST, RETURNS, Run
-from node.control.queue_moves.coordinator import MoveCoordinator
+from node.control.queue_moves import coordinator
 from node.control.queue_moves.copy_sender import CopySender
 from node.session.delivery.diversion import Diversions
 from node.session.topology.moving_queues import MovingQueues
@@ -23,7 +24,9 @@ Patch = pytest.MonkeyPatch
 
 
 def a_cancelled_plan_leaves_its_copy(patch: Patch) -> None:
-    patch.setattr(MoveCoordinator, "_drop_unplanned", lambda *_: None)
+    patch.setattr(
+        coordinator, "drop_copy", lambda number, uid, token: copy_commands.drop_copy(number, uid, token + 1)
+    )
 
 
 def copied_messages_swap_their_bodies(patch: Patch) -> None:
@@ -48,11 +51,11 @@ def copied_runs_forget_their_returns(patch: Patch) -> None:
 
 
 def deleted_rows_stay_in_the_copy(patch: Patch) -> None:
-    original = CopySender._send_rows
+    original = copy_commands.copy_rows
     patch.setattr(
-        CopySender,
-        "_send_rows",
-        lambda sender, rows: original(sender, [row for row in rows if row[1] is not None]),
+        copy_commands,
+        "copy_rows",
+        lambda *head, rows: original(*head, [row for row in rows if row[1] is not None]),
     )
 
 
@@ -72,13 +75,14 @@ def the_seal_drops_ready_messages(patch: Patch) -> None:
 
 
 def the_last_round_is_left_out(patch: Patch) -> None:
-    original = CopySender.send_round
+    original, last = QueueMachine.export_rows, dict[tuple[QueueMachine, int], Any]()
 
-    def send_round(sender: CopySender) -> Any:
-        is_last = sender._sent_rows and sender._job.machine.is_sealed(sender._uid)
-        return 0 if is_last else (yield from original(sender))
+    def export_rows(machine: QueueMachine, uid: int) -> Any:
+        if not machine.is_sealed(uid) or (machine, uid) not in last:
+            last[machine, uid] = original(machine, uid)
+        return last[machine, uid]
 
-    patch.setattr(CopySender, "send_round", send_round)
+    patch.setattr(QueueMachine, "export_rows", export_rows)
 
 
 def imported_rows_are_not_saved(patch: Patch) -> None:
