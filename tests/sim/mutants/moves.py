@@ -136,11 +136,11 @@ def _clear_in_translation(patch: Patch, field: int) -> None:
 
 
 MUTANTS = [
-    (a_cancelled_plan_leaves_its_copy, 9),
+    (a_cancelled_plan_leaves_its_copy, 10),
     (copied_messages_swap_their_bodies, 1),
     (copied_runs_begin_with_their_command, 3),
     (copied_runs_forget_their_returns, 1),
-    (deleted_rows_stay_in_the_copy, 1),
+    (deleted_rows_stay_in_the_copy, 2),
     (publishers_are_not_held, 1),
     (the_seal_drops_ready_messages, 1),
     (the_last_round_is_left_out, 1),
