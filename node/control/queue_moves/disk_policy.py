@@ -13,10 +13,10 @@ from cluster.types import METADATA_GROUP
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import MovePlan, MoveReason
 from node.broker.queues.machine import QueueMachine
+from node.broker.queues.moves.weights import is_slow_to_switch
 from node.control.queue_moves.coordinator import MoveCoordinator
 from node.control.queue_moves.disk_balance import Backlog, Obstacle, choose_disk_moves, is_urgent
 from node.control.queue_moves.shard_scale import ShardScale
-from node.control.queue_moves.weights import is_slow_to_switch
 from node.control.usage_reports import SIZES_MS
 
 SETTLING_MS = SIZES_MS + 2_000

@@ -21,13 +21,13 @@ from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import MovePlan, MoveReason
 from node.broker.queues.machine import QueueMachine
+from node.broker.queues.moves.weights import is_slow_to_switch, weight_of
 from node.control.queue_moves import explanation
 from node.control.queue_moves.busy_queues import BusyQueue, QueueBalancer
 from node.control.queue_moves.disk_balance import is_as_safe, is_downhill
 from node.control.queue_moves.disk_policy import DiskPolicy
 from node.control.queue_moves.traffic import TrafficMeter
 from node.control.queue_moves.transfers import Activity, Transfer, Transfers
-from node.control.queue_moves.weights import is_slow_to_switch, weight_of
 from node.control.queue_placement import (
     MOVES_MAX,
     choose_moves,

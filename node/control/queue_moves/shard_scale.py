@@ -8,7 +8,7 @@ from collections.abc import Callable, Generator, Hashable
 
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves.marks import MoveMarks
-from node.control.queue_moves.weights import Weights, weigh
+from node.broker.queues.moves.weights import Weights, weigh
 
 PAUSE_MS = 5_000
 PAUSE_FACTOR = 5

@@ -12,8 +12,8 @@ from node.broker.metadata import changes
 from node.broker.metadata.audit.commands import Detail
 from node.broker.metadata.records import MoveReason, QueueRecord
 from node.broker.metadata.state.moves import PLANS_MAX
+from node.broker.queues.moves.weights import OVERHEAD_BYTES
 from node.broker.version import Behaviour
-from node.control.queue_moves.weights import OVERHEAD_BYTES
 from node.errors import ResourceLocked
 from node.management.api import errors
 from node.management.api.parsing.models import Count, Model, takes
