@@ -25,7 +25,7 @@ from node.control import queue_placement
 SHARDS = 16
 RATE_PER_NODE = 10_000
 BACKLOG_SHARE = 0.1
-"""Of the queues. Each has a backlog of a log-normal size around 1 GiB, and so cannot move."""
+"""Of the queues. Each has a backlog of a log-normal size around 1 GiB, and so does not move for the load."""
 DISK_BYTES = 500 << 30
 
 SIZES = {"3": [3], "5": [5], "9": [9], "3 to 5": [3, 5], "3 to 9": [3, 9]}

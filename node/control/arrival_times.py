@@ -8,7 +8,7 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import NO_MOVE
 from node.broker.queues import commands
 from node.broker.queues.commands.publishing import arrival_ms
-from node.broker.queues.state.runs import Run
+from node.broker.queues.moves.places import Place
 
 KEPT_MAX: Final = 16_384
 
@@ -22,9 +22,9 @@ class ArrivalTimes:
         self._metadata = metadata
         self._kept: dict[int, tuple[tuple[int, ...], int]] = {}  # by uid: the command read last, and its time
 
-    def of(self, group: int, uid: int, run: Run) -> int:
+    def of(self, group: int, uid: int, place: Place) -> int:
         """0: it is unreadable here, or in a transient group."""
-        index, command_offset, record = run[:3]
+        index, command_offset, record = place
         ts = self._directory.entry_time(group, index)
         if not ts or self._metadata.moves.last(uid) is NO_MOVE:
             return ts

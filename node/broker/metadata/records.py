@@ -120,6 +120,12 @@ class Move(NamedTuple):
 
 
 NO_MOVE = Move(0, 0, 0, Phase.ENDED)
+PLANS_MAX = 256
+"""Each turn of a node looks at all of them."""
+TOGETHER_MAX = 32
+"""Queues of a colocation group that move at once, also beyond `PLANS_MAX`. A larger group moves in waves."""
+ColocationKey = tuple[str, str]
+"""A vhost, and the name of a colocation group."""
 
 
 class MoveReason(IntEnum):

@@ -58,7 +58,7 @@ def _wait(api: ApiClient, path: tuple[str, ...], begun: Item) -> Item:
         raise
     except Unavailable as error:
         raise RequestError(f"{error}; {GOES_ON}") from None
-    return state
+    return dict(state)
 
 
 def _why_not(move: Item, state: Item) -> str:

@@ -23,9 +23,8 @@ from node.broker.queues.commands import Parts, hollow
 from node.broker.queues.moves import copy_commands, rows
 from node.broker.queues.moves.commands import import_copy
 from node.broker.queues.moves.copy_commands import Resume
-from node.broker.queues.moves.places import Place, Span
+from node.broker.queues.moves.places import FIRST_PLACE, Place, Span
 from node.broker.queues.state import columns
-from node.broker.queues.state.runs import COUNT, NO_ENTRY
 from node.control.jobs import Job
 from node.session.pending_requests import NoReply, Script
 
@@ -113,7 +112,7 @@ class CopySender:
         known = incarnation_at(source.incarnations.known, resume.as_of)
         if resume.as_of and (resume.as_of > source.begun or known != resume.incarnation):
             yield from self._start_afresh()  # the log has gone back, so its places name other messages
-        self._end, self.copied_bytes = max(resume.end, (NO_ENTRY + 1, 0, 0)), resume.size_bytes
+        self._end, self.copied_bytes = max(resume.end, FIRST_PLACE), resume.size_bytes
         return resume.move
 
     def send_round(self) -> Generator[None, Any, int]:
@@ -146,8 +145,8 @@ class CopySender:
             runs = rows.runs_of(key, value) if rows.has_runs(key) else ()
             if spans := sorted([run[:4] for run in runs if run[:3] >= self._end]):
                 blocks.append(columns.encode(list(zip(*spans, strict=True))))
-            total += sum(map(itemgetter(COUNT), runs))
-            missing += sum(map(itemgetter(COUNT), spans))
+            total += sum([count for _, _, _, count, *_ in runs])
+            missing += sum([count for *_, count in spans])
             yield from self._job.spend(len(runs) / STEP_RUNS_MAX)
         self._copied_count, self._missing_count = max(self._copied_count, total - missing), missing
         self._round_count = missing

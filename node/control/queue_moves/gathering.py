@@ -15,9 +15,7 @@ from cluster.replication.envelope import ColocatedBytes
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.records import MoveReason
-from node.broker.metadata.state.colocation import Key
-from node.broker.metadata.state.moves import PLANS_MAX, TOGETHER_MAX
+from node.broker.metadata.records import PLANS_MAX, TOGETHER_MAX, ColocationKey, MoveReason
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import Behaviour
 from node.control.queue_moves.coordinator import MoveCoordinator
@@ -54,7 +52,7 @@ class Gathering:
         self._colocation = metadata.colocation
         self._shards = shards
         self._mover = mover
-        self._reported: dict[Key, _SplitGroup] = {}
+        self._reported: dict[ColocationKey, _SplitGroup] = {}
         self._passes = 0
         host.messenger.on(ColocatedBytes, self._receive)
 
@@ -86,7 +84,7 @@ class Gathering:
             if (key := self._colocation.key_of(uid)) is not None:
                 self._reported.setdefault(key, _SplitGroup()).sizes[report.group] = size_bytes
 
-    def _plan(self, keys: list[Key]) -> None:
+    def _plan(self, keys: list[ColocationKey]) -> None:
         now_ms, count = self._host.clock.now_ms, len(self._moves.plans)
         on_their_way = set(map(self._colocation.key_of, [*self._moves.plans, *self._moves.active]))
         reserved = sum([each.planned_bytes for key, each in self._reported.items() if key in on_their_way])

@@ -119,7 +119,7 @@ def read_growth(samples: Samples, machine: QueueMachine, uid: int, kind: str = "
 
 def read_oldest_s(core: NodeCore, machine: QueueMachine, group: int, uid: int) -> int | None:
     run = machine.first_waiting(uid)
-    return (core.arrival_times.of(group, uid, run) // 1000 or None) if run else None
+    return (core.arrival_times.of(group, uid, run[:3]) // 1000 or None) if run else None
 
 
 def length_rates(rates: Mapping[str, float]) -> tuple[float, float]:

@@ -193,7 +193,7 @@ class ReadAheadBuffer:
             if place[:3] == end:
                 moved[-1] = moved[-1]._replace(count=moved[-1].count + head.count)
             else:
-                moved.append(Slice(*place[:3], *head[3:]))
+                moved.append(Slice._make(place[:3] + head[3:]))
             end = place.split(head.count)[1][:3] if old[0].count else None
             if end is None:
                 old.popleft()

@@ -6,8 +6,9 @@ from cluster.membership import lifecycle, low_disks
 from cluster.replication.envelope import Health
 from cluster.replication.steps import finish
 from node.broker.metadata.records import MoveReason
+from node.broker.queues.moves import weights
 from node.control import usage_reports
-from node.control.queue_moves import copy_sender, disk_policy, explanation, policy, transfers, weights
+from node.control.queue_moves import copy_sender, disk_policy, explanation, policy, transfers
 from node.control.usage_reports import DiskGauges
 from tests.sim.cluster import SimCluster
 from tests.sim.scenarios.test_cluster import step

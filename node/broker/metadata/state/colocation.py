@@ -7,15 +7,12 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 
 from cluster.replication.steps import Steps
 from node.broker.metadata.policies.policy import Policy
-from node.broker.metadata.records import QueueRecord
+from node.broker.metadata.records import ColocationKey, QueueRecord
 from node.broker.metadata.state.context import MetadataContext, MetadataPart
 from node.broker.metadata.state.topology import Topology
 from node.broker.metadata.stepping import each_in_steps
 from node.broker.queue_arguments import COLOCATE
 from node.sizes import Holder, Sizes
-
-Key = tuple[str, str]
-"""A vhost, and the name of a colocation group."""
 
 _ENCODED = COLOCATE.encode()
 
@@ -34,13 +31,13 @@ class Colocation(MetadataPart):
         self._context = context
         self._topology = topology
         self._is_bound = is_bound
-        self._places: dict[int, tuple[Key, int]] = {}
-        self.groups: dict[Key, dict[int, dict[int, None]]] = {}
-        self.split: dict[Key, None] = {}
+        self._places: dict[int, tuple[ColocationKey, int]] = {}
+        self.groups: dict[ColocationKey, dict[int, dict[int, None]]] = {}
+        self.split: dict[ColocationKey, None] = {}
         topology.on_put.append(self.update)
         topology.on_drop.append(self._drop)
 
-    def key_of(self, uid: int) -> Key | None:
+    def key_of(self, uid: int) -> ColocationKey | None:
         return self._places[uid][0] if uid in self._places else None
 
     def by_shard(self, uid: int) -> Mapping[int, Collection[int]]:
@@ -98,7 +95,7 @@ class Colocation(MetadataPart):
             del self.groups[key]
 
 
-def key_for(record: QueueRecord) -> Key | None:
+def key_for(record: QueueRecord) -> ColocationKey | None:
     """It resolves no policy in a vhost that does not colocate by policies."""
     lookup = record.policy_lookup
     by_policy = lookup is not None and lookup.vhost_policies.has_colocation

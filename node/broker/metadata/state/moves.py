@@ -8,17 +8,22 @@ from typing import Any, NamedTuple
 from cluster.replication.state_machine import Meta
 from cluster.replication.steps import Steps
 from node.broker.metadata.changes import ChangeKind
-from node.broker.metadata.records import NO_MOVE, Move, MovePlan, MoveReason, Phase, QueueRecord
+from node.broker.metadata.records import (
+    NO_MOVE,
+    PLANS_MAX,
+    TOGETHER_MAX,
+    ColocationKey,
+    Move,
+    MovePlan,
+    MoveReason,
+    Phase,
+    QueueRecord,
+)
 from node.broker.metadata.rows import RowKind
-from node.broker.metadata.state.colocation import Colocation, Key, key_for
+from node.broker.metadata.state.colocation import Colocation, key_for
 from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart
 from node.broker.metadata.state.topology import Topology
 from node.broker.version import Behaviour
-
-PLANS_MAX = 256
-"""Each turn of a node looks at all of them."""
-TOGETHER_MAX = 32
-"""Queues of a colocation group that move at once, also beyond `PLANS_MAX`. A larger group moves in waves."""
 
 
 class Placed(NamedTuple):
@@ -80,7 +85,7 @@ class Moves(MetadataPart):
         key = self._colocation.key_of(uid)
         return self._planned_in(key) if key is not None else [uid] * (uid in self.plans)
 
-    def _planned_in(self, key: Key) -> list[int]:
+    def _planned_in(self, key: ColocationKey) -> list[int]:
         return [uid for uid in self.plans if self._colocation.key_of(uid) == key]
 
     # -- for the machine

@@ -17,6 +17,7 @@ Place = tuple[int, int, int]
 Span = tuple[int, int, int, int]
 """A place, and the number of messages from there on."""
 
+FIRST_PLACE: Final = (NO_ENTRY + 1, 0, 0)
 FIELDS: Final = 6
 """The columns of a block: a span of the source, and the log index and the command offset of its copy."""
 _COUNT, _NEW_INDEX = 3, 4

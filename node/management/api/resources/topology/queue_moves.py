@@ -10,8 +10,7 @@ from cluster.roster import node_name_of
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.audit.commands import Detail
-from node.broker.metadata.records import MoveReason, QueueRecord
-from node.broker.metadata.state.moves import PLANS_MAX
+from node.broker.metadata.records import PLANS_MAX, MoveReason, QueueRecord
 from node.broker.queues.moves.weights import OVERHEAD_BYTES
 from node.broker.version import Behaviour
 from node.errors import ResourceLocked
