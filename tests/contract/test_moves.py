@@ -9,11 +9,6 @@ from tests.contract.test_transactions import forwarding
 from tests.sim.cutovers import EACH_HALT, counts_of, cutover
 
 
-@pytest.fixture
-def broker(start) -> Broker:
-    return start(shards=2)
-
-
 def subscribed_uid(broker: Broker) -> int:
     core = broker.cores[1]
     uids = [each.uid for each in core.frontend.context.consumers.by_id.values()]
@@ -23,7 +18,8 @@ def subscribed_uid(broker: Broker) -> int:
 
 
 @EACH_HALT
-def test_acks_count_during_a_cutover_and_after_it(broker: Broker, halt: str) -> None:
+def test_acks_count_during_a_cutover_and_after_it(start, halt: str) -> None:
+    broker = start(shards=2)
     subscriber, publisher = broker.subscriber(), broker.client(WITNESS)
     uid = subscribed_uid(broker)
     publisher.publish(body=b"1")
@@ -41,7 +37,8 @@ def test_acks_count_during_a_cutover_and_after_it(broker: Broker, halt: str) -> 
 @TRANSACTIONAL
 @pytest.mark.parametrize("is_during", [False, True])
 @pytest.mark.parametrize("moved", ["acknowledged", "published"])
-def test_open_transaction_follows_its_queues(broker: Broker, moved: str, is_during: bool) -> None:
+def test_open_transaction_follows_its_queues(start, moved: str, is_during: bool) -> None:
+    broker = start(shards=2)
     store, worker = broker.add_store(), forwarding(broker)
     with cutover(broker, store.uid if moved == "published" else subscribed_uid(broker), "before the seal"):
         assert not is_during or worker.commit() is WAITING
