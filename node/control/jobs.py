@@ -9,7 +9,7 @@ checks that the leader rests again. Work that compares a shard with the metadata
 it.
 """
 
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Callable, Collection, Generator, Hashable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -26,6 +26,8 @@ from node.session.worker import RETRY_MS_MAX, RETRY_MS_MIN
 
 READ_BYTES_MAX: Final = 4 << 20
 """Bytes of entries that use up the budget of a step. One more entry is always read."""
+ENTRY_BYTES: Final = 400
+"""The memory of a cached entry beside its data."""
 STARTED_MAX: Final = 128
 """Jobs that one step starts. One message may give work to any number of queues, with a single entry to read."""
 
@@ -34,11 +36,13 @@ class JobKind(NamedTuple):
     """`script` does the work for one of the keys that are `due`. A group runs at most `running_max` of them.
 
     `due` is called in each step, so it returns a live view with a fast `in`.
+    So many `cached_bytes` of the entries that were read last outlast a step, for jobs that go through the same ones.
     """
 
     due: Callable[[QueueMachine], Collection[Hashable]]
     script: Callable[["Job", Any], Script]
     running_max: int = 1 << 30
+    cached_bytes: int = 0
 
 
 @dataclass(slots=True)
@@ -57,7 +61,7 @@ class Jobs:
         groups: those that had work in the last step.
         budget: the share of it that is left.
         stepped: resumes the jobs that have paused.
-        last_read: a group, and the entry that was read last in this step.
+        cached: by group and index, the entries that were read last.
     """
 
     def __init__(self, kind: JobKind, requests: PendingRequests, directory: GroupDirectory) -> None:
@@ -68,7 +72,8 @@ class Jobs:
         self.budget = 0.0
         self._starts_left = 0
         self.stepped = Signal()
-        self.last_read: tuple[int, Entry] | None = None
+        self.cached: OrderedDict[tuple[int, int], Entry] = OrderedDict()
+        self._cached_bytes = 0
 
     def step(self, machines: Mapping[int, QueueMachine]) -> None:
         """Close, resume and start jobs. `machines`: of the groups that this node leads, at least those with work."""
@@ -100,7 +105,18 @@ class Jobs:
             ):
                 self.groups[gid] = self.groups.pop(gid)  # if it takes the rest, the others go first next time
                 self._start(gid, self.groups[gid])
-        self.last_read = None
+        if self.cached:
+            self.evict(self._kind.cached_bytes if self.groups else 0)
+
+    def cache(self, group: int, entry: Entry) -> None:
+        if self.cached:
+            self.evict(self._kind.cached_bytes)
+        self.cached[group, entry.index] = entry
+        self._cached_bytes += len(entry.data) + ENTRY_BYTES
+
+    def evict(self, bytes_max: int) -> None:
+        while self._cached_bytes > bytes_max:
+            self._cached_bytes -= len(self.cached.popitem(last=False)[1].data) + ENTRY_BYTES
 
     def _start(self, gid: int, group: _Group) -> None:
         def run(job: Job, key: Hashable) -> Script:
@@ -160,14 +176,14 @@ class Job(Task):
     def read(self, index: int) -> Generator[None, Any, Entry]:
         """An entry of the group. It waits for the budget, the disk or a repair. Raises KeyError if it is gone."""
         jobs = self._jobs
-        if jobs.last_read is not None and (jobs.last_read[0], jobs.last_read[1].index) == (self.group, index):
-            return jobs.last_read[1]
         while True:
+            if (self.group, index) in jobs.cached:
+                return jobs.cached[self.group, index]
             if jobs.budget > 0:
                 with suppress(RepairPending):
                     entry = jobs.directory.entry(self.group, index)
                     jobs.budget -= len(entry.data) / READ_BYTES_MAX
-                    jobs.last_read = (self.group, entry)
+                    jobs.cache(self.group, entry)
                     return entry
             yield from self.pause()
 

@@ -6,7 +6,7 @@ from typing import Any
 from cluster.interfaces import RepairPending
 from cluster.types import Entry
 from node.control.jobs import READ_BYTES_MAX, Job, JobKind
-from node.session.pending_requests import Script
+from node.session.pending_requests import Script, Signal
 from tests.control.lone_leader import LoneLeader
 
 
@@ -73,3 +73,22 @@ def test_job_of_a_machine_that_was_replaced_is_closed() -> None:
     scene.step()
     scene.machine = SimpleNamespace(due=[10])
     assert scene.step() + scene.step() == ["10 closed", 10, 11]
+
+
+def test_jobs_with_a_cache_read_the_same_entries_once() -> None:
+    read, seen = [], []
+
+    def work(job: Job, key: str) -> Script:
+        for index in range(6):
+            seen.append((key, (yield from job.read(index)).index))
+        yield from job.wait(Signal())
+
+    leader = LoneLeader(
+        JobKind(lambda _: "abc", work, cached_bytes=2 * READ_BYTES_MAX),
+        lambda index: read.append(index) or Entry(index, 1, 0, 0, bytes(READ_BYTES_MAX // 4)),
+    )
+    for _ in range(6):
+        leader.step(leader)
+    assert (read, len(seen)) == (list(range(6)), 18)
+    leader.jobs.step({})
+    assert not leader.jobs.cached

@@ -30,6 +30,8 @@ from node.session.pending_requests import PendingRequests, Script, Task
 RUNNING_MAX = 8
 """Queues of one shard that are copied at once, beside those that must switch with them. Each reason has as many, so
 moves that wait for room cannot hold up those that would make it."""
+CACHED_BYTES = 16 << 20
+"""Queues that share their entries are copied side by side, and each would read them all."""
 SHORT_ROUND_BYTES = 256 << 10
 SHORT_ROUND_MS = 200
 """Clients wait for the last round. It begins after one that was within either limit."""
@@ -91,7 +93,9 @@ class Transfers:
         self.coordinator = coordinator
         self._shards = shards
         self._due: dict[QueueMachine, dict[tuple[int, MovePlan], None]] = {}
-        self._jobs = Jobs(JobKind(self._due.__getitem__, self._run), requests, host.directory)
+        self._jobs = Jobs(
+            JobKind(self._due.__getitem__, self._run, cached_bytes=CACHED_BYTES), requests, host.directory
+        )
         self.running: dict[int, Transfer] = {}
         self.sent_bytes = 0
         self.given_up: deque[tuple[int, MovePlan, str]] = deque(maxlen=GIVEN_UP_MAX)
@@ -122,6 +126,8 @@ class Transfers:
             yield from self.running[uid].run()
         finally:
             del self.running[uid]
+            if not self.running:
+                self._jobs.evict(0)
 
 
 class Transfer:
