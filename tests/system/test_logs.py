@@ -42,6 +42,7 @@ LOGGERS = {
         "node.runtime.restored_start",
         "node.storage.crash_marker",
         "node.storage.prefetcher",
+        "node.storage.shrinker",
         "node.storage.roster_file",
         "node.storage.salvage",
         "node.storage.site_record",
