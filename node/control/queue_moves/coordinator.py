@@ -79,7 +79,7 @@ class MoveCoordinator:
         self._shards = shards
         self._frontend = frontend
         self._workers: dict[int, Worker] = {}  # by uid: a queue has one command in flight
-        self._seen_ms: dict[Move, int] = {}  # when its present phase was first seen
+        self._seen_ms: dict[Move, int] = {}  # when its present phase was first seen, by `Clock.run_ms`
         self._leaders: dict[Move, int] = {}  # of the target, since then
         self._import_ends: dict[
             int, int
@@ -100,7 +100,7 @@ class MoveCoordinator:
             if move.phase is Phase.SWITCHED and group in self._shards:
                 leader = self._directory.handles[group].leader
                 if not leader or self._leaders.get(move) != leader:  # nobody could claim so far
-                    self._leaders[move], self._seen_ms[move] = leader, self._directory.clock.now_ms
+                    self._leaders[move], self._seen_ms[move] = leader, self._directory.clock.run_ms
             if self._leads(group) or (group in self._shards and self._is_overdue(move, STANDBY_MS)):
                 self._advance(group, uid)
         for uid, move in list(self._metadata.moves.unsettled.items()):
@@ -237,8 +237,8 @@ class MoveCoordinator:
             )
 
     def _is_overdue(self, move: Move, limit_ms: int) -> bool:
-        now_ms = self._directory.clock.now_ms
-        return now_ms >= self._seen_ms.setdefault(move, now_ms) + limit_ms
+        run_ms = self._directory.clock.run_ms
+        return run_ms >= self._seen_ms.setdefault(move, run_ms) + limit_ms
 
     def _report(self, record: QueueRecord, target: int, *, is_moved: bool) -> None:
         self.moved += is_moved

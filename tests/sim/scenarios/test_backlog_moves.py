@@ -12,9 +12,10 @@ from node.message.properties import BasicProperties
 from tests.amqp_client import Received
 from tests.sim.checks.queues import audit
 from tests.sim.cluster import SimCluster
+from tests.sim.cutovers import counts_of, cutover
 from tests.sim.scenarios.test_cluster import step
 from tests.sim.scenarios.test_partitions import client_of, cut, declare, started, wait
-from tests.sim.scenarios.test_queue_moves import begin, holders, is_at_rest, record_of, until
+from tests.sim.scenarios.test_queue_moves import begin, holders, is_at_rest, record_of, until, with_queue
 
 TWINS = ("q", "twin")
 COUNT = 300
@@ -158,3 +159,15 @@ def test_urgent_compaction_waits_a_while_for_a_member_that_lags():
         group.compact_soon()
     wait(cluster, 200)
     assert group.raft.log.first_index > had + 1
+
+
+def test_time_that_a_node_has_missed_makes_no_claim_overdue():
+    cluster, client = with_queue()
+    uid = record_of(cluster).uid
+    client.amqp.consume(1, "q", "c")
+    step(cluster, client, 100)
+    with cutover(cluster, uid, "before the claim"):
+        wait(cluster, 50)
+        cluster.world.machines[3].clock_ms += 3_600_000
+        wait(cluster, 300)
+    assert counts_of(cluster, uid) == (0, 0, 1)
