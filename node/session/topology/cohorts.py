@@ -52,7 +52,11 @@ class Cohorts:
     ) -> Generator[None, Any, Any]:
         """Like `Task.ask`."""
         request_id = script.request(group)
-        return (yield from self.submit(group, request_id, command(request_id, *args, **kwargs)))
+        try:
+            return (yield from self.submit(group, request_id, command(request_id, *args, **kwargs)))
+        except Exception:
+            script.requests.drop(request_id)  # its command may never have left
+            raise
 
     def submit(
         self, group: int, request_id: int, command: Parts, *, will_return: bool = False
