@@ -51,7 +51,7 @@ _CAUSES: dict[int, str] = {
 }
 
 
-def disturbance(host: Host) -> str:
+def blocker(host: Host) -> str:
     """What keeps the balancer from planning any move; empty if nothing does. A cutover needs every member."""
     roster, detector, names = host.roster, host.health.detector, host.membership.names
     if down := sorted(detector.peers.keys() - set(detector.contacts)):

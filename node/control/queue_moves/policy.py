@@ -116,7 +116,7 @@ class MovePolicy:
         self._note_outcomes(now_ms)
         self._disks.measure()
         self._cancel_futile(now_ms)
-        if explanation.disturbance(self._host):
+        if explanation.blocker(self._host):
             self._revisions.clear()
         else:
             self._revisions.append(self._metadata.revision)
@@ -135,8 +135,8 @@ class MovePolicy:
         sentences = [] if self.is_enabled else [explanation.DISABLED]
         if len(roster.node_names) <= roster.replicas:
             return [*sentences, explanation.FULLY_REPLICATED]
-        if disturbance := explanation.disturbance(self._host):
-            return [*sentences, disturbance]
+        if blocker := explanation.blocker(self._host):
+            return [*sentences, blocker]
         if not self._disks.is_measured:
             return sentences or [explanation.MEASURING]
         return sentences + explanation.explain_disks(roster, self._membership.lifecycle.usage)
