@@ -103,9 +103,8 @@ class DiskSpace:
             allocated_bytes(self._file),
             self._used_bytes(),
         )
-        self.reclaimable_bytes = max(
-            0, allocated - used - self._reserve_bytes - (end - used) // FREE_LIST_SHARE
-        )
+        kept = max(self._reserve_bytes, self._sparse.reserve_bytes) + (end - used) // FREE_LIST_SHARE
+        self.reclaimable_bytes = max(0, allocated - used - kept)
         owned = max(used if self._is_sparse else end, allocated)
         self._capacity_bytes = min(map_bytes, owned + disk.f_bavail * disk.f_frsize) - used
         journal_bytes = self._reserve_bytes // RESERVE_SEGMENTS * SEGMENTS

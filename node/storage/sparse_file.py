@@ -4,33 +4,43 @@ A page is punched only under LMDB's write lock, and only if LMDB itself might ov
 reads such a page. So a crash at any point leaves an intact store, and nothing is copied.
 
 LMDB fills the holes before its file grows, so a reserve behind the end (ADR 47) would be of no use. The reserve of a
-sparse file is therefore the pages that LMDB will take next. If these are too scattered for a large value, LMDB passes
-over them, and on a full disk the write then waits for `DiskSpace.unlock_free_pages`.
+sparse file is therefore the pages that LMDB may take next (lmdb/forecast.py).
 """
 
 import os
 import struct
 import threading
+from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from node.storage.allocation import LEFT_BYTES, allocate, allocated_bytes, available_bytes, opened, punch_hole
+from node.storage.lmdb.forecast import Forecast, mark
 from node.storage.lmdb.free_list import FreeList, extents, first_unreusable
 
 STEP_PAGES_MAX = 2048
 STEP_HOLES_MAX = 128
 """Flushes wait for a step, and page faults for a hole."""
 REFILL_TRANSACTIONS = 8
-"""The reserve is filled up after so many transactions, each of about a MiB at most."""
+TRANSACTION_BYTES = 1 << 20
+"""The reserve is filled up after so many transactions, each of about this size at most."""
+SHORT_SCAN_BYTES = 512 << 20
+MARGIN_SHARE = 32
+"""A forecast may have to scan more free space than this, if that is scattered. The next one then adds a share of the
+excess to the reserve, and lasts longer by as much. So the cost for each written byte is bounded."""
 
 _Position = tuple[int, int]
 """In the list of free pages: the id of a record, and how many of its pages are passed."""
 
 
 class SparseFile:
-    """Any thread may use it, outside of a transaction."""
+    """Any thread may use it, outside of a transaction.
+
+    Attributes:
+        reserve_bytes: what the reserve takes. That is more than it can store if the free pages are scattered.
+    """
 
     def __init__(self, directory: Path, environment: Any) -> None:
         self._directory = directory
@@ -38,7 +48,10 @@ class SparseFile:
         self._lmdb = environment
         self._page_bytes = int(environment.stat()["psize"])
         self._lock = threading.Lock()
-        self._reserved: set[int] = set()  # hashes of the records whose pages are allocated
+        self._reserve: list[range] = []
+        self._unallocated: deque[range] = deque()  # of the reserve
+        self._is_reserved = bytearray()  # by page
+        self._forecast_bytes = self._margin_bytes = self.reserve_bytes = 0
         self._refill_at = 0  # the id of a transaction
 
     def check_support(self) -> None:
@@ -52,19 +65,17 @@ class SparseFile:
         Raises:
             OSError; ValueError or struct.error if the list of free pages is damaged.
         """
-        stop = int(self._lmdb.info()["last_txnid"])
-        with self._lmdb.begin(write=True), opened(self._file) as fd:
-            kept = [(key, len(pages)) for key, pages in self._next_pages(fd, kept_bytes)]
-        position = kept[-1] if kept else (0, 0)
+        position, stop = (0, 0), int(self._lmdb.info()["last_txnid"])
+        self._refill_at = 0
         while position[0] < stop:
             with self._lock, self._lmdb.begin(write=True), opened(self._file) as fd:
                 before_bytes, stop = allocated_bytes(self._file), min(stop, first_unreusable(self._lmdb))
-                self._reserved = set()
+                self._renew_forecast(fd, kept_bytes)
                 position = self._punch_some(fd, position, stop)
                 if position[0] >= stop:
                     os.ftruncate(fd, os.fstat(fd).st_size)  # frees the reserve behind the end
-                    self._allocate_next(fd, kept_bytes)
-                    self._refill_at = 0
+                    self._unallocated = deque(self._reserve)
+                    self._allocate_reserve(fd)
                 released_bytes = before_bytes - allocated_bytes(self._file)
             yield released_bytes
 
@@ -75,40 +86,47 @@ class SparseFile:
             if key >= stop:
                 break
             passed = start[1] if key == start[0] else 0
-            for extent in extents(pages[passed : passed + pages_left]):
+            part, flags = pages[passed : passed + pages_left], self._is_reserved
+            for extent in extents([page for page in part if page >= len(flags) or not flags[page]]):
                 punch_hole(fd, offset=extent.start * self._page_bytes, length=len(extent) * self._page_bytes)
-                passed, pages_left, holes_left = (
-                    passed + len(extent),
-                    pages_left - len(extent),
-                    holes_left - 1,
-                )
-                if not (pages_left and holes_left):
-                    return key, passed
+                if not (holes_left := holes_left - 1):
+                    return key, passed + part.index(extent[-1]) + 1
+            if not (pages_left := pages_left - len(part)):
+                return key, passed + len(part)
         return stop, 0
 
     def fill_reserve(self, size_bytes: int) -> None:
-        transaction = int(self._lmdb.info()["last_txnid"])
-        if transaction < self._refill_at:
-            return
+        """As far as the disk has space."""
         # A commit may tear the read of a meta page. The next call tries again.
         with self._lock, self._lmdb.begin(), opened(self._file) as fd, suppress(ValueError, struct.error):
-            if self._allocate_next(fd, size_bytes):
-                self._refill_at = transaction + REFILL_TRANSACTIONS
+            self._renew_forecast(fd, size_bytes)
+            self._allocate_reserve(fd)
 
-    def _allocate_next(self, fd: int, size_bytes: int) -> bool:
-        """Returns whether the disk had space for all."""
-        known, self._reserved = self._reserved, set()
-        for key, pages in self._next_pages(fd, size_bytes):
-            record = hash((key, *pages))
-            if record not in known and not all(self._allocate(fd, each) for each in extents(pages)):
-                return False
-            self._reserved.add(record)
-            size_bytes -= len(pages) * self._page_bytes
-        info = self._lmdb.info()
-        behind = range(info["last_pgno"] + 1, info["map_size"] // self._page_bytes)[
-            : size_bytes // self._page_bytes
-        ]
-        return self._allocate(fd, behind)
+    def _renew_forecast(self, fd: int, size_bytes: int) -> None:
+        """Choose the pages of the reserve, if that is due."""
+        info, page_bytes = self._lmdb.info(), self._page_bytes
+        if info["last_txnid"] < self._refill_at and size_bytes == self._forecast_bytes:
+            return
+        margin_bytes = self._margin_bytes if size_bytes == self._forecast_bytes else 0
+        forecast = Forecast(
+            FreeList(self._directory, fd).records(),
+            (size_bytes + margin_bytes) // page_bytes,
+            page_bytes=page_bytes,
+            unreusable=first_unreusable(self._lmdb),
+        )
+        behind = range(info["last_pgno"] + 1, info["map_size"] // page_bytes)[: forecast.behind_count]
+        allocated = set(self._reserve).difference(self._unallocated)
+        self._reserve, self._is_reserved = [*forecast.extents(), behind], bytearray()
+        self._unallocated = deque([extent for extent in self._reserve if extent not in allocated])
+        for extent in filter(None, self._reserve):
+            mark(self._is_reserved, extent)
+        self._forecast_bytes, self.reserve_bytes = size_bytes, self._is_reserved.count(1) * page_bytes
+        self._refill_at = info["last_txnid"] + REFILL_TRANSACTIONS + margin_bytes // TRANSACTION_BYTES
+        self._margin_bytes = max(0, forecast.scanned_count * page_bytes - SHORT_SCAN_BYTES) // MARGIN_SHARE
+
+    def _allocate_reserve(self, fd: int) -> None:
+        while self._unallocated and self._allocate(fd, self._unallocated[0]):
+            self._unallocated.popleft()
 
     def _allocate(self, fd: int, pages: range) -> bool:
         """In parts, because it is unknown which of the pages need space."""
@@ -120,11 +138,3 @@ class SparseFile:
                 return False
             pages = pages[count:]
         return True
-
-    def _next_pages(self, fd: int, size_bytes: int) -> Iterator[tuple[int, list[int]]]:
-        """The beginning of the list of free pages."""
-        count = size_bytes // self._page_bytes
-        for key, pages in FreeList(self._directory, fd).records():
-            yield key, pages[:count]
-            if (count := count - len(pages)) <= 0:
-                return

@@ -14,10 +14,14 @@ from node.storage import sparse_file
 from node.storage.allocation import allocated_bytes, opened
 from node.storage.disk_space import RESERVE_SEGMENTS
 from node.storage.lmdb.free_list import FreeList
+from node.storage.lmdb.schema import PIECE_BYTES_MAX
 from node.storage.sparse_file import SparseFile
 from tests.storage.conftest import SEGMENT_BYTES, Harness, entries, entry
 
 BODY = b"x" * 50_000
+MIXED = [100, 4_000, 9_000, 30_000, 50_000, PIECE_BYTES_MAX]
+EXTENT_TREE_BYTES = 4096
+"""The file system may need a block for its own records."""
 COUNT = 200
 KEPT = range(20, COUNT + 1, 20)
 RESERVE_BYTES = RESERVE_SEGMENTS * SEGMENT_BYTES
@@ -60,8 +64,9 @@ def test_holes_are_no_free_space_of_a_full_disk(harness: Harness, monkeypatch: p
     harness.close()
 
 
-def test_the_next_writes_that_fit_fall_into_the_reserve(
-    harness: Harness, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("sizes", [[4_000] * 13, [50_000], [100, 65_000, 4_000, 20_000]])
+def test_the_next_writes_fall_into_the_reserve(
+    harness: Harness, monkeypatch: pytest.MonkeyPatch, sizes: list[int]
 ) -> None:
     """Also when the holes are used up, and the file grows again."""
     monkeypatch.setattr(sparse_file, "REFILL_TRANSACTIONS", 1)
@@ -71,9 +76,40 @@ def test_the_next_writes_that_fit_fall_into_the_reserve(
     for number in range(COUNT + 50):
         environment.space.refresh()
         before_bytes = allocated_bytes(file)
-        environment.meta.put({b"%d %d" % (number, page): "x" * 4_000 for page in range(13)})
+        environment.meta.put({b"%d %d" % (number, at): "x" * size for at, size in enumerate(sizes)})
         assert allocated_bytes(file) - before_bytes < len(BODY) // 2, number
     harness.close()
+
+
+@pytest.mark.parametrize("written", [[50_000], [PIECE_BYTES_MAX], MIXED], ids=str)
+@pytest.mark.parametrize(
+    ("order", "freed"), [("ascending", [50_000]), ("random", [4_000]), ("random", MIXED)]
+)
+def test_the_reserve_lasts_without_a_refill_among_scattered_holes(
+    tmp_path: Path, order: str, freed: list[int], written: list[int]
+) -> None:
+    """As when another program has filled the disk: no write may need a further block."""
+    chance, file = random.Random(1), tmp_path / "data.mdb"
+    keys = [b"%06d" % number for number in range(30 * RESERVE_BYTES * len(freed) // sum(freed))]
+    with lmdb.open(str(tmp_path), map_size=1 << 28, sync=False) as environment:
+        with environment.begin(write=True) as txn:
+            for key in keys:
+                txn.put(key, bytes(chance.choice(freed)))
+        deleted = keys[: len(keys) // 2 : 2] + keys[len(keys) // 2 :]
+        if order == "random":
+            chance.shuffle(deleted)
+        for start in range(0, len(deleted), 40):
+            with environment.begin(write=True) as txn:
+                for key in deleted[start : start + 40]:
+                    txn.delete(key)
+        assert sum(SparseFile(tmp_path, environment).punch(RESERVE_BYTES)) > 10 * RESERVE_BYTES
+        before_bytes = allocated_bytes(file)
+        for number in range(3):
+            with environment.begin(write=True) as txn:
+                left_bytes = RESERVE_BYTES // 4  # the last quarter is for the pages of the trees
+                while (left_bytes := left_bytes - (size := chance.choice(written))) > 0:
+                    txn.put(b"new %d %d" % (number, left_bytes), bytes(size))
+        assert allocated_bytes(file) - before_bytes <= EXTENT_TREE_BYTES
 
 
 def test_a_file_system_without_holes_refuses(harness: Harness, monkeypatch: pytest.MonkeyPatch) -> None:

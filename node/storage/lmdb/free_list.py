@@ -80,7 +80,7 @@ class FreeList:
 def first_unreusable(environment: Any) -> int:
     """The records from this id on have pages that a reader or the older meta page needs (mdb.c: mdb_find_oldest).
 
-    Call it within a write transaction.
+    Only a write transaction keeps it from changing.
     """
     readers = [line.split()[-1] for line in environment.readers().splitlines()]
     return min([int(environment.info()["last_txnid"]), *[int(each) for each in readers if each.isdigit()]])
