@@ -102,6 +102,28 @@ def test_cutover_waits_for_a_queue_that_was_declared_during_the_copy():
     assert not plan(driver, b, 3)
 
 
+def test_a_wave_looks_only_at_its_own_queues():
+    driver, uids = with_group(10 * moves.TOGETHER_MAX)
+    shards, seen = driver.machine.colocation.by_shard(uids[0]), []
+
+    class Watched(list):
+        def __iter__(self):
+            return (seen.append(uid) or uid for uid in super().__iter__())
+
+    shards[1] = Watched(shards[1])
+    assert plan(driver, uids[0]) and begin(driver, uids[0])
+    assert seen == list(targets(driver)) == uids[: moves.TOGETHER_MAX]
+
+
+def test_a_wave_does_not_depend_on_the_order_in_which_queues_have_joined():
+    driver, names = MetadataDriver(), [f"q{n}" for n in range(moves.TOGETHER_MAX + 2)]
+    uids = [driver.queue(name, group=1).uid for name in names]
+    for name in reversed(names):
+        driver.run(changes.change_queue(1, "/", name, SHOP))
+    assert members(driver, uids[0]) == uids and plan(driver, uids[0])
+    assert list(targets(driver)) == uids[: moves.TOGETHER_MAX]
+
+
 def test_large_group_follows_in_waves():
     driver, uids = with_group(2 * moves.TOGETHER_MAX + 1)
     plan(driver, uids[-1])

@@ -1,9 +1,11 @@
 """`metadata.colocation`: the queues of a vhost that `x-colocate` keeps in one shard.
 
-It is an index without rows of its own. Its order differs after a restore, so `apply` must not depend on that.
+It is an index without rows of its own. The order of its keys differs after a restore, so `apply` must not depend on
+that.
 """
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from bisect import bisect_left, insort
+from collections.abc import Callable, Mapping, Sequence
 
 from cluster.replication.steps import Steps
 from node.broker.metadata.policies.policy import Policy
@@ -21,7 +23,7 @@ class Colocation(MetadataPart):
     """Queues that cannot move belong to no group.
 
     Attributes:
-        groups: the uids of each group, by shard.
+        groups: the uids of each group, by shard. They ascend, so that all replicas find the same next wave at once.
         split: the groups that are in several shards.
     """
 
@@ -32,7 +34,7 @@ class Colocation(MetadataPart):
         self._topology = topology
         self._is_bound = is_bound
         self._places: dict[int, tuple[ColocationKey, int]] = {}
-        self.groups: dict[ColocationKey, dict[int, dict[int, None]]] = {}
+        self.groups: dict[ColocationKey, dict[int, list[int]]] = {}
         self.split: dict[ColocationKey, None] = {}
         topology.on_put.append(self.update)
         topology.on_drop.append(self._drop)
@@ -40,7 +42,7 @@ class Colocation(MetadataPart):
     def key_of(self, uid: int) -> ColocationKey | None:
         return self._places[uid][0] if uid in self._places else None
 
-    def by_shard(self, uid: int) -> Mapping[int, Collection[int]]:
+    def by_shard(self, uid: int) -> Mapping[int, Sequence[int]]:
         """The group of a queue, or else the queue alone. Do not keep it."""
         if uid in self._places:
             return self.groups[self._places[uid][0]]
@@ -53,11 +55,14 @@ class Colocation(MetadataPart):
     # -- for the machine
 
     def update(self, record: QueueRecord) -> None:
-        self._drop(record.uid)
-        if (key := key_for(record)) is not None and not self._is_bound(record.uid):
+        key = key_for(record)
+        if key is None or self._is_bound(record.uid):
+            self._drop(record.uid)
+        elif self._places.get(record.uid) != (key, record.group):
+            self._drop(record.uid)
             self._places[record.uid] = (key, record.group)
             shards = self.groups.setdefault(key, {})
-            shards.setdefault(record.group, {})[record.uid] = None
+            insort(shards.setdefault(record.group, []), record.uid)
             if len(shards) > 1:
                 self.split[key] = None
 
@@ -86,7 +91,7 @@ class Colocation(MetadataPart):
             return
         key, shard = self._places.pop(uid)
         shards = self.groups[key]
-        del shards[shard][uid]
+        del shards[shard][bisect_left(shards[shard], uid)]
         if not shards[shard]:
             del shards[shard]
         if len(shards) <= 1:

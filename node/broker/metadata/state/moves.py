@@ -153,7 +153,7 @@ class Moves(MetadataPart):
         for source in sorted(shards.keys() - {target}):
             if (room := count_max - len(self.plans)) <= 0:
                 break
-            for each in islice(filterfalse(self.plans.__contains__, sorted(shards[source])), room):
+            for each in islice(filterfalse(self.plans.__contains__, shards[source]), room):
                 if not self._is_any_draining([each]):
                     plan_id = self._context.new_uid(meta)
                     self._put_plan(each, MovePlan(plan_id, source, target, reason, meta.ts))
