@@ -200,7 +200,12 @@ class NodeCore:
         self.copy_pacing = CopyPacing(host, self.transfers.running, frontend.context)
         self._gathering = Gathering(host, metadata, shards, self.mover)
         self.move_policy = MovePolicy(
-            host, metadata=metadata, shards=shards, transfers=self.transfers, is_enabled=moves_queues
+            host,
+            metadata=metadata,
+            shards=shards,
+            transfers=self.transfers,
+            gathering=self._gathering,
+            is_enabled=moves_queues,
         )
         self.name_eviction = NameEviction(frontend.context, shards, self.auditor)
         self.retiring = Retiring(frontend, host.handles)

@@ -169,6 +169,7 @@ def test_operator_learns_what_is_in_the_way() -> None:
         (Obstacle.SHARED, "fanout"),
         (Obstacle.BOUND, "sessions"),
         (Obstacle.PLACED, "operator"),
+        (Obstacle.SPLIT, "colocation group"),
     ):
         model = full().join(DISK, DISK, DISK)
         model.backlogs = [each._replace(obstacle=obstacle) for each in model.backlogs]

@@ -34,6 +34,7 @@ class Obstacle(IntEnum):
     PLACED = 9  # by an operator
     BACKING_OFF = 10
     MANY_NAMES = 11
+    SPLIT = 12  # its colocation group is in several shards
 
 
 class Backlog(NamedTuple):

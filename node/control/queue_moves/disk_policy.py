@@ -170,7 +170,9 @@ class DiskPolicy:
                 obstacle = Obstacle.MANY_NAMES
             elif (placed and can_wait) or not placed.isdisjoint(members) or uid in metadata.moves.plans:
                 obstacle = Obstacle.PLACED
-            elif self._is_backing_off(uid) or len(metadata.colocation.by_shard(uid)) > 1:
+            elif len(metadata.colocation.by_shard(uid)) > 1:
+                obstacle = Obstacle.SPLIT
+            elif self._is_backing_off(uid):
                 obstacle = Obstacle.BACKING_OFF
             weight = sum([weights.by_uid.get(each, 0) for each in members])
             yield Backlog(uid, round(scale.factor * weight), obstacle)

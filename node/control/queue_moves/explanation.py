@@ -16,6 +16,10 @@ MEASURING = "The nodes are measuring their disks and queues after a change. Move
 FULLY_REPLICATED = "Every node stores every queue, so no move can free disk space. Add nodes for more room."
 EVEN = "The disks are evenly used."
 ALL_FULL = "All disks are about equally full. Add nodes, grow the disks, or consume or purge queues."
+GATHERING = (
+    "The queues of a colocation group are apart. They move together once all nodes are up and run this release. "
+    "After a move that was cancelled or given up, that can take ten minutes."
+)
 SHARDS_MAX = 3
 """So many shards are explained, the largest first."""
 
@@ -47,6 +51,7 @@ _CAUSES: dict[int, str] = {
         "they are streams with so many names of readers and publishers that a move would pause their clients for "
         "seconds. They move under a disk alarm, or with `warren queues move`."
     ),
+    Obstacle.SPLIT: "their colocation group must first come together in one shard.",
     Obstacle.BACKING_OFF: "their last move has just ended or was cancelled. They will be tried again.",
 }
 
@@ -69,6 +74,15 @@ def blocker(host: Host) -> str:
         if gid and handle.configuration.voters != roster.placements[gid].voters:
             return "Queues move once the replicas of the shards are in place."
     return ""
+
+
+def explain_split(count: int, smallest_bytes: int) -> str:
+    """For the colocation groups that fit nowhere."""
+    groups, which = ("group stays", "It") if count == 1 else ("groups stay", "The smallest")
+    return (
+        f"{count} colocation {groups} apart, because no shard has room on all its nodes. {which} holds about "
+        f"{max(1, smallest_bytes >> 20)} MiB. Add nodes, grow the disks, or consume or purge queues."
+    )
 
 
 def explain_disks(roster: Roster, usage: Usage) -> list[str]:

@@ -1,7 +1,8 @@
 """Brings a colocation group that is in several shards into the one that has most of its bytes.
 
-Only a replica knows the size of a queue, so the leaders of those shards tell the leader of the metadata. That one plans
-the move of one member, and the others follow (`Moves`). A group with a plan is on its way, and is left alone.
+Only a replica knows the size of a queue, so the leaders of those shards tell all members, and each can say why a group
+stays apart. The leader of the metadata plans the move of one queue, and the others follow (`Moves`). A group with a
+plan is on its way, and is left alone.
 """
 
 from collections.abc import Collection, Mapping
@@ -18,7 +19,9 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import PLANS_MAX, TOGETHER_MAX, ColocationKey, MoveReason
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import Behaviour
+from node.control.queue_moves import explanation
 from node.control.queue_moves.coordinator import MoveCoordinator
+from node.control.queue_moves.disk_balance import is_as_safe
 
 GROUPS_MAX: Final = 32
 WEIGHED_MAX: Final = 256
@@ -36,6 +39,7 @@ RETRY_MS_MAX: Final = 600_000
 class _SplitGroup:
     sizes: dict[int, int] = field(default_factory=dict)  # by shard
     planned_bytes: int = 0
+    lacks_room: bool = False
     retry: Backoff = field(default_factory=lambda: Backoff(RETRY_MS_MIN, RETRY_MS_MAX))
 
 
@@ -59,7 +63,7 @@ class Gathering:
     def start_pass(self) -> None:
         """Call this about once a second."""
         split, handle = self._colocation.split, self._host.handles[METADATA_GROUP]
-        self._reported = {key: each for key, each in self._reported.items() if key in split and handle.leads}
+        self._reported = {key: each for key, each in self._reported.items() if key in split}
         if not split or not handle.leader or handle.version < Behaviour.RELEASE_1_1:
             return
         self._host.rest.note_activity()
@@ -71,44 +75,63 @@ class Gathering:
             parts = [group[shard] for group in groups if shard in group]
             if parts and self._host.handles[shard].leads:
                 report = ColocatedBytes(shard, tuple([_weigh(machine, uids) for uids in parts]))
-                if handle.leader == self._host.membership.node:
-                    self._receive(handle.leader, report)
-                else:
-                    self._host.messenger.send(handle.leader, report)
+                self._receive(self._host.membership.node, report)
+                for node in self._host.health.detector.contacts:
+                    self._host.messenger.send(node, report)
         if handle.leads:
             self._cancel_without_room()
-            self._plan(keys)
+        self._review(keys, may_plan=handle.leads)
+
+    def explain(self) -> list[str]:
+        """Why groups are apart although no move is planned."""
+        if not (split := self._colocation.split):
+            return []
+        if stuck := [each.sizes for key, each in self._reported.items() if each.lacks_room and key in split]:
+            return [explanation.explain_split(len(stuck), min([sum(sizes.values()) for sizes in stuck]))]
+        return [explanation.GATHERING]
 
     def _receive(self, _node: int, report: ColocatedBytes) -> None:
         for uid, size_bytes in report.counts:
             if (key := self._colocation.key_of(uid)) is not None:
                 self._reported.setdefault(key, _SplitGroup()).sizes[report.group] = size_bytes
 
-    def _plan(self, keys: list[ColocationKey]) -> None:
+    def _review(self, keys: list[ColocationKey], *, may_plan: bool) -> None:
         now_ms, count = self._host.clock.now_ms, len(self._moves.plans)
         on_their_way = set(map(self._colocation.key_of, [*self._moves.plans, *self._moves.active]))
         reserved = sum([each.planned_bytes for key, each in self._reported.items() if key in on_their_way])
         for key in filter(self._reported.__contains__, keys):
             shards, group = self._colocation.groups[key], self._reported[key]
             if key in on_their_way:
-                group.sizes.clear()
+                group.sizes, group.lacks_room = {}, False
                 group.retry.due_ms = now_ms + group.retry.delay_ms
-            elif count < OWN_PLANS_MAX and group.retry.is_due(now_ms) and shards.keys() <= group.sizes.keys():
-                sizes = {shard: group.sizes[shard] for shard in shards}
-                if target := self._choose_target(sizes, reserved):
+            elif shards.keys() <= group.sizes.keys():
+                sizes = group.sizes = {shard: group.sizes[shard] for shard in shards}
+                target = self._choose_target(sizes, reserved)
+                group.lacks_room = not target
+                if target and may_plan and count < OWN_PLANS_MAX and group.retry.is_due(now_ms):
                     sources = sorted(shards.keys() - {target})
-                    uid = min(shards[sources[0]])
+                    uid = shards[sources[0]][0]
                     self._mover.begin(uid, source=sources[0], target=target, reason=MoveReason.COLOCATION)
                     group.retry.start(now_ms)
-                    group.planned_bytes = sum(sizes.values()) - sizes[target]
+                    group.planned_bytes = sum(sizes.values()) - sizes.get(target, 0)
                     reserved += group.planned_bytes
                     count += min(sum([len(shards[source]) for source in sources]), TOGETHER_MAX)
 
     def _choose_target(self, sizes: dict[int, int], reserved_bytes: int) -> int:
-        """0: no shard of the group has room for the rest, beside the other groups that are being gathered."""
+        """One of the group's shards, or else any other. 0: none has room, beside the groups that are on their way."""
         total = reserved_bytes + sum(sizes.values())
         roomy = [shard for shard in sorted(sizes) if self._has_room(shard, total - sizes[shard])]
-        return max(roomy, key=sizes.__getitem__, default=0)
+        if roomy:
+            return max(roomy, key=sizes.__getitem__)
+        roster, free = self._host.roster, self._host.membership.lifecycle.usage.free
+        homes = [each.voters for shard, each in enumerate(roster.placements) if shard in sizes]
+        rooms = {
+            shard: min([free.get(node, 0) for node in voters], default=0)
+            for shard, (voters, _) in enumerate(roster.placements)
+            if shard != METADATA_GROUP and self._has_room(shard, total)
+            if all(is_as_safe(roster, voters, home) for home in homes)
+        }
+        return max([shard for shard in rooms if rooms[shard] >= total], key=rooms.__getitem__, default=0)
 
     def _cancel_without_room(self) -> None:
         """Such a copy would keep the disk alarm on. Whoever has moved a member on purpose decides for that group."""

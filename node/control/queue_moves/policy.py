@@ -26,6 +26,7 @@ from node.control.queue_moves import explanation
 from node.control.queue_moves.busy_queues import BusyQueue, QueueBalancer
 from node.control.queue_moves.disk_balance import is_as_safe, is_downhill
 from node.control.queue_moves.disk_policy import DiskPolicy
+from node.control.queue_moves.gathering import Gathering
 from node.control.queue_moves.traffic import TrafficMeter
 from node.control.queue_moves.transfers import Activity, Transfer, Transfers
 from node.control.queue_placement import (
@@ -84,6 +85,7 @@ class MovePolicy:
         metadata: MetadataMachine,
         shards: Mapping[int, QueueMachine],
         transfers: Transfers,
+        gathering: Gathering,
         is_enabled: bool,
     ) -> None:
         self.is_enabled = is_enabled
@@ -93,6 +95,7 @@ class MovePolicy:
         self._metadata = metadata
         self._shards = shards
         self._transfers = transfers
+        self._gathering = gathering
         self._mover = transfers.coordinator
         self._disks = DiskPolicy(host, metadata, shards, self._mover, self._is_backing_off)
         # The revisions of the metadata in the last steady passes.
@@ -129,9 +132,12 @@ class MovePolicy:
 
     def explain(self) -> list[str]:
         """Why no queue moves, and what to do about it, in sentences. There are none while moves are planned."""
-        roster = self._host.roster
         if self._metadata.moves.plans:
             return []
+        return self._gathering.explain() + self._explain_balance()
+
+    def _explain_balance(self) -> list[str]:
+        roster = self._host.roster
         sentences = [] if self.is_enabled else [explanation.DISABLED]
         if len(roster.node_names) <= roster.replicas:
             return [*sentences, explanation.FULLY_REPLICATED]

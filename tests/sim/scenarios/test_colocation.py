@@ -4,7 +4,7 @@ import pytest
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
-from node.control.queue_moves import copy_sender, gathering, transfers
+from node.control.queue_moves import copy_sender, explanation, gathering, transfers
 from node.control.usage_reports import DiskGauges
 from node.protocols.amqp091.wire import methods
 from tests.amqp_client import Received, Replied
@@ -90,8 +90,29 @@ def test_gathering_gives_way_to_a_full_disk_and_resumes_with_room(monkeypatch):
     until(cluster, lambda: is_at_rest(cluster))
     wait(cluster, 3_000)
     assert is_at_rest(cluster) and len(shards_of(cluster)) == 2
+    for core in cluster.cores.values():
+        assert "1 colocation group stays apart, because no shard has room" in core.move_policy.explain()[0]
     cluster.cores[3].usage_reports._disk = DiskGauges()
+    until(cluster, lambda: len(shards_of(cluster)) == 1 and is_at_rest(cluster))
+    assert cluster.cores[3].move_policy.explain() == [explanation.DISABLED, explanation.FULLY_REPLICATED]
+
+
+def test_group_that_fits_none_of_its_shards_gathers_in_another():
+    cluster = started(5, 5)
+    until(cluster, cluster.is_placed)
+    for node in (1, 2):
+        declare(cluster, client_of(cluster, node), f"q{node}", durable=True)
+    homes, core = shards_of(cluster), cluster.cores[1]
+    first, second = [set(core.host.roster.placements[shard].voters) for shard in homes]
+    cluster.cores[min(first & second)].usage_reports._disk = DiskGauges(free_bytes=lambda: 0)
+    wait(cluster, 2_000)
+    core.submit(
+        METADATA_GROUP, changes.set_policy(0, "/", "p", pattern="^q", definition={"colocate": "shop"})
+    )
+    until(cluster, lambda: core.metadata.colocation.split)
+    assert explanation.GATHERING in core.move_policy.explain()
     until(cluster, lambda: len(shards_of(cluster)) == 1)
+    assert shards_of(cluster).isdisjoint(homes)
 
 
 def test_group_follows_its_smallest_queue_which_waits_for_the_largest(monkeypatch):
