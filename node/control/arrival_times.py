@@ -2,12 +2,12 @@
 
 from typing import Final
 
-from cluster.interfaces import DamagedRow, LogStore
+from cluster.interfaces import DamagedRow, LogStore, ReadPending
 from cluster.multiraft.directory import GroupDirectory
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import NO_MOVE
 from node.broker.queues import commands
-from node.broker.queues.commands.publishing import arrival_ms
+from node.broker.queues.commands.publishing import KIND_ENQUEUE_COPIED, arrival_ms
 from node.broker.queues.moves.places import Place
 
 KEPT_MAX: Final = 16_384
@@ -21,20 +21,28 @@ class ArrivalTimes:
         self._store = store
         self._metadata = metadata
         self._kept: dict[int, tuple[tuple[int, ...], int]] = {}  # by uid: the command read last, and its time
+        # By uid: its group and its last move, and a time of that log after which no entry has copies of its messages.
+        self._copied_until: dict[int, tuple[tuple[int, int], int]] = {}
 
     def of(self, group: int, uid: int, place: Place) -> int:
-        """0: it is unreadable here, or in a transient group."""
+        """0: it is unreadable here, on its way from the disk, or in a transient group."""
         index, command_offset, record = place
         ts = self._directory.entry_time(group, index)
-        if not ts or self._metadata.moves.last(uid) is NO_MOVE:
+        if not ts or (move := self._metadata.moves.last(uid)) is NO_MOVE:
+            return ts
+        stay, until_ts = self._copied_until.get(uid, (None, 0))
+        if stay == (group, move.id) and ts > until_ts:
             return ts
         command = (group, index, command_offset, ts)
         if uid not in self._kept or self._kept[uid][0] != command:
             try:
-                found = commands.find(self._store.data(group, index), command_offset, record, 1)
-            except (KeyError, DamagedRow):
+                found = commands.find(self._store.entry_nowait(group, index).data, command_offset, record, 1)
+            except (KeyError, DamagedRow, ReadPending):
                 return 0
             if len(self._kept) >= KEPT_MAX:
                 self._kept.clear()
+                self._copied_until.clear()
             self._kept[uid] = command, arrival_ms(found.data, found.command_offset, ts) if found.data else 0
+            if found.data and found.data[found.command_offset] != KIND_ENQUEUE_COPIED:
+                self._copied_until[uid] = (group, move.id), ts
         return self._kept[uid][1]
