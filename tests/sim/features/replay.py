@@ -5,16 +5,13 @@ Clients cannot know when an ack was applied. So a ledger follows the committed l
 
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any
 
 from cluster.replication.state_machine import Meta
-from cluster.replication.steps import finish
+from cluster.replication.steps import Steps
 from cluster.types import METADATA_GROUP, Entry
 from node.broker.effects import Rejection, Reply
-from node.broker.queues.clock import is_restarted_by
-from node.broker.queues.commands import CommandKind, framing
-from node.broker.queues.engine import Engine
-from node.broker.queues.machine import QueueMachine
+from node.broker.queues.commands import CommandKind
+from node.broker.queues.part import Handler
 from node.broker.queues.replay.commands import REPLAY, Period, cancel_replay, start_replay
 from node.broker.queues.state.runs import COUNT, FIRST, RETURNS
 from node.broker.version import Behaviour
@@ -112,12 +109,16 @@ class Account:
 
 
 class Ledger(Reference):
-    """Applies a shard's commands one by one, and sees only the replies and what consumers hold."""
+    """Sees only the replies, and what consumers hold between a shard's commands.
+
+    It must assign exactly as the replicas do, because a move imports the state of one of them.
+    """
 
     def __init__(self, feature: Replays, group: int) -> None:
         super().__init__(feature.run.cluster.first_version_of(group))
-        self._machine.apply = self._apply_each
-        self._machine._engine.begin = self._begin
+        handlers = self._machine._handlers
+        for kind, (since, handler) in handlers.items():
+            handlers[kind] = (since, partial(self._apply_command, kind=kind, handler=handler))
         self._feature = feature
         self._account, self._log = feature.account, feature.run.model.groups[group]
 
@@ -129,31 +130,22 @@ class Ledger(Reference):
         super().apply(entry)
         self._observe()
 
-    def _begin(self, now: int, version: int, incarnation: int) -> bool:
-        """An unfinished assignment goes on before the command, and may end a replay."""
-        Engine.begin(self._machine._engine, now, version, incarnation)
-        finish(self._machine._engine.catch_up())
-        self._observe()
-        return False
-
-    def _apply_each(self, meta: Meta, data: bytes, offset: int) -> list[Any]:
-        self._observe()
-        clock = self._machine._clock
-        if is_restarted_by(clock, data, offset):  # that counts for the whole entry
-            clock.stopped_ts = 0
-        meta = meta._replace(ts=clock.stopped_ts or meta.ts)
-        for kind, start, body, end in framing.frames(data, offset):
-            effects: Any = QueueMachine.apply(self._machine, meta, data[:end], start)
-            if kind == CommandKind.START_REPLAY:
-                reply = next(each for each in effects[-1].by_origin[meta.origin] if isinstance(each, Reply))
-                self._start(reply.value, Period(*REPLAY.unpack_from(data, body)[2:4]), meta.ts)
-            elif kind == CommandKind.CANCEL_REPLAY and self._has_queue:
-                self._feature.run.changes["replays cancelled"] += bool(self._account.owed)
-                self._account.allowed, self._account.owed = set(), set()
-            released = self._observe()
-            if kind in (CommandKind.SETTLE, CommandKind.SETTLE_MANY):
-                self._account.acked |= dict.fromkeys(released, meta.ts)
-        return []
+    def _apply_command(
+        self, meta: Meta, data: bytes, body: int, end: int, *, kind: int, handler: Handler
+    ) -> Steps[None]:
+        self._observe()  # an unfinished assignment has gone on before the command, and may have ended a replay
+        yield from handler(meta, data, body, end) or ()
+        if kind == CommandKind.START_REPLAY:
+            effects = self._machine._engine.effects.others[meta.origin]
+            request_id, _, *period = REPLAY.unpack_from(data, body)[:4]
+            (reply,) = [each for each in effects if isinstance(each, Reply) and each[0] == request_id]
+            self._start(reply.value, Period(*period), meta.ts)
+        elif kind == CommandKind.CANCEL_REPLAY and self._has_queue:
+            self._feature.run.changes["replays cancelled"] += bool(self._account.owed)
+            self._account.allowed, self._account.owed = set(), set()
+        released = self._observe()
+        if kind in (CommandKind.SETTLE, CommandKind.SETTLE_MANY):
+            self._account.acked |= dict.fromkeys(released, meta.ts)
 
     def _start(self, count: int | Rejection, period: Period, now: int) -> None:
         if isinstance(count, Rejection):
