@@ -1,5 +1,6 @@
 """The part that moves the queues of all others between shards, with crashes at each step of a move."""
 
+import math
 import random
 from typing import Any
 from unittest import mock
@@ -141,12 +142,34 @@ class Moves(Part):
             if isinstance(output, QueueMoved):
                 self.run.world.note(f"n{sim.id}", "moved", output)
                 self.run.changes["queues moved" if output.is_done else "moves aborted"] += 1
+                is_old = self.run.cluster.cores[sim.id].metadata.version < Behaviour.RELEASE_1_1
+                self.run.changes["empty queues moved before the end of an upgrade"] += (
+                    output.is_done and is_old
+                )
 
     def _count_contents(self, queue: Queue) -> None:
-        history, managers = (
-            queue.kind.history,
-            [core.host.backups for core in self.run.cluster.cores.values()],
-        )
+        """At its seal, after which it always arrives."""
+        self.run.changes.update(self._counts_for(queue))
+
+    def _counts_for(self, queue: Queue) -> list[str]:
+        """Each kind of its contents, alone and with each circumstance."""
+        cores = [self.run.cluster.cores[node] for node in self.run.cluster.running()]
+        requests = [backup.request for core in cores for backup in core.host.backups.running]
+        circumstances = {
+            "": True,
+            " during a backup": None in requests,
+            " during a standby's round": any(each is not None for each in requests),
+            " after an upgrade": self.run.is_upgraded,
+        }
+        return [
+            f"queues moved with {what}{when}"
+            for what in self._contents(queue)
+            for when, holds in circumstances.items()
+            if holds
+        ]
+
+    def _contents(self, queue: Queue) -> list[str]:
+        history = queue.kind.history
         messages = {
             "ready messages": queue.ready_count,
             "unacked messages": queue.unacked_count,
@@ -163,13 +186,8 @@ class Moves(Part):
             "a group": "x-colocate" in self.run.arguments.get(self._names.get(queue.uid, ""), ()),
             "ids": queue.dedup_window,
             "a link": any(each.link for each in queue.consumers.by_key.values()),
-            "messages during a backup or a round": any(each.running for each in managers),
-            "messages after an upgrade": self.run.is_upgraded,
         }
-        if any(messages.values()):
-            self.run.changes.update(
-                [f"queues moved with {what}" for what, has in (messages | traits).items() if has]
-            )
+        return [what for what, has in (messages | traits).items() if has] if any(messages.values()) else []
 
     def _on_step_of_move(self, sim: SimNode, name: str, step: object) -> None:
         """Some node has applied a step. If it is the first, it or another node may crash now."""
@@ -284,6 +302,22 @@ class Moves(Part):
 
 def _is_drained(core: NodeCore, record: QueueRecord) -> bool:
     return record.group in core.shards and core.shards[record.group].is_drained(record.uid)
+
+
+class Tour(Moves):
+    """It prefers the queue with the contents that have moved least often in the present circumstances."""
+
+    def _candidates(self, core: NodeCore) -> list[QueueRecord]:
+        records = [each for each in super()._candidates(core) if each.uid not in core.metadata.moves.plans]
+        self._chance.shuffle(records)
+        return sorted(records, key=self._times_moved)[:1]
+
+    def _times_moved(self, record: QueueRecord) -> float:
+        queues = [each.machine.stored_queues() for each in self.run.cluster.replicas(record.group).values()]
+        counts = [
+            name for each in queues if record.uid in each for name in self._counts_for(each[record.uid])
+        ]
+        return min([self.run.changes[name] for name in counts], default=math.inf)
 
 
 class BusyMoves(Moves):

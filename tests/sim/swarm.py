@@ -1,6 +1,8 @@
 """Swarm testing: each seed draws its own mix of features, most of which are absent, so that none hides the others.
 
-Each feature has a coin of its own. So a new row changes only the seeds that draw it.
+Each feature has a coin of its own. So a new row changes only the seeds that draw it. Coins would too seldom bring
+three features together, so some seeds are tours, which move several kinds of queues during a backup, a standby's round
+or an upgrade.
 """
 
 import random
@@ -14,6 +16,7 @@ from tests.sim.fanout import WideFanout
 from tests.sim.features.key_order import KeyOrder
 from tests.sim.features.late_commits import LateCommits
 from tests.sim.features.replay import Replays
+from tests.sim.features.stranded import StrandedLetters
 from tests.sim.links.hops import (
     Bridge,
     DeadLetters,
@@ -24,7 +27,7 @@ from tests.sim.links.hops import (
     StreamShovel,
 )
 from tests.sim.links.part import Links
-from tests.sim.moves import BusyMoves, Moves
+from tests.sim.moves import BusyMoves, Moves, Tour
 from tests.sim.mqtt.part import Mqtt
 from tests.sim.operators import Hollowing, Policies, RollingUpgrade
 from tests.sim.part import Part
@@ -42,6 +45,10 @@ QUIET_MS = 200
 BUSY_NODES = 4
 BUSY_QUIET_MS = 800
 """Busy queues move only among more nodes than replicas, and only while all are well."""
+TOUR_EVERY, TOUR_RESTS = 11, (5, 9)
+"""A seed is a tour if it leaves one of these rests. No other trait goes by that divisor."""
+TOUR_SHIFT_MS = 300
+"""The faults of a tour begin so much later, because no cutover begins while a node is away."""
 ACTOR_MS = (10, 20)
 """For each part that has clients. So a large mix costs little more than a small one."""
 
@@ -98,6 +105,7 @@ FEATURES: dict[str, Row] = {
     "STOMP": Row(0.2, "stomp deliveries"),
     "MQTT": Row(0.17, "MQTT arrivals"),
     **{name: Row(0.13, evidence) for name, (_, evidence) in QUEUE_FEATURES.items()},
+    "stranded letters": Row(0, "stranded: expired"),
     "purges": Row(0.15, "purged"),
     "exclusive queues": Row(0.15, "deliveries of exclusive queues"),
     "declarations": Row(0.15, "declarations seen elsewhere"),
@@ -141,15 +149,44 @@ FEATURES: dict[str, Row] = {
     "newer command": Row(0.2),
 }
 PAIRS = list(combinations([name for name, each in FEATURES.items() if each.evidence], 2))
+TOURED = (
+    "delays",
+    "stranded letters",
+    "shovels",
+    "streams",
+    "priorities",
+    "order by key",
+    "replay",
+    "deduplication",
+)
+TOURED_A_RUN = 4
+OCCASIONS = ("backups", "standby", "upgrade")
+NOT_ON_TOUR = {
+    *QUEUE_FEATURES,
+    *CLIENTS,
+    *SMALL_PARTS,
+    *CHAINS,
+    *OCCASIONS,
+    *("MQTT", "wide fanouts", "streams", "links", "moves to clients", "calm"),
+}
+"""They make way, so that a tour costs no more than another seed."""
 
 
 def drawn(seed: int) -> set[str]:
     names = {
         name for name, each in FEATURES.items() if random.Random(f"{name} in {seed}").random() < each.chance
     }
+    if seed % TOUR_EVERY in TOUR_RESTS:
+        names = names - NOT_ON_TOUR | _draw_tour(seed)
     if "upgrade" in names:  # no older release has them
         names -= {"stream protocol", "late commits"}
     return names if "links" in names else names - CHAINS.keys()
+
+
+def _draw_tour(seed: int) -> set[str]:
+    rng = random.Random(f"tour of {seed}")
+    names = {"tour", "queue moves", rng.choice(OCCASIONS), *rng.sample(TOURED, TOURED_A_RUN)}
+    return names | {"links"} if "shovels" in names else names
 
 
 def staged(seed: int, names: Set[str]) -> Run:
@@ -165,7 +202,8 @@ def staged(seed: int, names: Set[str]) -> Run:
     run.limits.actor_ms = max(len(run.parts), 3) * rng.choice(ACTOR_MS) * slowness
     run.limits.fault_ms = rng.choice((40, 100, 200))
     run.parts += _of_operators(run, rng, names)
-    run.parts.append(Play(run, ms=PLAY_MS * slowness, quiet_ms=quiet_ms))
+    shift_ms = TOUR_SHIFT_MS if "tour" in names and not run.is_upgraded else 0
+    run.parts.append(Play(run, ms=PLAY_MS * slowness - shift_ms, quiet_ms=quiet_ms + shift_ms))
     return run
 
 
@@ -179,12 +217,16 @@ def _with_clients(run: Run, rng: random.Random, names: Set[str]) -> Iterator[Par
             yield kind(run, rng)
             if kind.is_open and shared:
                 run.routes.append(("", kind.name, (kind.name,)))
+    if "stranded letters" in names:
+        yield StrandedLetters(run, rng)
     if "MQTT" in names:
         yield Mqtt(run)
     plans = [_draw_hops(rng, first) for name, first in CHAINS.items() if name in names]
     if names >= {"links", "backups"}:
         plans.append([StreamShovel])
-    if plans:
+    if plans and "tour" in names:
+        yield Links(run, rng, plans[:1], 1, has_backlog=True)
+    elif plans:
         yield Links(run, rng, plans, rng.choice((1, 1, 1, 3)), stream_ratio=rng.choice((0, 0.5, 1)))
     if "streams" in names:
         yield Streams(run, rng)
@@ -213,7 +255,7 @@ def _of_operators(run: Run, rng: random.Random, names: Set[str]) -> Iterator[Par
     if "moves to clients" in names:
         yield BusyMoves(run)
     elif "queue moves" in names:
-        yield Moves(run)
+        yield Tour(run) if "tour" in names else Moves(run)
     if "tracing" in names:
         yield Tracing(run)
     if "standby" in names:

@@ -60,7 +60,10 @@ CONSTANTS: tuple[tuple[Any, str, tuple[Any, ...]], ...] = (
 
 
 class Links(Part):
-    """`plans`: the kinds of hops of each chain. `nodes`: of the second cluster. `stream_ratio`: see `Chain`."""
+    """`plans`: the kinds of hops of each chain. `nodes`: of the second cluster. `stream_ratio`: see `Chain`.
+
+    `has_backlog`: each chain begins in the run's own cluster, with a shovel whose destination is often unbound.
+    """
 
     since = Behaviour.RELEASE_0_5
 
@@ -71,10 +74,13 @@ class Links(Part):
         plans: Sequence[Sequence[type[Hop]]],
         nodes: int,
         stream_ratio: float = 0,
+        *,
+        has_backlog: bool = False,
     ) -> None:
         super().__init__(run)
         self._rng, self._plans, self._nodes, self._stream_ratio = rng, plans, nodes, stream_ratio
         run.limits.constants += [(module, name, rng.choice(values)) for module, name, values in CONSTANTS]
+        self._has_backlog = has_backlog
         self._history = ChainHistory()
         self._is_over = False
         self._injectors: list[Faults | LinkFaults] = []
@@ -102,13 +108,16 @@ class Links(Part):
             Chain(
                 f"c{number}",
                 rng,
-                self._sites if StreamShovel in kinds else rng.sample(self._sites, 2),
+                self._sites if self._has_backlog or StreamShovel in kinds else rng.sample(self._sites, 2),
                 kinds,
                 self._stream_ratio,
             )
             for number, kinds in enumerate(self._plans)
         ]
         self._links = [each for chain in self._chains for each in chain.links]
+        for chain in self._chains if self._has_backlog else ():
+            if chain.hops[0].way in ("queue", "verbatim"):
+                chain.hops[0].way = "exchange"
 
     def _run_second_world(self) -> None:
         if not self._is_over:
@@ -149,6 +158,16 @@ class Links(Part):
         ]
         return [Publisher(each.stages[0].site, "publisher-chain", each.routes) for each in chains]
 
+    def begin(self) -> None:
+        if self._has_backlog:
+            self._bind_first_hops(is_bound=self._rng.random() < 0.2)
+            self.run.world.after(self._rng.randint(1, REPAIR_MS), self.begin)
+
+    def _bind_first_hops(self, *, is_bound: bool) -> None:
+        for chain in self._chains:
+            if chain.hops[0].way != "copy":  # the other queue would take the messages alone
+                chain.hops[0].destination.set_bound(is_bound=is_bound)
+
     def play(self) -> None:
         if not self.run.is_calm:
             self._injectors = [
@@ -167,6 +186,9 @@ class Links(Part):
     # -- the end ---------------------------------------------------------------------------------------
 
     def finish(self) -> None:
+        if self._has_backlog:
+            self._has_backlog = False
+            self._bind_first_hops(is_bound=True)
         hops = [hop for chain in self._chains for hop in chain.hops]
         self._until(
             lambda: all(each.is_running for each in self._links) and all(hop.is_through() for hop in hops),
