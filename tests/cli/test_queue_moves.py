@@ -1,4 +1,4 @@
-"""What the commands say about the move of a queue, and what they do when one overtakes them."""
+"""What the commands say about the move of a queue."""
 
 import json
 from typing import Any
@@ -43,10 +43,13 @@ def test_move_shows_its_progress_and_its_end(
     assert text in printed
 
 
-@pytest.mark.parametrize("command", ["remove q --all", "browse q"])
-def test_search_begins_again_when_its_queue_has_moved(peer: type[Peer], command: str) -> None:
-    page = {"unreadable": 0} | ({"messages": []} if "browse" in command else {"deleted": 1})
-    first, last = [(200, json.dumps(page | {"next": cursor})) for cursor in ("old", None)]
-    peer.responses = [first, (409, '{"error": "queue_moved", "reason": "begin again"}'), last]
-    assert main(command.split()) == 0
-    assert ["old" in request for request in peer.requests] == [False, True, False]
+def test_nodes_waits_for_replicas_but_not_for_queues(
+    peer: type[Peer], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Scripts wait so for redundancy, and a queue may move for hours, or wait for a node that is down."""
+    monkeypatch.setattr(api_client, "POLL_S", 0)
+    move = MOVING["move"] | {"vhost": "/", "queue": "q", "reason": "disk"}
+    cluster = {"is_current": True, "members": [], "moves": []}
+    peer.responses = [(200, json.dumps(cluster | {"queue_moves": each})) for each in ([move], [move], [])]
+    assert main(["nodes", "--wait", "--json"]) == 0
+    assert len(peer.requests) == 2

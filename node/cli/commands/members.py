@@ -14,7 +14,9 @@ from node.cli.times import format_span
 def add_members(commands: Commands) -> None:
     nodes = add_command(commands, "nodes", _nodes, "list the members and their moves", "warren nodes")
     add_json(nodes)
-    nodes.add_argument("--wait", action="store_true", help="first wait until no move is left")
+    nodes.add_argument(
+        "--wait", action="store_true", help="first wait until no replica moves; queues may still do so"
+    )
     drain = add_command(commands, "drain", _drain, "take nodes out of the cluster", "warren drain n4 n5")
     complete(drain.add_argument("names", nargs="+", metavar="NAME", help="the nodes"), "members")
     drain.add_argument(
@@ -37,7 +39,7 @@ def add_members(commands: Commands) -> None:
 def _nodes(api: ApiClient, options: argparse.Namespace) -> None:
     cluster = api.get("cluster")
     if options.wait:
-        cluster = wait_for_moves(api, moves_of, report=print_note)
+        cluster = wait_for_moves(api, lambda cluster: cluster["moves"], report=print_note)
     if not cluster["is_current"]:
         print_note(f"{cluster['node']} reaches no majority, so this may be out of date")
     if options.json:
