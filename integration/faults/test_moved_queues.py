@@ -1,5 +1,6 @@
-"""`warren queues move` on real nodes, under clients that are in the middle of their work."""
+"""`warren queues move` and `warren disks` on real nodes, under clients that are in the middle of their work."""
 
+import json
 from itertools import islice
 from pathlib import Path
 
@@ -34,8 +35,10 @@ def test_consumer_and_reader_go_on_across_moves_and_a_failover(tmp_path: Path) -
             target = min({1, 2, 3} - {queue["shard"] for queue in node.api("GET", "queues")})
 
             succeed("queues", "move", "jobs", "--to-shard", str(target), *url)
-            succeed("queues", "move", "events", "--with", "jobs", "--no-wait", *url)
-            succeed("nodes", "--wait", *url)
+            succeed("queues", "move", "events", "--with", "jobs", *url)
+            succeed("disks", "shrink", *url)
+            disks = json.loads(succeed("disks", "--json", *url))
+            assert [(each["shrink"], each["used_bytes"] > 0) for each in disks] == [("done", True)] * 3
             assert [queue["shard"] for queue in node.api("GET", "queues")] == [target] * 2
             jobs.basic_publish("amq.fanout", "", b"%d" % (COUNT - 1))
             leader = cluster.wait_leader(target)
