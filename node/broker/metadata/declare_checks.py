@@ -71,7 +71,14 @@ def _are_plain(table: bytes, version: int, durable: bool, exclusive: bool) -> bo
 
 
 def check_queue_arguments(
-    vhost: str, name: str, arguments: Arguments, *, durable: bool, exclusive: bool, version: int = NEWEST
+    vhost: str,
+    name: str,
+    arguments: Arguments,
+    *,
+    durable: bool,
+    exclusive: bool,
+    version: int = NEWEST,
+    is_change: bool = False,
 ) -> None:
     """Raise 406 if an argument of a new queue is not valid. The error names the first such argument."""
     if version >= Behaviour.RELEASE_0_4 and arguments.get("x-queue-type") == NO_TYPE:
@@ -82,6 +89,8 @@ def check_queue_arguments(
         kind = type_name(target)
         raise PreconditionFailed(f"invalid type '{kind}' for arg 'x-dead-letter-exchange' in {subject}")
     given = [row for key, row in known_arguments(version).items() if key in arguments]
+    if not is_change:  # release 1.0 has taken any value. One that is no name has no effect
+        given = [row for row in given if row.name != COLOCATE]
     if version >= Behaviour.RELEASE_0_5 and declares_stream(arguments):
         _refuse_for_type("stream", subject, [row.name for row in given if row.name in REFUSED_BY_STREAMS])
     for row in given:
@@ -141,6 +150,7 @@ def changed_online(record: QueueRecord, updates: Arguments, version: int) -> Arg
         durable=record.durable,
         exclusive=record.exclusive,
         version=max(version, Behaviour.RELEASE_0_5),
+        is_change=True,
     )
     return online
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata.policies.definition import ALTERNATE, FEDERATION_KEYS
-from node.broker.queue_arguments import QUEUE_ARGUMENTS, STREAM_SETTINGS
+from node.broker.queue_arguments import COLOCATE, QUEUE_ARGUMENTS, STREAM_SETTINGS
 from node.limits import NAME_BYTES_MAX
 from node.links.federation.upstreams import policy_errors
 from node.management.definitions.section import Entity
@@ -39,6 +39,8 @@ def ignored_queue_arguments(arguments: Entity) -> Iterator[str]:
             yield _no_effect("argument", key)
         elif has_effect(key) and arguments.get("x-queue-type") == "stream" and key not in STREAM_SETTINGS:
             yield f"the argument {key!r} has no effect on a stream"
+        elif key == COLOCATE and QUEUE_ARGUMENTS[key].check(arguments[key], arguments):
+            yield f"the argument {key!r} has no effect: it must be the name of a group"
 
 
 def ignored_exchange_arguments(kind: str, arguments: Entity) -> Iterator[str]:

@@ -65,10 +65,10 @@ def test_group_follows_policies_changes_and_deletions():
 
 
 @pytest.mark.parametrize("value", [7, "x" * 256], ids=["number", "long"])
-def test_wrong_name_is_refused(value):
-    assert "406 invalid arg 'x-colocate'" in MetadataDriver().error(
-        queue("q", arguments={"x-colocate": value})
-    )
+def test_wrong_name_has_no_effect_in_a_declaration_and_is_refused_in_a_change(value):
+    driver, arguments = MetadataDriver(), {"x-colocate": value}
+    assert [driver.queue(f"q{n}", arguments=arguments, group=n).group for n in (1, 2)] == [1, 2]
+    assert "406 invalid arg 'x-colocate'" in driver.error(changes.change_queue(1, "/", "q1", arguments))
 
 
 @pytest.mark.parametrize("value", ["shop", 7, {"a": 1}], ids=str)
