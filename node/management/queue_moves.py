@@ -8,6 +8,9 @@ from cluster.roster import node_name_of
 from cluster.types import Query
 from node.control.queue_moves.transfers import Activity, Transfer
 from node.core import NodeCore
+from node.management import membership_alarms
+from node.management.interfaces import AlarmStatus
+from node.management.onsets import Onsets
 from node.management.queries import Queries
 
 Row = dict[str, Any]
@@ -27,6 +30,7 @@ WAITS: Final = {
 }
 """Phrased to follow "waiting because"."""
 QUEUED: Final = "other queues of its shard are copied first"
+_WAY_ON: Final = "`warren nodes` names the queue, and `warren queues move QUEUE --cancel` ends its move"
 NO_LEADER: Final = "no leader of its shard answers"
 
 
@@ -66,6 +70,22 @@ async def describe_moves(core: NodeCore, queries: Queries, uids: Iterable[int]) 
         }
         for record, plan in moves
     ]
+
+
+def stuck_moves(core: NodeCore, onsets: Onsets) -> Iterator[AlarmStatus]:
+    """An alarm for the oldest of those that this node leads. It names no queue, because all tenants see alarms."""
+    stuck = []
+    for transfer in core.transfers.running.values():
+        if transfer.activity is Activity.AWAITS_GROUP:
+            continue  # the copy of another queue may take hours, and has its own alarm
+        plan, waits_for = transfer.plan, _progress(core, transfer)["waits_for"]
+        since_ms = onsets.note("queue move", plan.id, transfer.sender.copied_bytes)
+        limit_ms = membership_alarms.WAITING_MS_MAX if waits_for else membership_alarms.STALLED_MS_MAX
+        if core.host.clock.now_ms - since_ms > limit_ms:
+            state = f"waits because {waits_for}" if waits_for else "makes no progress"
+            stuck.append((since_ms, f"the move of a queue from shard {plan.source} to {plan.target} {state}"))
+    for since_ms, text in sorted(stuck)[:1]:
+        yield AlarmStatus("move_stuck", f"{text}; {_WAY_ON}", since_ms)
 
 
 def _unknown(waits_for: str) -> Row:

@@ -36,6 +36,7 @@ from node.management.membership_alarms import MembershipAlarms
 from node.management.memory_holders import MemoryHolders, MemoryUse
 from node.management.metrics.core import CoreMetrics
 from node.management.processes import fold_replicas
+from node.management.queue_moves import stuck_moves
 from node.management.queue_order import first_queues
 from node.management.standbys import StandbyStatus, share_instants
 from node.management.stats.cluster import ClusterStats
@@ -201,6 +202,7 @@ class CoreStatus:
     def alarms(self) -> list[AlarmStatus]:
         self._health.onsets.begin_round()
         alarms = [*self._alarms.active(), *self._membership_alarms.active(), *self._standbys.alarms()]
+        alarms += stuck_moves(self._core, self._health.onsets)
         if all(alarm.name != "few_replicas" for alarm in alarms):
             alarms += self._standbys.promotion_alarms()
         return sorted(alarms, key=lambda alarm: alarm.name != "nodes_down")  # a cause before its effects

@@ -19,6 +19,7 @@ from tests.management.test_status import HOUR, DamagedMessage
 from tests.management.watched import Watched
 from tests.sim.recovery import recover
 from tests.sim.scenarios.test_partitions import client_of, cut, declare, publish, wait
+from tests.sim.scenarios.test_queue_moves import record_of
 
 Remedy = Callable[[Watched, str], None]
 
@@ -146,6 +147,21 @@ def test_drain_that_waits_is_cancelled() -> None:
     with watched.advice_of("move_stuck") as text:
         (name,) = command_in(text, "undrain")
         watched.cluster.request(1, partial(roster_changes.undrain, name=name))
+
+
+def test_move_of_a_queue_waits_for_a_node() -> None:
+    watched = Watched(3)
+    cluster = watched.cluster
+    declare(cluster, client_of(cluster, 1), "q", durable=True)
+    record = record_of(cluster)
+    leader = cluster.cores[1].host.handles[record.group].leader
+    cluster.crash(leader % 3 + 1)
+    watched.run(3_000)
+    move = {"shard": record.group % cluster.shards + 1}
+    assert apis_of(cluster)[leader]("POST", "queues/%2F/q/move", move).status == 200
+    with watched.advice_of("move_stuck", leader) as text:
+        cluster.world.start(*named_after("start or drain", text))
+    watched.run_until(lambda: record_of(cluster).group == move["shard"])
 
 
 @pytest.mark.parametrize("remedy", [start, give_up])
