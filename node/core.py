@@ -385,6 +385,9 @@ class NodeCore:
     def now_ms(self) -> int:
         return self.host.clock.now_ms
 
+    def run_ms(self) -> int:
+        return self.host.clock.run_ms
+
     def random_bytes(self, size_bytes: int) -> bytes:
         return self._draw_bytes(size_bytes)
 

@@ -194,6 +194,9 @@ class NodeInterface(Protocol):
     def now_ms(self) -> int:
         """The time of this turn in ms. It is monotonic. Use it for timeouts and heartbeats only."""
 
+    def run_ms(self) -> int:
+        """Like `now_ms`, without the times when the node stood still, and so could hear no answer."""
+
     def cluster_ms(self) -> int:
         """The time on which the nodes agree. Messages expire by it."""
 

@@ -200,6 +200,9 @@ class Loopback:
         """Time of the test."""
         return self._now_ms
 
+    def run_ms(self) -> int:
+        return self._now_ms
+
     def next_id(self) -> int:
         """The next number."""
         self._ids += 1

@@ -184,8 +184,8 @@ class MovingQueues:
         if local.progress is Progress.STOPPED and self._node.has_sealed(local.move.source, uid):
             return True
         if local.switched_ms is None:
-            local.switched_ms = self._node.now_ms()
-        if self._node.now_ms() < local.switched_ms + FLUSH_MS_MAX:
+            local.switched_ms = self._node.run_ms()
+        if self._node.run_ms() < local.switched_ms + FLUSH_MS_MAX:
             return False
         if local.diversion is not None and not local.diversion.sessions:
             return True

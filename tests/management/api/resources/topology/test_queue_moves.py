@@ -41,7 +41,7 @@ class Site:
         self.apis = apis_of(cluster)
         self.api = self.apis[1]
         self.source = record_of(cluster).group
-        self.target, self.third = sorted({1, 2, 3} - {self.source})
+        self.target, self.third = sorted({1, 2, 3} - {self.source})[:2]
 
     def begin(self, target: int = 0, bytes_per_s: int = 1 << 30) -> Any:
         for core in self.cluster.cores.values():
