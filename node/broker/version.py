@@ -51,6 +51,7 @@ class Behaviour(IntEnum):
     Each user has its own sections of the audit trail, which knows who has made each queue, exchange and binding.
     After a rollback, streams skip offsets, and stored sessions do not trust their packet ids.
     A move has a plan, and copies its queue with all messages. Those that no node claims afterwards are requeued.
+    A queue counts its seals, copies know their provenance, and followed messages are handed to the target.
     Its source keeps the queue until the move is settled, and a twin that a recovery has left is dropped.
     The metadata remembers which queues an operator has placed, and lets one shard at a time balance.
     Queues with the same x-colocate are declared in one shard, and are planned, begun and sealed together.

@@ -81,7 +81,7 @@ class SightingReader:
             if self._may_wait(step, step.name[0]):
                 self._later_steps.append(step)
             return
-        order, span = (mark.token, mark.hop, *step.name, step.number), None
+        order, span = mark.order(step.name[0], step.name[1:], step.number), None
         # A process that starts applies again what an earlier one has exported.
         if (
             step.waited_since_ms

@@ -35,6 +35,7 @@ from node.broker.queues.commands import (
     pause_queue,
 )
 from node.broker.queues.commands.internal import query_pending
+from node.broker.queues.commands.provenance import NOWHERE
 from node.broker.queues.commands.publishing import enqueue_copied
 from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
 from node.broker.queues.legacy.empty_moves import export_queue
@@ -51,6 +52,7 @@ from node.message.field_types import Table
 from node.message.ids import MessageIds
 from tests.broker.golden_mqtt import make_mqtt_command
 from tests.broker.queues.copying import seal_queue, small_copy
+from tests.broker.queues.timelines import one_timeline
 
 QUEUES: dict[int, Table] = {
     1: {},
@@ -214,8 +216,9 @@ def _move_in(rng: random.Random) -> Parts:
     queue.consumers.attach(consumer)
     queue.own_dedup_window().add(digests_of([b"id"]), [b"id"] if rng.random() < 0.5 else ())
     made = sum(small_copy(uid + 10_000)[: rng.randint(2, 5)], ()) + drop_copy(1, uid + 10_000, 2)
+    made += one_timeline(uid + 10_000)
     made += locate_held(1, uid, 1, [(uid, 1)])
-    made += enqueue_copied(1, 1, _records(rng, 1), None)
+    made += enqueue_copied(NOWHERE, 1, 1, _records(rng, 1), None)
     made += moving.import_queue(1, uid, 1, export_queue(queue)) + moving.claim_consumers(
         1, uid, 1, [(uid, 2)]
     )

@@ -33,6 +33,7 @@ from node.broker.queues.commands import (
 )
 from node.broker.queues.commands.forgetting import Remembered, forget
 from node.broker.queues.commands.internal import query_pending
+from node.broker.queues.commands.provenance import NOWHERE
 from node.broker.queues.commands.publishing import PublishingIds, enqueue_copied
 from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
 from node.broker.queues.legacy.empty_moves import export_queue
@@ -48,6 +49,7 @@ from node.broker.queues.streams.merging import next_window
 from node.message.ids import MessageIds
 from tests.broker.queues.copying import seal_queue, small_copy
 from tests.broker.queues.driver import config, enqueue, enqueue_with, packed
+from tests.broker.queues.timelines import one_timeline
 from tests.multiplying import work_scenes as scenes
 from tests.multiplying.work_scenes import (
     CREATOR,
@@ -272,12 +274,13 @@ SHARD_ROWS = (
     Row(K.SEAL_BACKLOG, lambda _: moves.stop_publishing(1, Q, 1) + moves.seal_backlog(1, Q, 1, 2), _SEAL),
     Row(K.BEGIN_COPY, lambda _: _COPY[0]),
     Row(K.COPY_MESSAGES, lambda _: sum(_COPY[:2], ())),
-    Row(K.ENQUEUE_COPIED, lambda _: _COPY[0] + enqueue_copied(1, 1, records(1), None)),
+    Row(K.ENQUEUE_COPIED, lambda _: _COPY[0] + enqueue_copied(NOWHERE, 1, 1, records(1), None)),
     Row(K.COPY_ROWS, lambda _: sum(_COPY[:3], ())),
     Row(K.IMPORT_COPY, lambda _: sum(_COPY, ())),
     Row(K.DROP_COPY, lambda _: _COPY[0] + drop_copy(1, 9, 1)),
     Row(K.KEEP_QUEUE, lambda _: moves.keep_queue(1, MOVING, 1)),
     Row(K.IMPORT_QUEUE, lambda _: _IMPORT),
+    Row(K.HAND_OVER_TIMELINES, lambda _: sum(_COPY[:3], ()) + one_timeline(9)),
     Row(K.LOCATE_HELD, lambda _: locate_held(1, Q, 1, [(FIRST, 1)])),
     Row(K.CLAIM_CONSUMERS, lambda _: moves.claim_consumers(1, Q, 1, [(FIRST, 2)])),
     Row(K.DROP_UNCLAIMED, lambda _: _IMPORT + moves.drop_unclaimed(1, 9, 1, 1)),

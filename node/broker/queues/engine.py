@@ -384,6 +384,7 @@ class Engine:
         """Remove a queue with its messages and consumers."""
         if queue.is_sealed:  # they go on in another shard
             del self.sealed[queue.uid]
+            self.witness.give_up(queue.uid)
         else:
             queue.book_deletion()
         self.refcounts.release(queue, queue.gone + queue.loose_runs())
@@ -401,7 +402,7 @@ class Engine:
         for consumer in queue.consumers.by_key.values():
             self.consumers.forget(consumer)
         self._unlist(queue)
-        self.witness.give_up(queue.uid)
+        queue.seal_count += 1
         queue.is_sealed, self.sealed[queue.uid] = True, queue
         self.dirty.touch(queue.uid)
 

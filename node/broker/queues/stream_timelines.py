@@ -48,21 +48,16 @@ class StreamTimelines:
         by_age.append(message)
         insort(self.by_uid.setdefault(message.name[0], []), message, key=_offset_of)
 
-    def within(self, uid: int, start: int, stop: int) -> list[Stored]:
-        messages = self.by_uid[uid]
-        return messages[
-            bisect_left(messages, start, key=_offset_of) : bisect_left(messages, stop, key=_offset_of)
-        ]
+    def within(self, group: int, uid: int, start: int = 0, stop: int = 1 << 64) -> list[Stored]:
+        """During a move, two groups have the stream."""
+        messages = self.by_uid.get(uid, [])
+        low, high = bisect_left(messages, start, key=_offset_of), bisect_left(messages, stop, key=_offset_of)
+        return [each for each in messages[low:high] if each.group == group]
 
     def drop_group(self, group: int) -> None:
-        self._drop([each for by_age in self._by_age for each in by_age if each.group == group])
+        self.drop([each for by_age in self._by_age for each in by_age if each.group == group])
 
-    def drop_stream(self, group: int, uid: int) -> int:
-        """Returns how many messages that were."""
-        self._drop(dropped := [each for each in self.by_uid.get(uid, ()) if each.group == group])
-        return len(dropped)
-
-    def _drop(self, messages: list[Stored]) -> None:
+    def drop(self, messages: list[Stored]) -> None:
         for message in messages:
             self._remove(message)
         if gone := set(messages):

@@ -1,7 +1,7 @@
 """Tells the node what `apply` does to single messages: which are lost, and each step of those that are followed.
 
 Invariant: nothing here influences a queue, and none of it is saved. A replica follows only the messages whose arrival
-it has applied in this process. All that do so report the same steps, with the same numbers and times.
+or hand-over it has applied in this process. All that do so report the same steps, with the same numbers and times.
 """
 
 from bisect import bisect_left
@@ -15,7 +15,7 @@ from node.broker.effects import Followed
 from node.broker.queues.commands.tracing import Mark, Marks
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.books import Departure, Exit, ExitObservers
-from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET, Run, returns_of
 from node.broker.queues.stream_timelines import Stored, StreamTimelines
 
@@ -26,6 +26,8 @@ UNREAD_MAX: Final = 10_000
 """Lost messages whose ids the node has yet to read, and as many steps."""
 FOLLOWED_MAX: Final = 8_192
 """Messages that the replicas of a node follow, and as many sampled ones. The oldest makes room."""
+HANDED_OVER_MAX = 2_048
+"""Followed messages that move with one queue, while its clients wait. A node has no room for the notes of more."""
 ATTEMPTS_MAX: Final = 100
 """Of a message that is delivered more often, only the end is reported. It is followed for as many hops."""
 
@@ -111,6 +113,33 @@ class Step(NamedTuple):
     waited_since_ms: int
 
 
+class Timeline(NamedTuple):
+    """What a witness knows of a followed message, for the next shard of its queue.
+
+    Args:
+        node, consumer: its holder. Both 0: it has none.
+        number: its delivery id; or its offset, if it `is_stored` in a stream.
+    """
+
+    mark: Mark
+    log_index: int
+    command_offset: int
+    record: int
+    at_ms: int
+    ready_ms: int
+    step: int
+    attempt: int = 0
+    node: int = 0
+    consumer: int = 0
+    number: int = 0
+    has_left: bool = False
+    is_stored: bool = False
+
+    @property
+    def place(self) -> tuple[int, int, int]:
+        return self.log_index, self.command_offset, self.record
+
+
 @dataclass(slots=True, eq=False)
 class _Message:
     witness: "Witness"
@@ -120,7 +149,7 @@ class _Message:
     ready_ms: int  # when it arrived, or was last returned
     step: int = 0
     attempt: int = 0
-    holder: Consumer | None = None
+    holder: ConsumerKey | None = None
     delivery_id: int = 0
     has_left: bool = False  # it is in the outbox
 
@@ -185,26 +214,74 @@ class Witness:
             for message in self._all_of(uid):
                 self._give_up(message)
 
-    def give_up(self, uid: int) -> None:
-        """The queue leaves for another shard, where nobody knows the marks of its messages."""
-        for message in self._all_of(uid):
-            self._release(message, "")
-            if not message.has_left:
-                self._report(message, "queue_moved", {})
-            self._give_up(message)
-        if (count := self.streams.drop_stream(self.group, uid)) and self.sightings is not None:
-            self.sightings.skip(uid, count)
-
     def _all_of(self, uid: int) -> list[_Message]:
         return [each for same in self.followed.get(uid, {}).values() for each in same.values()]
 
     def marks_in(self, uid: int, run: Run) -> Marks:
         """For the next hop of dead letters."""
         return {
-            each.name[3]: each.mark._replace(hop=each.mark.hop + 1, sent_ms=each.at_ms)
+            each.name[3]: each.mark._replace(hop=each.mark.hop + 1, sent_ms=each.at_ms, first_place=())
             for each in self._find(uid, (run,))
             if each.mark.hop < ATTEMPTS_MAX
         }
+
+    # --- a move to another shard; see moves/timelines.py ---
+
+    def timelines(self, uid: int) -> list[Timeline]:
+        """Of a sealed queue. If there are too many, sampled ones are left out first, and then the oldest."""
+        timelines = [
+            Timeline(
+                each.mark, *each.name[1:], each.at_ms, each.ready_ms, each.step, each.attempt,
+                *(each.holder or (0, 0)), each.delivery_id, each.has_left,
+            )
+            for each in self._all_of(uid)
+        ]  # fmt: skip
+        timelines += [
+            Timeline(
+                each.mark, *each.name[1:], each.arrived_ms, 0, each.step, number=each.offset, is_stored=True
+            )
+            for each in self.streams.within(self.group, uid)
+        ]
+        return sorted(timelines, key=lambda each: not each.mark.is_sampled)[-HANDED_OVER_MAX:]
+
+    def adopt(self, uid: int, timeline: Timeline, place: tuple[int, int, int]) -> None:
+        """In the target. A new leader of the source may send the same again."""
+        if self.sightings is None or self._at(uid, place):
+            return
+        mark = timeline.mark._replace(first_place=timeline.mark.first_place or timeline.place)
+        message = _Message(
+            self, (uid, *place), mark, timeline.at_ms, timeline.ready_ms, timeline.step, timeline.attempt
+        )
+        message.holder = (timeline.node, timeline.consumer) if timeline.node or timeline.consumer else None
+        message.delivery_id, message.has_left = timeline.number, timeline.has_left
+        self._follow(message, self.sightings.followed[mark.is_sampled])
+
+    def adopt_stored(self, uid: int, timeline: Timeline) -> None:
+        offset, name = timeline.number, (uid, *timeline.place)
+        if self.sightings is not None and not self.streams.within(self.group, uid, offset, offset + 1):
+            self.streams.add(Stored(self.group, offset, name, timeline.mark, timeline.at_ms, timeline.step))
+
+    def handed_over(self, uid: int, timelines: Iterable[Timeline]) -> None:
+        """In the source: the target follows these."""
+        stored = []
+        for each in timelines:
+            if each.is_stored:
+                stored += self.streams.within(self.group, uid, each.number, each.number + 1)
+            elif message := self._at(uid, each.place):
+                self._forget(message)
+        self.streams.drop(list(dict.fromkeys(stored)))
+
+    def give_up(self, uid: int) -> None:
+        """The source drops a sealed queue. Nobody follows what was not handed over."""
+        for message in self._all_of(uid):
+            self._release(message, "")
+            self._give_up(message)
+        if (stored := self.streams.within(self.group, uid)) and self.sightings is not None:
+            self.streams.drop(stored)
+            self.sightings.skip(uid, len(stored))
+
+    def _at(self, uid: int, place: tuple[int, int, int]) -> _Message | None:
+        return self.followed.get(uid, {}).get(place[0], {}).get(place[1:])
 
     # --- the steps of followed messages ---
 
@@ -235,7 +312,9 @@ class Witness:
         """The next messages of a stream are assigned to a reader. Its node notes the rest of their deliveries."""
         assert self._tell is not None, "it belongs to a machine"
         node, number = reader.key
-        for message in self.streams.within(reader.queue_uid, reader.next_id - 1, reader.next_id - 1 + count):
+        for message in self.streams.within(
+            self.group, reader.queue_uid, reader.next_id - 1, reader.next_id - 1 + count
+        ):
             if message.step <= ATTEMPTS_MAX:
                 message.step += 1
                 numbers = (message.offset + 1, *message.name, message.step, 1, message.arrived_ms)
@@ -252,7 +331,7 @@ class Witness:
             self._release(message, "")
             message.step, message.attempt = message.step + 1, returns_of(run) + 1
             if message.attempt <= ATTEMPTS_MAX:
-                message.holder, message.delivery_id = consumer, first_id + message.name[3] - run[FIRST]
+                message.holder, message.delivery_id = consumer.key, first_id + message.name[3] - run[FIRST]
                 self._tell_holder(message, "assigned")
 
     def returned(self, uid: int, runs: Sequence[Run], *, was_sent: bool) -> None:
@@ -366,7 +445,7 @@ class Witness:
 
     def _tell_holder(self, message: _Message, event: str) -> None:
         assert message.holder is not None, "the caller has looked"
-        node, consumer = message.holder.key
+        node, consumer = message.holder
         numbers = (message.delivery_id, *message.name, message.step, message.attempt, message.ready_ms)
         assert self._tell is not None, "it belongs to a machine"
         self._tell(node, Followed(consumer, *numbers, event, message.mark.pack()))

@@ -6,7 +6,6 @@ from typing import Any
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_json, complete, count, offset
-from node.cli.http_client import Conflict
 from node.cli.listing import show
 from node.cli.output import Item, print_note
 from node.cli.times import MOMENT_HELP, format_span, moment_ms
@@ -104,15 +103,7 @@ def _browse(api: ApiClient, options: argparse.Namespace) -> None:
     unreadable = 0
     while cursor is not None and len(messages) < options.count:
         query["count"] = str(min(options.count - len(messages), PAGE_MAX))
-        try:
-            page = api.get(
-                "queues", options.vhost or "/", options.queue, "messages", **query, **{"from": cursor}
-            )
-        except Conflict as refusal:
-            if not has_moved(refusal):
-                raise
-            messages, cursor, unreadable = [], "", 0
-            continue
+        page = api.get("queues", options.vhost or "/", options.queue, "messages", **query, **{"from": cursor})
         messages += page["messages"]
         cursor, unreadable = page["next"], unreadable + page["unreadable"]
     show(options, messages, _COLUMNS, of="messages", derived=_summary)
@@ -120,11 +111,6 @@ def _browse(api: ApiClient, options: argparse.Namespace) -> None:
         print_note(f"{unreadable} messages cannot be read now")
     if cursor is not None:
         print_note("there are more: see --count")
-
-
-def has_moved(refusal: Conflict) -> bool:
-    """Whether a cursor is void, so that the search must begin again."""
-    return refusal.answer.get("error") == "queue_moved"
 
 
 def _summary(message: Item) -> Item:

@@ -6,8 +6,8 @@ from typing import Any
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, Run, add_command, complete, count
-from node.cli.commands.browse import add_filters, filters_of, has_moved
-from node.cli.http_client import Conflict, RequestError
+from node.cli.commands.browse import add_filters, filters_of
+from node.cli.http_client import RequestError
 from node.cli.output import counted, print_line, print_note
 
 SECONDS = {"s": 1, "min": 60, "h": 3600, "d": 86_400}
@@ -102,14 +102,7 @@ def _apply_action(
     while True:
         if left is not None:
             body["limit"] = left
-        try:
-            response = api.post("queues", options.vhost or "/", options.queue, "messages", action, body=body)
-        except Conflict as refusal:
-            if not has_moved(refusal):
-                raise
-            del body["from"]
-            totals |= {"left": 0, "unreadable": 0}  # these are met again
-            continue
+        response = api.post("queues", options.vhost or "/", options.queue, "messages", action, body=body)
         cursor = response.pop("next")
         for name, number in response.items():
             totals[name] = totals.get(name, 0) + number

@@ -24,6 +24,7 @@ from node.broker.queues.moves import copy_commands, rows
 from node.broker.queues.moves.commands import import_copy
 from node.broker.queues.moves.copy_commands import Resume
 from node.broker.queues.moves.places import FIRST_PLACE, Place, Span
+from node.broker.queues.moves.timelines import hand_over
 from node.broker.queues.state import columns
 from node.control.jobs import Job
 from node.session.pending_requests import NoReply, Script
@@ -130,8 +131,14 @@ class CopySender:
 
     def finish(self, move: int) -> Script:
         """Have the target import the copy. The last round must have begun after the seal."""
+        node, queue = self._job.requests.node, self._job.machine.stored_queues().get(self._uid)
+        timelines = queue.witness.timelines(self._uid) if queue is not None else []
+        for command in hand_over(self._uid, timelines, is_for_target=True):
+            node.submit(self._plan.target, command)
         if (yield from self._job.ask(self._plan.target, import_copy, self._uid, move, self._token)) < move:
             yield from self._start_afresh()
+        for command in hand_over(self._uid, timelines, is_for_target=False):
+            node.submit(self._plan.source, command)
 
     def _start_afresh(self) -> Script:
         """The source has all that the copy has. If another sender has taken over, the token is void."""
@@ -157,7 +164,7 @@ class CopySender:
         size_bytes = 0
         for index, of_entry in groupby(spans, itemgetter(0)):
             entry, wanted = (yield from self._read(index)), [span[1:] for span in of_entry]
-            for (offset, first, _), parts in hollow.copies(entry.data, wanted, entry.ts) if entry else ():
+            for (offset, first, _), parts in self._copies(entry, wanted) if entry else ():
                 command = b"".join(parts)  # its views would keep the whole entry in memory
                 copies.append(((index, offset, first), (command,)))
                 size_bytes += len(command)
@@ -170,6 +177,11 @@ class CopySender:
             yield from self._job.spend(len(wanted) / STEP_RUNS_MAX)
         if copies:
             yield from self._send_copies(copies, size_bytes)
+
+    def _copies(self, entry: Entry, wanted: list[hollow.Span]) -> Iterable[tuple[hollow.Span, Parts]]:
+        if (queue := self._job.machine.stored_queues().get(self._uid)) is None:
+            return ()
+        return hollow.copies(entry.data, wanted, entry.ts, generation=queue.generation, index=entry.index)
 
     def _read(self, index: int) -> Generator[None, Any, Entry | None]:
         """None: its messages have died since the snapshot."""

@@ -674,6 +674,7 @@ class ClientConsumer:
 
     def relocate(self, places: list[Slice]) -> None:
         """Find the unsent messages in the next shard. It may lack some, as when a stream has dropped them."""
+        self._consumers.notes.relocated(self.id)
         if (kept := self.read_ahead.relocate(places)) < self.read_ahead.count:
             self._submit(ClientConsumer._rewind(self, kept))  # not even a link can keep them
 

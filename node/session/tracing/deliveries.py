@@ -20,6 +20,7 @@ class _Delivery:
     assigned: Followed
     sent: Note | None = None
     acked_ms: int = 0
+    has_moved: bool = False  # with its queue, so `assigned` has its former place
 
 
 class DeliveryNotes:
@@ -55,14 +56,20 @@ class DeliveryNotes:
             _, delivery_id, uid, *place, step, attempt, ready_ms, event, packed = delivery.assigned
             record = piece.first_record + delivery_id - piece.first_id
             source = self._tracer.source_of(uid)
-            if source is None or (event != "read" and place != [piece.index, piece.command_offset, record]):
+            has_place = event != "read" and not delivery.has_moved
+            if source is None or (has_place and place != [piece.index, piece.command_offset, record]):
                 continue
             mark = Mark.unpack(packed)
-            order = (mark.token, mark.hop, uid, *place, step)
+            order = mark.order(uid, place, step)
             details = client_details(session) | {"consumer": tag, "attempt": attempt}
             at_ms, span = max(self._node.cluster_ms(), ready_ms), span_of("wait", order, ready_ms)
             delivery.sent = Note("delivered", at_ms, mark.ids, *source[:2], details, (), order, span)
             self._tracer.note(delivery.sent, is_sampled=mark.is_sampled)
+
+    def relocated(self, holder: int) -> None:
+        """What a consumer has yet to send is now read from the shard to which its queue has moved."""
+        for delivery in self.by_holder.get(holder, {}).values():
+            delivery.has_moved = True
 
     def acked(self, holder: int, first_id: int, last_id: int) -> None:
         """Acks are batched, so the group learns of one up to a tick later."""

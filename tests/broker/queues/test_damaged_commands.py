@@ -21,6 +21,7 @@ from node.broker.queues.commands import (
 )
 from node.broker.queues.commands.forgetting import Remembered, forget
 from node.broker.queues.commands.internal import announce
+from node.broker.queues.commands.provenance import NOWHERE
 from node.broker.queues.commands.publishing import PublishingIds, enqueue_copied
 from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
 from node.broker.queues.legacy.empty_moves import export_queue
@@ -43,6 +44,7 @@ from tests.broker.queues.driver import (
     enqueue_with,
     packed,
 )
+from tests.broker.queues.timelines import one_timeline
 from tests.broker.queues.whole_state import state_bytes
 from tests.sweeps import examples
 
@@ -89,9 +91,10 @@ VALID = [
     moving.seal_backlog(REQUEST_ID, 7, 5, 2),
     *small_copy(9),
     drop_copy(REQUEST_ID, 9, 1),
-    enqueue_copied(5, 1, packed(1), None),
+    enqueue_copied(NOWHERE, 5, 1, packed(1), None),
     moving.keep_queue(REQUEST_ID, 7, 5),
     moving.import_queue(REQUEST_ID, 9, 5, export_queue(Queue(9, commands.QueueConfig()))),
+    one_timeline(9),
     locate_held(REQUEST_ID, 7, 5, [(1, 1)]),
     moving.claim_consumers(REQUEST_ID, 7, 5, [(1, 4)]),
     moving.drop_unclaimed(REQUEST_ID, 7, 5, 2),

@@ -112,44 +112,6 @@ def test_readers_of_a_stream_are_set_and_listed_at_each_moment() -> None:
         assert [each["offset"] for each in site.api("GET", f"{QUEUE}/readers").json] == [offset]
 
 
-def test_moved_messages_keep_their_age_and_get_new_ids() -> None:
-    site = Site(nodes=4)
-    wait(site.cluster, 3_000)
-    old = site.api("GET", f"{MESSAGES}?count=1").json
-    site.begin()
-    site.rest()
-    for api in site.apis.values():
-        new = api("GET", f"{MESSAGES}?age_s_min=3").json["messages"]
-        assert len(new) == COUNT and new[0]["age_ms"] >= old["messages"][0]["age_ms"]
-        place, old_id = new[0]["id"].rpartition("-")[0], old["messages"][0]["id"]
-        ids = (new[0]["id"], old_id, place, f"{place}-{old_id.rpartition('-')[2]}")
-        assert [len(api("GET", f"{MESSAGES}?ids={each}").json["messages"]) for each in ids] == [1, 0, 0, 0]
-
-
-@pytest.mark.parametrize("arguments", [{}, STREAM], ids=["queue", "stream"])
-def test_cursor_is_refused_after_a_move_unless_it_is_an_offset(arguments: dict[str, str]) -> None:
-    site = Site(arguments)
-    for target in (site.target, site.source):
-        rest = f"{MESSAGES}?from={site.api('GET', f'{MESSAGES}?count=10').json['next']}"
-        assert len(site.api("GET", rest).json["messages"]) == COUNT - 10
-        site.begin(target)
-        site.rest()
-        after = site.api("GET", rest).json
-        assert len(after["messages"]) == COUNT - 10 if arguments else after["error"] == "queue_moved"
-
-
-@pytest.mark.parametrize("arguments", [{}, STREAM], ids=["queue", "stream"])
-def test_trace_finds_a_moved_message_and_admits_its_gap(arguments: dict[str, str]) -> None:
-    site = Site(arguments)
-    (before,) = site.api("GET", "trace?id=m7").json["waiting"]
-    site.begin()
-    site.rest()
-    trace = site.api("GET", "trace?id=m7").json
-    assert [each["since_ms"] for each in trace["waiting"]] == [before["since_ms"]]
-    assert [gap["skipped"] for gap in trace["coverage"]["gaps"]] == [COUNT]
-    assert arguments or trace["events"][-1]["event"] == "queue_moved"
-
-
 @pytest.mark.parametrize("quota", [750 * COUNT, 1500 * COUNT])
 def test_move_neither_fills_a_vhost_nor_frees_it(quota: int) -> None:
     site = Site(nodes=5)

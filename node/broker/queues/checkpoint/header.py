@@ -18,6 +18,9 @@ HEADER_VALUE = struct.Struct(">BQQQHQIBI")
 config, number of lanes, number of priorities in `with_credit`."""
 HAS_BOOKS = 0x80
 """Added to the version: the books follow the config (`Behaviour.RELEASE_1_0`)."""
+HAS_MOVED = 0x40
+"""Added to the version: `Queue.seal_count` follows the books (`Behaviour.RELEASE_1_1`)."""
+SEAL_COUNT = struct.Struct(">Q")
 LANE_HEAD = struct.Struct(">BQ")  # priority, head position
 ROTATION = struct.Struct(">iI")  # priority, consumers
 MEMBER = struct.Struct(">HQ")
@@ -45,7 +48,7 @@ def encode(queue: Queue) -> bytes:
     origin, active = consumers.active.key if consumers.active is not None else (0, 0)
     parts = [
         HEADER_VALUE.pack(
-            ROW_VERSION + HAS_BOOKS if queue.books.since_ms else ROW_VERSION,
+            ROW_VERSION + (HAS_BOOKS if queue.books.since_ms else 0) + (HAS_MOVED if queue.seal_count else 0),
             consumers.attached_ever,
             queue.outbox.next_number,
             queue.used_ts,
@@ -58,6 +61,8 @@ def encode(queue: Queue) -> bytes:
         config,
         queue.books.encode() if queue.books.since_ms else b"",
     ]
+    if queue.seal_count:
+        parts.append(SEAL_COUNT.pack(queue.seal_count))
     for lane in queue.in_order:
         parts += (LANE_HEAD.pack(lane.priority, lane.head),)
     if consumers.with_credit:
@@ -72,13 +77,16 @@ def decode(uid: int, value: bytes, kind_for: KindFor, *, in_blocks: bool) -> tup
     version, ever, next_number, used_ts, origin, active, config_bytes, lanes, rotations = (
         HEADER_VALUE.unpack_from(value)
     )
-    if version & ~HAS_BOOKS != ROW_VERSION:
+    if version & ~(HAS_BOOKS | HAS_MOVED) != ROW_VERSION:
         raise ValueError(f"row of queue {uid} has version {version}, this is {ROW_VERSION}")
     at = HEADER_VALUE.size + config_bytes
     config = QueueConfig.decode(value[HEADER_VALUE.size : at])
     books, at = Books.decode(value, at) if version & HAS_BOOKS else (Books(), at)
     queue = Queue(uid, config, kind_for(config.settings), in_blocks, books)
     queue.consumers.attached_ever, queue.used_ts = ever, used_ts
+    if version & HAS_MOVED:
+        (queue.seal_count,) = SEAL_COUNT.unpack_from(value, at)
+        at += SEAL_COUNT.size
     if next_number != queue.outbox.next_number:
         queue.own_outbox().next_number = next_number
     for _ in range(lanes + 1):

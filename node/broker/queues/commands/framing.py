@@ -114,6 +114,7 @@ class CommandKind(IntEnum):
     SEAL_BACKLOG = 85
     IMPORT_COPY = 86
     LOCATE_HELD = 87
+    HAND_OVER_TIMELINES = 88
 
 
 # Read for each command. A constant is faster than an attribute of an enum.
@@ -147,6 +148,7 @@ _WITHOUT_REPLY = frozenset(
         CommandKind.ANSWER_TURN,
         CommandKind.UNLESS_REFUSED,
         CommandKind.ENQUEUE_COPIED,
+        CommandKind.HAND_OVER_TIMELINES,
         CommandKind.PROBE,  # these two have a request id, but another group replies to it
         CommandKind.ANSWER,
     )

@@ -18,6 +18,7 @@ from typing import NamedTuple, cast
 from cluster.replication import hollow
 from node.broker.queues.commands import publishing
 from node.broker.queues.commands.framing import HEAD, MalformedCommand
+from node.broker.queues.commands.provenance import NOWHERE, Provenance
 from node.broker.queues.commands.publishing import EntryTraits, TimeColumns
 from node.message import codec
 
@@ -42,6 +43,12 @@ class Found(NamedTuple):
         """Where the first record begins in `data`."""
         start, _ = publishing.enqueue_layout(self.data, self.command_offset)
         return codec.skip(self.data, start, self.first_record)
+
+    @property
+    def provenance(self) -> Provenance | None:
+        """Of the first message. None: it has not moved here with its queue."""
+        first = publishing.copied_provenance(self.data, self.command_offset)
+        return first and first.after(self.first_record)
 
     @property
     def records(self) -> bytes:
@@ -146,16 +153,19 @@ def hollowed(data: bytes, live: Iterable[Span], *, as_of: int, bytes_max: int = 
     return b"".join([hollow.HEAD.pack(hollow.MARK, as_of), _COUNT.pack(len(spans)), *rows, *chain(*commands)])
 
 
-def copies(data: bytes, wanted: Iterable[Span], ts: int) -> Iterator[tuple[Span, tuple[bytes, ...]]]:
+def copies(
+    data: bytes, wanted: Iterable[Span], ts: int, *, generation: int = 0, index: int = 0
+) -> Iterator[tuple[Span, tuple[bytes, ...]]]:
     """A command `enqueue_copied` for each span that an entry of the time `ts` still has. Spans that touch are one."""
     for command_offset, of_command in groupby(_union(wanted), itemgetter(0)):
-        spans = list(of_command)
+        spans, here = list(of_command), Provenance(generation, index, command_offset, 0)
         if data[:3] != hollow.MARK:
-            yield from zip(spans, _excerpts(data, command_offset, spans, ts), strict=True)
+            yield from zip(spans, _excerpts(data, command_offset, spans, ts, here), strict=True)
             continue
         for first, found in chain.from_iterable([find_all(data, *span) for span in spans]):
             if found.data:
-                yield (command_offset, first, found.messages), next(_excerpts(found.data, 0, [found[1:]], ts))
+                (copy,) = _excerpts(found.data, 0, [found[1:]], ts, here.after(first - found.first_record))
+                yield (command_offset, first, found.messages), copy
 
 
 def _union(spans: Iterable[Span]) -> list[Span]:
@@ -170,16 +180,17 @@ def _union(spans: Iterable[Span]) -> list[Span]:
 
 
 def _excerpts(
-    data: bytes, command_offset: int, spans: Iterable[Span], ts: int = -1
+    data: bytes, command_offset: int, spans: Iterable[Span], ts: int = -1, here: Provenance = NOWHERE
 ) -> Iterator[tuple[bytes, ...]]:
     """An enqueue command for each of the ascending spans, without what only `apply` reads: queues and ids.
 
-    With `ts`, the time of this entry, they are for another one.
+    With `ts`, the time of this entry, and `here`, the place of record 0, they are for another one.
     """
     options = (
         publishing.options_of(data, command_offset) if publishing.has_options(data, command_offset) else None
     )
     arrived_ms = publishing.arrival_ms(data, command_offset, ts)
+    provenance = publishing.copied_provenance(data, command_offset) or here
     passed, end = 0, publishing.enqueue_layout(data, command_offset)[0]
     for _, first, count in spans:
         start = codec.skip(data, end, first - passed)
@@ -190,7 +201,7 @@ def _excerpts(
             columns = options.columns and TimeColumns(*[column[first:passed] for column in options.columns])
             own = options._replace(dedup_ids=(), columns=columns, named=None)
         if arrived_ms >= 0:
-            yield publishing.enqueue_copied(arrived_ms, count, records[0], own)
+            yield publishing.enqueue_copied(provenance.after(first), arrived_ms, count, records[0], own)
         elif own is None:
             yield publishing.enqueue(0, b"", count, records)
         else:

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from cluster.replication.hollow import MARK
 from node.broker.queues.commands.fields import U32, FieldReader, pack_blob, pack_numbers, pack_text
 from node.broker.queues.commands.framing import HEAD, U64, CommandKind, MalformedCommand, Parts
+from node.broker.queues.commands.provenance import PROVENANCE, Provenance
 from node.broker.queues.commands.special_ids import IF_CONSUMED, NUMBER_END, NUMBERED
 from node.message import codec
 
@@ -197,19 +198,22 @@ def enqueue_with(
     return head + uids + OPTIONS_LENGTH.pack(len(extra)) + extra, *packed
 
 
-def enqueue_copied(arrived_ms: int, count: int, records: bytes, options: MessageOptions | None) -> Parts:
+def enqueue_copied(
+    provenance: Provenance, arrived_ms: int, count: int, records: bytes, options: MessageOptions | None
+) -> Parts:
     """Messages that have moved here with their queue. The command is only read, and never applied.
 
     It has the layout of `ENQUEUE_COLUMNS`, but its options may be empty. In place of a request id, it has the time of
-    the entry in which the messages first came.
+    the entry in which the messages first came. In place of queues, it has the provenance of the first.
     """
     extra = OPTIONS_LENGTH.pack(0)
     if options is not None:
         extra = enqueue_with(0, b"", count, (), options._replace(columns=options.columns or TimeColumns()))[
             0
         ][ENQUEUE.size :]
-    size_bytes = ENQUEUE_BODY.size + len(extra) + len(records)
-    return ENQUEUE.pack(KIND_ENQUEUE_COPIED, size_bytes, arrived_ms, count, 0) + extra, records
+    size_bytes = ENQUEUE_BODY.size + PROVENANCE.size + len(extra) + len(records)
+    head = ENQUEUE.pack(KIND_ENQUEUE_COPIED, size_bytes, arrived_ms, count, PROVENANCE.size // UID_BYTES)
+    return head + PROVENANCE.pack(*provenance) + extra, records
 
 
 def decode_enqueue_with(data: bytes, body: int, end: int) -> tuple[int, int, tuple[int, ...], MessageOptions]:
@@ -309,13 +313,20 @@ def records_bytes(data: bytes, command_offset: int) -> int:
 
 def has_options(data: bytes, command_offset: int) -> bool:
     if data[command_offset] == KIND_ENQUEUE_COPIED:
-        return bool(OPTIONS_LENGTH.unpack_from(data, command_offset + ENQUEUE.size)[0])
+        return bool(OPTIONS_LENGTH.unpack_from(data, command_offset + ENQUEUE.size + PROVENANCE.size)[0])
     return data[command_offset] != KIND_ENQUEUE
 
 
 def arrival_ms(data: bytes, command_offset: int, ts: int) -> int:
     """When the messages of an enqueue command came into their queues. `ts` is the time of the entry."""
     return ENQUEUE.unpack_from(data, command_offset)[2] if data[command_offset] == KIND_ENQUEUE_COPIED else ts
+
+
+def copied_provenance(data: bytes, command_offset: int) -> Provenance | None:
+    """Of the first message of an enqueue command. None: it has not moved here with its queue."""
+    if data[command_offset] != KIND_ENQUEUE_COPIED:
+        return None
+    return Provenance._make(PROVENANCE.unpack_from(data, command_offset + ENQUEUE.size))
 
 
 def is_dead_letter(data: bytes, command_offset: int) -> bool:

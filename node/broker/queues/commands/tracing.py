@@ -1,7 +1,7 @@
 """The command that marks messages to be followed. It changes no replicated state; see witness.py."""
 
 import struct
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from node.broker.queues.commands.fields import U32, FieldReader, pack_blob, pack_text
@@ -9,6 +9,7 @@ from node.broker.queues.commands.framing import CommandKind, Parts, frame
 from node.message.ids import MessageIds
 
 _MARK: Final = struct.Struct(">qIq?")
+_PLACE: Final = struct.Struct(">QII")
 
 
 class Mark(NamedTuple):
@@ -19,6 +20,7 @@ class Mark(NamedTuple):
         hop: how often it was dead-lettered or moved.
         sent_ms: by the clock of the node that has sent it.
         is_sampled: it was chosen only for its `traceparent`.
+        first_place: where it has arrived in its queue, if that has moved since (`Behaviour.RELEASE_1_1`).
     """
 
     token: int
@@ -26,9 +28,15 @@ class Mark(NamedTuple):
     sent_ms: int
     is_sampled: bool
     ids: MessageIds
+    first_place: tuple[int, ...] = ()
+
+    def order(self, uid: int, place: Sequence[int], step: int) -> tuple[int, ...]:
+        """See `Note.order`."""
+        return (self.token, self.hop, uid, *(self.first_place or place), step)
 
     def pack(self) -> bytes:
-        return _MARK.pack(*self[:-1]) + b"".join(map(pack_text, self.ids))
+        place = _PLACE.pack(*self.first_place) if self.first_place else b""
+        return _MARK.pack(*self[:4]) + b"".join(map(pack_text, self.ids)) + place
 
     @classmethod
     def unpack(cls, packed: bytes) -> "Mark":
@@ -36,7 +44,9 @@ class Mark(NamedTuple):
         reader = FieldReader(packed)
         token, hop, sent_ms, is_sampled = reader.fixed(_MARK)
         ids = MessageIds(*[reader.text() for _ in MessageIds._fields])
-        return cls(token, hop, sent_ms, bool(is_sampled), ids)
+        return cls(
+            token, hop, sent_ms, bool(is_sampled), ids, reader.fixed(_PLACE) if reader.has_more else ()
+        )
 
 
 Marks = Mapping[int, Mark]

@@ -13,6 +13,7 @@ from node.broker.queues.moves.commands import MOVE
 from node.broker.queues.moves.handlers import STEPS, Step
 from node.broker.queues.moves.locating import apply_locate
 from node.broker.queues.moves.marks import MoveMark, MoveMarks, Stage
+from node.broker.queues.moves.timelines import apply_hand_over
 from node.broker.queues.part import Handler, ShardPart, StoredRows
 from node.broker.queues.streams.kind import stream_of
 from node.broker.version import Behaviour
@@ -36,6 +37,7 @@ class MovePart(ShardPart):
             **{kind: partial(self._apply, step) for kind, step in STEPS.items()},
             **{kind: partial(self._copy, kind) for kind in copy_handlers.HANDLERS},
             CommandKind.LOCATE_HELD: partial(apply_locate, self._engine),
+            CommandKind.HAND_OVER_TIMELINES: lambda *command: apply_hand_over(self.state, *command),
         }
 
     def _copy(self, kind: int, meta: Meta, data: bytes, body: int, end: int) -> Steps[None] | None:

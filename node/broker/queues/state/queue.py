@@ -95,6 +95,7 @@ class Queue(CountedByOwner):
     dedup_window: DedupWindow = NO_IDS
     has_ended: bool = False  # only its outbox is left; see `Engine.ended`
     is_sealed: bool = False  # see `Engine.sealed`
+    seal_count: int = 0  # in all shards that have had it
     used_ts: int = 0  # the last use of the queue; x-expires counts from here
     due_ts: int = 0  # when its timer fires; 0: it has none
     is_timed: bool = False  # time may change something in the queue
@@ -161,6 +162,11 @@ class Queue(CountedByOwner):
         if self.ready_count or self.unacked_count or self.delayed.count or self.outbox.run_count:
             return False
         return self.is_in_blocks and self.kind.history is None and not (self.saved_blocks or self.kind.parked)
+
+    @property
+    def generation(self) -> int:
+        """How often it has moved with its messages before it came to this shard."""
+        return self.seal_count - self.is_sealed
 
     def shrink(self) -> None:
         """Give up the parts that are empty. That is local to a replica."""

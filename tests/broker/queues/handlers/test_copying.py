@@ -143,9 +143,10 @@ def test_copy_keeps_its_time_and_options_through_hollow_entries(options):
     for ts, count in ((1_000, 3), (2_000, 2)):
         data = hollow.hollowed(bytes(HEADER_BYTES) + b"".join(command), [(HEADER_BYTES, 1, count)], as_of=1)
         assert hollow.is_valid(data)
-        ((_, command),) = hollow.copies(data, [(HEADER_BYTES, 0, 6)], ts)
+        ((_, command),) = hollow.copies(data, [(HEADER_BYTES, 0, 6)], ts, generation=ts // 1_000, index=ts)
     data = b"".join(command)
     assert hollow.find(data, 0, 0, 2).records == numbered(2, 3)
+    assert hollow.find(data, 0, 1, 1).provenance == (1, 1_000, HEADER_BYTES, 3)
     assert due_ms(data, 0, 0, 3_000) == 1_000 + options.get("delay_ms", 0)
     assert commands.publishing.options_of(data, 0) == commands.MessageOptions(**options)
     assert commands.is_dead_letter(data, 0) == bool(options)

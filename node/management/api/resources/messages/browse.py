@@ -13,23 +13,28 @@ from cluster.roster import node_name_of
 from node.broker.metadata.audit.commands import Detail
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.browse import MessageState
+from node.broker.queues.commands.provenance import NOWHERE, Provenance
 from node.broker.version import Behaviour
 from node.errors import ResourceLocked
 from node.management.api import errors
-from node.management.api.parsing.models import Count, takes
+from node.management.api.parsing.models import Count, is_number, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Payload, Resource
 from node.management.api.resources.connections import visible_consumers
 from node.management.api.resources.messages.amqp10 import show_amqp10
 from node.management.api.resources.messages.history_search import local_search
+from node.management.api.resources.messages.moved_names import translate
 from node.management.api.resources.messages.remote_search import RemoteSearch
 from node.management.api.resources.messages.search import (
+    NUMBER_DIGITS_MAX,
+    NUMBER_END,
     Cursor,
     Filters,
     FoundMessage,
     Search,
     SearchParams,
-    move_of,
+    names_of,
+    provenance_in,
 )
 from node.management.interfaces import Command
 from node.message.field_types import shown
@@ -41,6 +46,7 @@ COUNT_MAX = 500
 PAGE_BYTES_MAX = 1 << 20
 """Message bytes in one response. A longer payload is truncated."""
 MOVE_MARK = "_"
+"""In a cursor of a queue that has moved, its generation and the provenance of the next message follow this."""
 
 
 class BrowseParams(SearchParams):
@@ -59,7 +65,9 @@ class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
         if params.state == "retained":
             await request.require(Behaviour.RELEASE_0_5)
         count, truncate = min(params.count, COUNT_MAX), params.truncate
-        search = search_in(request, record, params, count=count, body_bytes_max=min(truncate, PAGE_BYTES_MAX))
+        search = await search_in(
+            request, record, params, count=count, body_bytes_max=min(truncate, PAGE_BYTES_MAX)
+        )
         now_ms = request.node.core.host.directory.log_time(record.group)
         messages: list[dict[str, Any]] = []
         left_bytes = PAGE_BYTES_MAX
@@ -74,9 +82,9 @@ class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
                 )
                 left_bytes -= size_bytes
                 await yield_if_due()
-        request.node.changes.check_place(record)
+        rest = await continuation(request, record, search)
         await name_holders(request, messages)
-        return {"messages": messages, **continuation(search)}
+        return {"messages": messages, **rest}
 
 
 class MessagePayload(Resource, path="queues/{vhost}/{queue}/messages/{id}/payload", is_long=True):
@@ -86,7 +94,7 @@ class MessagePayload(Resource, path="queues/{vhost}/{queue}/messages/{id}/payloa
         """Download it in full, as raw bytes. `id` comes from `.../messages`."""
         record = await open_queue(request)
         params = SearchParams.parse({"ids": request["id"], "state": _state_of(request["id"], record)})
-        search = search_in(request, record, params, count=0, body_bytes_max=sys.maxsize)
+        search = await search_in(request, record, params, count=0, body_bytes_max=sys.maxsize)
         async with aclosing(search.results()) as matches:
             async for each in matches:
                 return Payload(each.record.body)
@@ -141,7 +149,7 @@ async def change_messages(
     )
 
 
-def search_in(
+async def search_in(
     request: ApiRequest,
     record: QueueRecord,
     params: SearchParams,
@@ -160,37 +168,58 @@ def search_in(
                 f"queue '{record.name}' is a stream: its messages are retained or delayed"
             )
         params = params.model_copy(update={"state": "retained"})
-    move = move_of(request.node.core, record.uid)
-    if move and params.ids:  # an id without a time may be from the log of another shard
-        params = params.model_copy(update={"ids": [each for each in params.ids if each.count("-") != 2]})
     filters = Filters.of(params)
     filters = replace(filters, states=tuple([state for state in filters.states if state in states]))
     if not filters.states:
         raise errors.bad_request("the operation does not apply to messages in this state")
-    cursor = _read_cursor(params.cursor, record, move) if params.cursor else None
+    cursor, made_in, provenance = _read_cursor(params.cursor) if params.cursor else (None, 0, NOWHERE)
     if cursor is not None and (cursor.state == MessageState.RETAINED) != (params.state == "retained"):
         raise errors.bad_request("from must be the next of an earlier response")
+    stats, generation = request.node.stats, 0
+    if params.state != "retained":  # an offset is the same in each shard
+        generation, places = await translate(stats, record, list(map(provenance_in, params.ids)))
+        if generation and places:
+            filters = replace(filters, names=names_of(places.values()), ids=sorted(params.ids))
+        if cursor is not None and made_in != generation:
+            _, places = await translate(stats, record, [provenance])
+            cursor = cursor._replace(position=(*cursor.position[:3], *places[provenance].place))
     if record.group in request.node.core.shards:
         return local_search(request.node.core, record.group, record.uid, filters, cursor)
-    return RemoteSearch(
-        request.node.stats, record, filters, cursor, matches_max=count + 1, body_bytes_max=body_bytes_max
+    search = RemoteSearch(
+        stats, record, filters, cursor, matches_max=count + 1, body_bytes_max=body_bytes_max
+    )
+    search.generation = generation
+    return search
+
+
+def _read_cursor(text: str) -> tuple[Cursor, int, Provenance]:
+    """Read what `cursor_text` wrote. Raises 400."""
+    place, mark, rest = text.partition(MOVE_MARK)
+    cursor, parts = Cursor.parse(place), rest.split(".")
+    if not mark:
+        return cursor, 0, Provenance(0, *cursor.position[3:])
+    numbers = [int(part) if is_number(part, NUMBER_DIGITS_MAX) else NUMBER_END for part in parts]
+    if len(numbers) != 1 + len(Provenance._fields) or max(numbers) >= NUMBER_END:
+        raise errors.bad_request("from must be the next of an earlier response")
+    return cursor, numbers[0], Provenance._make(numbers[1:])
+
+
+def cursor_text(cursor: Cursor, generation: int, provenance: Provenance) -> str:
+    return (
+        f"{cursor}{MOVE_MARK}{'.'.join(map(str, (generation, *provenance)))}" if generation else str(cursor)
     )
 
 
-def _read_cursor(text: str, record: QueueRecord, move: int) -> Cursor:
-    """Raises 400, or 409 for a place in the log of another shard. An offset is the same in each."""
-    place, _, made_after = text.partition(MOVE_MARK)
-    cursor = Cursor.parse(place)
-    if cursor.state != MessageState.RETAINED and move and made_after != str(move):
-        reason = f"queue '{record.name}' was being moved since the last page: begin again with the first"
-        raise errors.ApiError(409, "queue_moved", reason)
-    return cursor
-
-
-def continuation(search: Search) -> dict[str, Any]:
-    """The response fields that let the caller resume a search."""
-    suffix = f"{MOVE_MARK}{search.move}" if search.move else ""
-    return {"next": search.cursor and f"{search.cursor}{suffix}", "unreadable": search.unreadable}
+async def continuation(request: ApiRequest, record: QueueRecord, search: Search) -> dict[str, Any]:
+    """End a search with `check_place`. Returns the response fields that let the caller resume it, also after moves."""
+    cursor = search.cursor
+    text = None if cursor is None else str(cursor)
+    if cursor is not None and search.generation and cursor.state != MessageState.RETAINED:
+        place = Provenance(search.generation, *cursor.position[3:])
+        _, provenances = await translate(request.node.stats, record, [place], is_reverse=True)
+        text = cursor_text(cursor, search.generation, provenances[place])
+    request.node.changes.check_place(record)
+    return {"next": text, "unreadable": search.unreadable}
 
 
 def _show(matches: FoundMessage, now_ms: int, size_max: int) -> dict[str, Any]:

@@ -6,6 +6,8 @@ from typing import Any, Final
 from cluster.interfaces import ReadPending, RepairPending
 from node.broker.queue_arguments import settings_of
 from node.broker.queues.commands import find
+from node.broker.queues.commands.provenance import Provenance
+from node.broker.queues.commands.publishing import arrival_ms
 from node.broker.queues.ordering.keys import read_keys
 from node.broker.queues.ordering.summary import BusyKey
 from node.broker.version import Behaviour
@@ -15,7 +17,7 @@ from node.management.api.parsing.models import Count, Model, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.browse import COUNT_DEFAULT, COUNT_MAX, name_holders, open_queue
-from node.management.api.resources.messages.search import message_id_of
+from node.management.api.resources.messages.search import generation_of, message_id_of
 from node.management.awaiting import await_readable
 from node.management.stats.shard_queries import ShardQuery
 from node.system.cooperative import yield_if_due
@@ -62,14 +64,17 @@ async def answer_keys(core: NodeCore, query: ShardKeys) -> AsyncIterator[list[An
     order_by, now_ms = settings_of(arguments).order_by, core.host.directory.log_time(group)
     rows: list[Any] = [[group]]
     for busy in machine.busy_keys(query.uid, query.count):
-        key, ts = await _read_key(core, group, order_by, busy) or (None, None)
-        rows.append({"key": key, **_show(busy, message_id_of(core, busy.message, ts), now_ms)})
+        key, provenance, ts = await _read_key(core, group, order_by, busy) or (None, None, None)
+        provenance = provenance or Provenance(generation_of(machine, query.uid), *busy.message)
+        rows.append({"key": key, **_show(busy, message_id_of(core, provenance, ts), now_ms)})
         await yield_if_due()
     yield rows
 
 
-async def _read_key(core: NodeCore, group: int, order_by: str, busy: BusyKey) -> tuple[str, int] | None:
-    """With the time of its message. None: that has just left the queue, or is under repair."""
+async def _read_key(
+    core: NodeCore, group: int, order_by: str, busy: BusyKey
+) -> tuple[str, Provenance | None, int] | None:
+    """With `Found.provenance` and the time of its message. None: that has just left the queue, or is under repair."""
     index, command_offset, record = busy.message
     while group in core.shards:
         try:
@@ -82,7 +87,8 @@ async def _read_key(core: NodeCore, group: int, order_by: str, busy: BusyKey) ->
         else:
             if not found.data:
                 break
-            return read_keys(order_by, *found)[0][:KEY_BYTES_MAX].decode(errors="backslashreplace"), entry.ts
+            key = read_keys(order_by, *found)[0][:KEY_BYTES_MAX].decode(errors="backslashreplace")
+            return key, found.provenance, arrival_ms(found.data, found.command_offset, entry.ts)
     return None
 
 

@@ -19,8 +19,14 @@ from node.management.api import errors
 from node.management.api.parsing.models import Count, Flag, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
-from node.management.api.resources.messages.browse import change_messages, continuation, open_queue, search_in
-from node.management.api.resources.messages.search import FoundMessage, Search, SearchParams
+from node.management.api.resources.messages.browse import (
+    change_messages,
+    continuation,
+    cursor_text,
+    open_queue,
+    search_in,
+)
+from node.management.api.resources.messages.search import FoundMessage, SearchParams
 from node.management.api.resources.topology.queues import refuse_stream
 from node.management.interfaces import QueueMovedError
 from node.session.publishing.directives import DELIVER_AT_MS_MAX
@@ -53,11 +59,11 @@ class DeleteMessages(Resource, path="queues/{vhost}/{queue}/messages/delete"):
     async def post(self, request: ApiRequest) -> dict[str, Any]:
         """Delete them."""
         record = await open_queue(request)
-        search, matches = await _select(
+        matches, rest, _ = await _select(
             request, request.body(Selection), record, MessageState.READY, MessageState.DELAYED
         )
         deleted = await _submit(request, record, MessageAction.DELETE, 0, matches)
-        return {"deleted": deleted, **continuation(search)}
+        return {"deleted": deleted, **rest}
 
 
 class MoveMessages(Resource, path="queues/{vhost}/{queue}/messages/move"):
@@ -71,11 +77,11 @@ class MoveMessages(Resource, path="queues/{vhost}/{queue}/messages/move"):
         target = await open_queue(request, action="write", name=body.to)
         if target.uid == record.uid:
             raise errors.bad_request("the messages are in this queue")
-        search, matches = await _select(request, body, record, MessageState.READY)
+        matches, rest, _ = await _select(request, body, record, MessageState.READY)
         moved = await _submit(
             request, record, MessageAction.MOVE, target.uid, matches, to=f" to queue {body.to!r}"
         )
-        return {"moved": moved, **continuation(search)}
+        return {"moved": moved, **rest}
 
 
 class RedriveMessages(Resource, path="queues/{vhost}/{queue}/messages/redrive"):
@@ -85,7 +91,9 @@ class RedriveMessages(Resource, path="queues/{vhost}/{queue}/messages/redrive"):
     async def post(self, request: ApiRequest) -> dict[str, Any]:
         """Send each back to the queue that dead-lettered it. `left` counts those that cannot be sent back."""
         record = await open_queue(request)
-        search, matches = await _select(request, request.body(Selection), record, MessageState.READY)
+        matches, rest, generation = await _select(
+            request, request.body(Selection), record, MessageState.READY
+        )
         by_origin: dict[str, list[FoundMessage]] = {}
         for each in matches:
             origin = origin_of(each.record.properties, record.name) if each.is_dead_letter else None
@@ -106,10 +114,11 @@ class RedriveMessages(Resource, path="queues/{vhost}/{queue}/messages/redrive"):
             except QueueMovedError:
                 if not redriven:
                     raise
-                search.cursor = matches[0].cursor  # the caller learns what is done, and that there is more
+                # The caller learns what is done, and that there is more.
+                rest["next"] = cursor_text(matches[0].cursor, generation, matches[0].provenance)
                 break
         left = len(matches) - sum([len(dead_letters) for _, dead_letters in targets])
-        return {"redriven": redriven, "left": left, **continuation(search)}
+        return {"redriven": redriven, "left": left, **rest}
 
 
 class RescheduleMessages(Resource, path="queues/{vhost}/{queue}/messages/reschedule"):
@@ -134,19 +143,22 @@ class RescheduleMessages(Resource, path="queues/{vhost}/{queue}/messages/resched
             if given & {"ids", "state"}
             else (MessageState.DELAYED,)
         )
-        search, matches = await _select(request, body, record, *states)
+        matches, rest, _ = await _select(request, body, record, *states)
         changed = await _submit(request, record, MessageAction.DELAY, due, matches)
-        return {"rescheduled": changed, **continuation(search)}
+        return {"rescheduled": changed, **rest}
 
 
 async def _select(
     request: ApiRequest, body: Selection, record: QueueRecord, *states: MessageState
-) -> tuple[Search, list[FoundMessage]]:
-    """The selected messages that are in one of `states`. Raises 400 if there is no criterion or another state."""
+) -> tuple[list[FoundMessage], dict[str, Any], int]:
+    """The selected messages that are in one of `states`, the `continuation`, and the generation of the queue.
+
+    Raises 400 if there is no criterion or another state.
+    """
     refuse_stream(record, "single messages cannot be changed, but the oldest can be truncated")
     await request.require(Behaviour.RELEASE_0_3)
     limit = min(body.limit, SELECTED_MAX)
-    search = search_in(request, record, body, states, count=limit, body_bytes_max=0)
+    search = await search_in(request, record, body, states, count=limit, body_bytes_max=0)
     if not (search.filters.is_bounded or body.all):
         raise errors.bad_request("select the messages with ids, search criteria or all")
     matches: list[FoundMessage] = []
@@ -156,8 +168,7 @@ async def _select(
                 search.cursor = each.cursor
                 break
             matches.append(each)
-    request.node.changes.check_place(record)
-    return search, matches
+    return matches, await continuation(request, record, search), search.generation
 
 
 async def _submit(

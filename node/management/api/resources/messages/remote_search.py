@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.browse import BrowsedRun, MessageState
+from node.broker.queues.commands.provenance import Provenance
 from node.core import NodeCore
 from node.management.api.resources.messages.history_search import local_search
 from node.management.api.resources.messages.search import Cursor, Filters, FoundMessage, Search
@@ -152,7 +153,9 @@ def _pack_found(found: FoundMessage) -> list[Any]:
     exchange, routing_key, header, _ = found.record
     head = (exchange, routing_key, b64encode(header).decode())
     row = [str(found.cursor), found.run, found.ts, found.is_dead_letter, head, found.size_bytes]
-    return [*row, found.copied_ms] if found.copied_ms else row  # release 1.0 fails on a longer row
+    return (
+        [*row, found.moved_provenance] if found.moved_provenance else row
+    )  # release 1.0 fails on a longer row
 
 
 def _unpack_found(row: Any, body: bytes) -> FoundMessage:
@@ -164,7 +167,7 @@ def _unpack_found(row: Any, body: bytes) -> FoundMessage:
         is_dead_letter,
         Record(exchange, routing_key, b64decode(header), body),
         size_bytes,
-        *row[6:7],
+        *map(Provenance._make, row[6:7]),
     )
 
 

@@ -8,7 +8,7 @@ import json
 import math
 import time
 from bisect import bisect_left, bisect_right
-from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
 from typing import Annotated, Literal, NamedTuple
@@ -19,7 +19,9 @@ from cluster.interfaces import LostEntry, ReadPending, RepairPending
 from cluster.types import Entry
 from node.broker.queues import commands
 from node.broker.queues.browse import START, BrowsedRun, MessageState, Position, cursor_after
+from node.broker.queues.commands.provenance import NOWHERE, Provenance
 from node.broker.queues.commands.publishing import arrival_ms
+from node.broker.queues.machine import QueueMachine
 from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.limits import NAME_BYTES_MAX
@@ -122,7 +124,7 @@ class Filters:
         offset, since_ms: where a search of retained messages begins.
         offsets: what `names` is for others, in ascending order.
         known_as: see `MessageIds.has`.
-        ids: the text of `names`, if any has a time. A message must have one of these, with its time or without.
+        ids: those that `names` stand for, unless they are only places. A message must have one of them.
     """
 
     states: tuple[MessageState, ...]
@@ -158,7 +160,7 @@ class Filters:
             1000 * params.age_s_min,
             None if params.age_s_max is None else 1000 * params.age_s_max,
             params.position,
-            _read_ids(params.ids) if has_ids and not is_retained else None,
+            names_of(map(provenance_in, params.ids)) if has_ids and not is_retained else None,
             params.offset,
             params.since_ms,
             sorted([_read_id(text, 1)[0] for text in params.ids]) if has_ids and is_retained else None,
@@ -178,11 +180,12 @@ class Filters:
         first = run.position[5]
         return any(first <= at < first + run.messages for at in self.names.get(run.position[3:5], ()))
 
-    def matches_time(self, name: MessageName, ts: int) -> bool:
+    def matches_id(self, provenance: Provenance, ts: int) -> bool:
         """False: the message has only taken the place of the wanted one, after a rollback or a move."""
         ids = self.ids
         return ids is None or any(
-            bisect_left(ids, each) < bisect_right(ids, each) for each in (_id_of(*name), _id_of(*name, ts))
+            bisect_left(ids, each) < bisect_right(ids, each)
+            for each in (_id_of(provenance, None), _id_of(provenance, ts))
         )
 
     def matches_age(self, age_ms: int) -> bool:
@@ -208,33 +211,36 @@ def checked_id(name: str, text: str) -> str:
     return wanted_id(check_unicode(name, text)[:NAME_BYTES_MAX].decode("utf-8", "surrogateescape"))
 
 
-def _read_ids(ids: list[str]) -> dict[tuple[int, int], frozenset[int]]:
-    """Parse what `FoundMessage.id_in` wrote."""
+def provenance_in(message_id: str) -> Provenance:
+    """Parse what `message_id_of` wrote. Raises 400."""
+    numbers = _read_id(message_id, min(max(message_id.count("-") + 1, 3), 5))
+    return Provenance(numbers[4] if len(numbers) == 5 else 0, *numbers[:3])
+
+
+def names_of(places: Iterable[Provenance]) -> dict[tuple[int, int], frozenset[int]]:
     names: dict[tuple[int, int], list[int]] = {}
-    for text in ids:
-        index, command_offset, record = _read_id(text, 4 if _has_time(text) else 3)[:3]
+    for _, index, command_offset, record in places:
         names.setdefault((index, command_offset), []).append(record)
     return {command: frozenset(records) for command, records in names.items()}
 
 
-def message_id_of(core: NodeCore, name: MessageName, ts: int | None) -> str:
+def message_id_of(core: NodeCore, provenance: Provenance, ts: int | None) -> str:
     """A rollback gives a place in the log to another message, so an id has the time too. Release 1.0 cannot read it."""
-    if ts is None or core.metadata.version < Behaviour.RELEASE_1_1:
-        return _id_of(*name)
-    return _id_of(*name, ts)
+    return _id_of(provenance, ts if core.metadata.version >= Behaviour.RELEASE_1_1 else None)
 
 
-def move_of(core: NodeCore, uid: int) -> int:
-    """The last cutover of a queue, which may have given its messages new places. 0: none can have."""
-    return core.metadata.moves.last(uid).id if core.metadata.version >= Behaviour.RELEASE_1_1 else 0
+def generation_of(machine: QueueMachine | None, uid: int) -> int:
+    queue = machine.stored_queues().get(uid) if machine is not None else None
+    return queue.generation if queue is not None else 0
 
 
-def _id_of(*numbers: int) -> str:
-    return "-".join(map(str, numbers))
+def _id_of(provenance: Provenance, ts: int | None) -> str:
+    rest = (ts or 0, provenance.generation) if provenance.generation else () if ts is None else (ts,)
+    return "-".join(map(str, (*provenance.place, *rest)))
 
 
 def _has_time(message_id: str) -> bool:
-    return message_id.count("-") == 3
+    return message_id.count("-") >= 3
 
 
 def _read_id(text: str, numbers: int) -> list[int]:
@@ -261,7 +267,7 @@ class FoundMessage(NamedTuple):
         ts: enqueue time, in ms since the epoch.
         is_dead_letter: it was dead-lettered into this queue, so its x-death was written by a broker.
         size_bytes: of the whole body. `record` may have only its beginning.
-        copied_ms: the time of its entry, if it has moved with its queue; else 0.
+        moved_provenance: None if its queue has never moved.
     """
 
     cursor: Cursor
@@ -270,13 +276,17 @@ class FoundMessage(NamedTuple):
     is_dead_letter: bool
     record: Record
     size_bytes: int
-    copied_ms: int = 0
+    moved_provenance: Provenance | None = None
+
+    @property
+    def provenance(self) -> Provenance:
+        return self.moved_provenance or Provenance(0, *self.cursor.position[3:])
 
     def id_in(self, core: NodeCore) -> str:
-        """Valid until the message leaves, or its queue moves. That of a retained message is its offset."""
+        """Stable for as long as the message is in the queue. That of a retained message is its offset."""
         if self.run.state == MessageState.RETAINED:
             return str(self.cursor.position[2])
-        return message_id_of(core, self.cursor.position[3:], self.copied_ms or self.ts)
+        return message_id_of(core, self.provenance, self.ts)
 
 
 class Search:
@@ -287,17 +297,17 @@ class Search:
         unreadable: messages whose log entry is under repair or lost.
         left, left_bytes: how many more messages and bytes it may read.
         ends_s: it stops soon after this monotonic time.
-        move: see `move_of`.
+        generation: of the queue.
     """
 
     def __init__(self, core: NodeCore, group: int, uid: int, filters: Filters, cursor: Cursor | None) -> None:
         self.cursor: Cursor | None = cursor or Cursor(filters.states[0])
         self.unreadable = 0
-        self.move = move_of(core, uid)
         self._core = core
         self._group = group
         self._uid = uid
         self._machine = core.queues.get(group)
+        self.generation = generation_of(self._machine, uid)
         self.filters = filters
         self.left = SEARCHED_MAX
         self.left_bytes = SEARCHED_BYTES_MAX
@@ -368,14 +378,14 @@ class Search:
             else 0
         )
         entry = self._entry(run, skipped) if self.filters.may_have(run) else None
-        ts = _arrival_ms(entry, run) if entry is not None else 0
+        provenance, ts = _arrival(entry, run, self.generation) if entry is not None else (NOWHERE, 0)
         if entry is None or not self.filters.matches_age(
             self._core.host.directory.log_time(self._group) - ts
         ):
             self._advance(run, number, run.messages)
             yield None
             return
-        (command_offset, record), copied_ms = run.position[4:], 0 if ts == entry.ts else entry.ts
+        command_offset, record = run.position[4:]
         kept = kept_messages(entry.data, command_offset, record + skipped, run.messages - skipped)
         for record_number, message, is_dead_letter in kept:
             if self.left <= 0:
@@ -385,9 +395,17 @@ class Search:
             cursor = self._advance(run, number, at)
             self._advance(run, number, at + 1)
             yield (
-                FoundMessage(cursor, run, ts, is_dead_letter, message, len(message.body), copied_ms)
+                FoundMessage(
+                    cursor,
+                    run,
+                    ts,
+                    is_dead_letter,
+                    message,
+                    len(message.body),
+                    provenance.after(at) if self.generation else None,
+                )
                 if self.filters.matches(cursor.position[3:], message)
-                and self.filters.matches_time(cursor.position[3:], entry.ts)
+                and self.filters.matches_id(provenance.after(at), ts)
                 else None
             )
         self._advance(run, number, run.messages)
@@ -418,11 +436,14 @@ class Search:
         return entry if self._scanned[1] else None
 
 
-def _arrival_ms(entry: Entry, run: BrowsedRun) -> int:
-    for _, found in commands.find_all(entry.data, *run.position[4:], run.messages):
-        if found.data:
-            return arrival_ms(found.data, found.command_offset, entry.ts)
-    return entry.ts
+def _arrival(entry: Entry, run: BrowsedRun, generation: int) -> tuple[Provenance, int]:
+    """Where and when the first message of a run has come into its queue."""
+    for first, found in commands.find_all(entry.data, *run.position[4:], run.messages) if generation else ():
+        if found.data and (provenance := found.provenance):
+            return provenance.after(run.position[5] - first), arrival_ms(
+                found.data, found.command_offset, entry.ts
+            )
+    return Provenance(generation, *run.position[3:]), entry.ts
 
 
 def kept_messages(

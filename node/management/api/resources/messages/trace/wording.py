@@ -26,7 +26,6 @@ _EVENTS: Final = {
     "removed": "removed by an operator",
     "deleted": "deleted with its queue",
     "moved": "moved to another queue",
-    "queue_moved": "moved with its queue to another shard, and not followed further",
     "dead_letter_unroutable": "unroutable as a dead letter, and dropped",
     "dead_letter_cycle": "dropped as a dead letter that went in a cycle",
     "dead_letter_refused": "refused as a dead letter by a full queue",

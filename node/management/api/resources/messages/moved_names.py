@@ -1,0 +1,206 @@
+"""Translates between the provenances of messages, which ids and cursors have, and their places after a move.
+
+There is no table. Each copy in the log has its provenance, and provenances ascend with places, so this is a binary
+search over the entries of the queue.
+"""
+
+import time
+from bisect import bisect_right
+from collections.abc import AsyncIterator, Sequence
+from contextlib import suppress
+from operator import attrgetter, itemgetter
+from typing import Any, Final, NamedTuple
+
+from cluster.interfaces import LostEntry, ReadPending, RepairPending
+from node.broker.metadata.records import NO_MOVE, QueueRecord
+from node.broker.queues.commands import hollow
+from node.broker.queues.commands.framing import MalformedCommand
+from node.broker.queues.commands.provenance import NOWHERE, Provenance
+from node.broker.queues.state import columns, packed
+from node.broker.queues.state.lane import BLOCK_RUNS
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import LOG_INDEX, OFFSET
+from node.broker.version import Behaviour
+from node.core import NodeCore
+from node.management.awaiting import await_readable
+from node.management.stats.cluster import ClusterStats
+from node.management.stats.shard_queries import ShardQuery
+from node.system.cooperative import yield_if_due
+
+PART_S: Final = 0.5
+"""After so long a replica ends its response, well before the timeout of the query."""
+PART_NAMES_MAX = 2_000
+LISTED_MIN = 1_024
+"""After so many entries, and whenever they have doubled, a search looks whether it needs any later ones."""
+
+
+class TranslateNames(ShardQuery, about="provenances"):
+    """The first row is the generation of the queue. A row follows for each of the first `names`, which ascend."""
+
+    uid: int
+    names: list[tuple[int, int, int, int]]
+    is_reverse: bool
+
+
+async def translate(
+    stats: ClusterStats, record: QueueRecord, names: Sequence[Provenance], *, is_reverse: bool = False
+) -> tuple[int, dict[Provenance, Provenance]]:
+    """The generation of a queue, and the places of these provenances, or the reverse. A place has that generation.
+
+    A message that is gone gets a name between those of its neighbours, which may be that of the next one.
+    """
+    metadata = stats.local.core.metadata
+    if metadata.version < Behaviour.RELEASE_1_1 or metadata.moves.last(record.uid) is NO_MOVE:
+        return 0, dict(zip(names, names, strict=True))
+    left, found = sorted(set(names)), dict[Provenance, Provenance]()
+    while True:
+        query = TranslateNames([record.group], record.uid, [*left[:PART_NAMES_MAX]], is_reverse)
+        generation, *rows = await stats.query_shard(query)
+        found.update(zip(left, map(Provenance._make, rows), strict=False))
+        if not (left := left[len(rows) :]):
+            return generation, found
+
+
+async def answer_translation(core: NodeCore, query: TranslateNames) -> AsyncIterator[list[Any]]:
+    (group,), names = query.shards, list(map(Provenance._make, query.names))
+    if (machine := core.shards.get(group)) is None:
+        yield [[]]
+    elif (queue := machine.stored_queues().get(query.uid)) is None:
+        yield [[group], 0, *names]
+    else:
+        translator, rows = (
+            _Translator(core, group, queue, names, is_reverse=query.is_reverse),
+            list[Provenance](),
+        )
+        ends_s = 0.0
+        for name in names:
+            rows.append(await translator.translate(name))
+            if time.monotonic() > (ends_s := ends_s or time.monotonic() + PART_S):
+                break
+            await yield_if_due()
+        yield [[group], queue.generation, *rows] if core.shards.get(group) is machine else [[]]
+
+
+class _Span(NamedTuple):
+    """Consecutive messages: the name of the first as the caller has it, and as it wants it."""
+
+    given: Provenance
+    wanted: Provenance
+    messages: int
+
+
+class _Translator:
+    """For one query. The queue may change meanwhile: its blocks do not, and an entry that dies is left out."""
+
+    def __init__(
+        self, core: NodeCore, group: int, queue: Queue, names: list[Provenance], *, is_reverse: bool
+    ) -> None:
+        self._core = core
+        self._group = group
+        self._queue = queue
+        self._is_reverse = is_reverse
+        self._last_name = max(filter(self._needs_search, names), default=NOWHERE)
+        self._blocks: dict[int, list[bytes]] = {}  # by the index of each entry in which they have a run
+        self._indexes: list[int] | None = None
+        self._firsts: dict[int, _Span] = {}
+        self._damaged: list[int] = []
+        self._last_read: tuple[int, list[_Span]] = (0, [])
+
+    async def translate(self, name: Provenance) -> Provenance:
+        if not self._needs_search(name):
+            return name
+        if self._is_reverse and (own := await self._read(name.log_index, [name.command_offset])):
+            return own[0].wanted.after(name.record - own[0].given.record)
+        before, behind = await self._neighbours(name)
+        if before and before.given <= name < before.given.after(before.messages):
+            return before.wanted.after(name.record - before.given.record)
+        end = before.wanted.after(before.messages) if before else NOWHERE
+        for index in () if self._is_reverse else sorted(self._damaged):
+            if end.log_index < index and (behind is None or index < behind.wanted.log_index):
+                run = min(packed.runs_of_entries(self._blocks[index][0], index, index).values())
+                return Provenance(self._queue.generation, *run[:3])  # a search counts it as unreadable
+        # A cursor at the end of a run must stay in its command, by which `browse` finds the run again.
+        return (
+            end
+            if behind is None or (before and name == before.given.after(before.messages))
+            else behind.wanted
+        )
+
+    def _needs_search(self, name: Provenance) -> bool:
+        return name.log_index > 0 and (self._is_reverse or name.generation < self._queue.generation)
+
+    async def _neighbours(self, name: Provenance) -> tuple[_Span | None, _Span | None]:
+        """The last span that does not begin behind a name, and the next."""
+        if self._indexes is None:
+            self._indexes = await self._list_entries()
+        indexes = self._indexes
+        low, high = 0, len(indexes)
+        while low < high:
+            middle = (low + high) // 2
+            if indexes[middle] not in self._firsts and not await self._spans_in(indexes[middle]):
+                del indexes[middle]
+                high -= 1
+            elif self._firsts[indexes[middle]].given <= name:
+                low = middle + 1
+            else:
+                high = middle
+        spans = (await self._spans_in(indexes[low - 1]) or [self._firsts[indexes[low - 1]]]) if low else []
+        at = bisect_right(spans, name, key=attrgetter("given"))
+        following = self._firsts[indexes[low]] if low < len(indexes) else None
+        return spans[at - 1] if at else None, spans[at] if at < len(spans) else following
+
+    async def _list_entries(self) -> list[int]:
+        """Ascending, up to one that lies behind all names. So the messages that came since a move cost little."""
+        blocks, loose = list(self._queue.blocks()), self._queue.loose_runs()
+        for start in range(0, len(loose), BLOCK_RUNS):
+            blocks.append(packed.pack(loose[start : start + BLOCK_RUNS]))
+            await yield_if_due()
+        bounded, due_count = [], LISTED_MIN
+        for block in blocks:
+            bounded.append((columns.bounds(block, LOG_INDEX)[0], block))
+            await yield_if_due()
+        for low, block in sorted(bounded, key=itemgetter(0)):
+            if len(self._blocks) >= due_count:
+                due_count, whole = 2 * len(self._blocks), sorted(filter(low.__gt__, self._blocks))
+                if whole and (spans := await self._spans_in(whole[-1])) and spans[0].given > self._last_name:
+                    return whole
+            for index in set(columns.column(block, LOG_INDEX)):
+                self._blocks.setdefault(index, []).append(block)
+            await yield_if_due()
+        return sorted(self._blocks)
+
+    async def _spans_in(self, index: int) -> list[_Span]:
+        if self._last_read[0] != index:
+            offsets = set[int]()
+            for block in self._blocks[index]:
+                offsets |= {run[OFFSET] for run in packed.runs_of_entries(block, index, index).values()}
+                await yield_if_due()
+            self._last_read = (index, await self._read(index, sorted(offsets)))
+        if spans := self._last_read[1]:
+            self._firsts[index] = spans[0]
+        return spans
+
+    async def _read(self, index: int, command_offsets: list[int]) -> list[_Span]:
+        data, spans = await self._entry_data(index), []
+        for offset in command_offsets if data else ():
+            with suppress(MalformedCommand):  # the caller has made up a cursor
+                for first, found in hollow.kept_parts(data, offset):
+                    place = Provenance(self._queue.generation, index, offset, first)
+                    names = (place, found.provenance or place)
+                    spans.append(_Span(*(names if self._is_reverse else names[::-1]), found.messages))
+            await yield_if_due()
+        return spans
+
+    async def _entry_data(self, index: int) -> bytes:
+        """Empty: its messages have left the queue, or it is damaged."""
+        while self._group in self._core.shards:
+            try:
+                return self._core.host.directory.entry(self._group, index).data
+            except ReadPending:
+                await await_readable(self._core)
+            except (RepairPending, LostEntry):
+                self._damaged.append(index)
+                break
+            except KeyError:
+                break
+        return b""
