@@ -91,13 +91,14 @@ class Availability:
                 now_ms - max(detector.majority_ms(self._metadata_voters, now_ms), self._awake_ms) > grace_ms
             )
             return Readiness.NO_MAJORITY if is_over else self.readiness
+        lease_grace_ms = max(grace_ms, detector.grace_ms + self._overload.disk_slack_ms)
         if lacking_ms := self._metadata_lease.lacking_ms:
-            is_over = now_ms - max(lacking_ms, self._awake_ms, self._minority_ms) > grace_ms
+            is_over = now_ms - max(lacking_ms, self._awake_ms, self._minority_ms) > lease_grace_ms
             return Readiness.NO_LEADER if is_over else self.readiness
         if self._leases.lapsed and any(detector.reports_health(n, Health.LEASED) for n in detector.contacts):
             # Each group counts alone: while leaderships move one after the other, some lease is always being renewed.
             self._behind_ms = {gid: self._behind_ms.get(gid, now_ms) for gid in self._leases.lapsed}
-            is_over = now_ms - min(self._behind_ms.values()) > grace_ms
+            is_over = now_ms - min(self._behind_ms.values()) > lease_grace_ms
             return Readiness.NO_LEADER if is_over else self.readiness
         self._behind_ms = {}
         may_be_electing = self._leases.lapsed and now_ms - self._minority_ms <= grace_ms

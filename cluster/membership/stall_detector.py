@@ -129,6 +129,8 @@ class _Delay:
                 bucket.leak(step_ms)
             elif may_fill:
                 bucket.fill(step_ms)
+            elif usual is not None and not bucket.is_on:
+                bucket.leak(step_ms)  # otherwise the quick moments of equally slow peers would add up
 
 
 class StallDetector:

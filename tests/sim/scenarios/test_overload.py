@@ -4,7 +4,9 @@ import random
 
 import pytest
 
+from cluster.cluster_time import TICK_MS
 from cluster.membership.overload import SLACK_GRACES_MAX
+from cluster.membership.stall_detector import StallDetector
 from cluster.replication.envelope import Health
 from cluster.timeouts import SESSION_GRACE_MS
 from node.session.interfaces import Write
@@ -41,6 +43,37 @@ def test_equally_slow_nodes_close_nobody(pause_ms: int, has_lost_one: bool) -> N
     delivered = [flag for client in clients.values() for flag in flags(client)]
     assert sum(len(each.seqs) for each in confirms) == len(delivered) == 8 * len(clients)
     assert has_lost_one or not any(delivered)
+
+
+def test_nodes_on_equally_slow_disks_close_nobody_when_others_join() -> None:
+    """While the metadata changes, its lease waits for several writes in a row."""
+    watched = watch(3)
+    cluster, (clients, _) = watched.cluster, with_queue(watched)
+    for name in ("n4", "n5", "n6"):
+        cluster.join(name)
+    for number in range(15):
+        for sim in cluster.world.nodes.values():
+            sim.sync_ms = (2_000, 4_000)
+        for node, client in clients.items():
+            client.amqp.publish(1, "", "q", b"x")
+            client.amqp.declare(1, f"q{node}.{number}", durable=True)
+            client.flush()
+        cluster.world.run(until_ms=cluster.world.now_ms + 2_000)
+        assert [close_reason(client) for client in clients.values()] == [[]] * 3
+
+
+@pytest.mark.parametrize(("quick_s", "is_stalled"), [(1, False), (5, True)])
+def test_quick_moments_of_slow_peers_do_not_add_up_to_a_stall(quick_s: int, is_stalled: bool) -> None:
+    """The node has a tenth of a core and lags by 2 s. So do its peers, but for `quick_s` in every 10 s."""
+    now_ms = 0
+    stalls = StallDetector(
+        SESSION_GRACE_MS,
+        usual_ms=lambda: 400 if now_ms % 10_000 < quick_s * 1_000 else 2_000,
+        processor_ms=lambda: (now_ms // 10, now_ms * 9 // 10),
+    )
+    for now_ms in range(0, 60_000, TICK_MS):
+        stalls.tick(now_ms, written=0, durable=0, backlog_ms=2_000, is_behind=False)
+    assert (Health.STALLED in stalls.health) is is_stalled
 
 
 def test_node_that_is_cut_off_from_slow_nodes_still_sends_its_clients_away() -> None:
