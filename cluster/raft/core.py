@@ -14,6 +14,7 @@ from typing import Final
 
 from cluster.raft import candidate, follower, leader, membership
 from cluster.raft.commit_offers import commit_offered
+from cluster.raft.log import HANDED_ENTRIES_MAX
 from cluster.raft.membership import MembershipChange, MembershipRefused
 from cluster.raft.ready import Ready, Role, SoftState
 from cluster.raft.rpc import (
@@ -147,7 +148,7 @@ class Raft(RaftState):
         if self.messages or self.messages_after_persist or log.has_unwritten:
             return True
         is_committed = log.commit > log.handed < log.persisted and log.handed + 1 not in log.damaged
-        if is_committed and self.applying_bytes < self.options.applying_bytes_max:
+        if is_committed and not (self.applying and self.is_applying_full):
             return True
         if (lead is not None and lead.wants_broadcast) or self.read_states or self.snapshots_wanted:
             return True
@@ -157,6 +158,14 @@ class Raft(RaftState):
             or self.recovering is not stored.recovering
             or self.leader != soft.leader
             or self.role is not soft.role
+        )
+
+    @property
+    def is_applying_full(self) -> bool:
+        """Whether further committed entries wait until some of those in `applying` are applied."""
+        return (
+            self.applying_bytes >= self.options.applying_bytes_max
+            or self.log.handed - self.log.applied >= HANDED_ENTRIES_MAX
         )
 
     def take_messages(self) -> list[RaftMessage]:
@@ -208,10 +217,9 @@ class Raft(RaftState):
         return ready
 
     def _take_committed(self) -> list[Entry]:
-        budget = self.options.applying_bytes_max - self.applying_bytes
-        if budget <= 0 or self.log.handed + 1 in self.log.damaged:
+        if (self.applying and self.is_applying_full) or self.log.handed + 1 in self.log.damaged:
             return []
-        entries, size = self.log.take_committed(budget), 0
+        entries, size = self.log.take_committed(self.options.applying_bytes_max - self.applying_bytes), 0
         if not entries:
             return []
         for entry in entries:

@@ -21,7 +21,7 @@ from cluster.interfaces import Compacted, DamagedRow, LogView, RepairPending, Un
 from cluster.types import Entry, SnapshotMeta
 
 HANDED_ENTRIES_MAX = 128
-"""In one Ready. After a restart, all groups read theirs from the disk in the same turn."""
+"""No more are handed out while so many wait to be applied. After a restart, all groups read theirs in the same turn."""
 TAIL_BYTES_MAX = 4 << 20
 """Durable entries stay in memory until they are handed out for applying, unless the tail is larger than this."""
 

@@ -456,7 +456,8 @@ class Group:
         return bool(
             raft.role is not _FOLLOWER
             or raft.ticks >= self._apply_at
-            or raft.applying_bytes >= min(LAZY_APPLY_BYTES_MAX, raft.options.applying_bytes_max)
+            or raft.applying_bytes >= LAZY_APPLY_BYTES_MAX
+            or raft.is_applying_full
             or raft.log.pending_snapshot
             or self._barriers.waiting
             or self.state is MUTE

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 import pytest
 
 from cluster.interfaces import Compacted, Unavailable
-from cluster.raft.log import RaftLog
+from cluster.raft.log import HANDED_ENTRIES_MAX, RaftLog
 from cluster.raft.progress import Progress, ProgressState
 from cluster.raft.rpc import AppendEntries, AppendReply, Heartbeat, HeartbeatReply
 from cluster.types import Configuration, EntryKind, HardState
@@ -355,6 +355,20 @@ def test_applying_is_bounded_and_nothing_is_skipped() -> None:
     leader.restart()
     group.elect(1)
     assert len(leader.data) == 7
+
+
+def test_small_entries_are_read_only_as_fast_as_they_are_applied() -> None:
+    group = Network(1)
+    leader = group.elect(1)
+    leader.is_applying = False
+    leader.propose(*[b"x"] * 3 * HANDED_ENTRIES_MAX)
+    group.settle()
+    assert len(leader.backlog) == HANDED_ENTRIES_MAX
+    assert not leader.raft.has_ready()
+    leader.is_applying = True
+    leader.apply()
+    group.settle()
+    assert len(leader.data) == 3 * HANDED_ENTRIES_MAX
 
 
 def test_stale_write_does_not_vouch_for_overwritten_entries() -> None:
