@@ -39,12 +39,13 @@ class ClientPorts:
         self._config = config
         self._listener = listener
         self._tls = tls
-        self._sessions_of = sessions_of
+        # A factory imports its protocol. Once the node runs, that would hold up its peers and its health checks.
+        self._sessions = {port: sessions_of(port) for port, _ in configured_ports(config)}
         self._websockets = WebSockets()
 
     async def start(self, bound: BoundPorts) -> None:
         for port, listening in bound.items():
-            await self._listener.start(listening, self._sessions_of(port), self._layers_of(port))
+            await self._listener.start(listening, self._sessions[port], self._layers_of(port))
 
     async def follow_retirement(
         self, core: NodeCore, stop: asyncio.Event, on_failure: Callable[[Exception], None]
