@@ -26,40 +26,47 @@ class Audiences:
         prepare: gets queues before they join a plan, and may refuse them by an exception.
     """
 
-    __slots__ = ("_attempts", "_is_used", "_node", "_paused_ms", "_plans", "_prepare", "_version")
+    __slots__ = ("_attempts", "_is_used", "_node", "_paused_ms", "_plans", "_prepare", "_rest", "_version")
 
     def __init__(self, node: NodeInterface, prepare: Callable[[Sequence[QueueRecord]], None]) -> None:
         self._node = node
         self._prepare = prepare
         self._plans: list[RoutePlan] = []  # the one used last comes first
+        self._rest: list[int] = []  # the queues that it still lacked
         self._version = -1
         self._attempts = 0
         self._paused_ms = -1  # when an attempt last fell short
         self._is_used = False
 
-    def plan_for(self, uids: set[int]) -> RoutePlan | None:
+    def plan_for(self, uids: frozenset[int]) -> RoutePlan | None:
         """The plan for these queues of the metadata. None: it is not complete yet, so ask again in a later turn."""
         if len(uids) > STEP_QUEUES and self._paused_ms == self._node.clock.now_ms:
             return None  # else publishers that wait together would take all steps in one turn
         metadata, self._is_used = self._node.metadata, True
         if self._version != metadata.queues_version:
-            self._version, self._plans = metadata.queues_version, []
-        earlier, gone = self._closest(uids)
-        plan = earlier.without(gone) if gone else earlier
-        missing = sorted(uids - plan.uids) if len(plan.uids) < len(uids) else []
+            self._version = metadata.queues_version
+            self.clear()
         step = STEP_QUEUES << self._attempts // PATIENT_ATTEMPTS
+        if min(len(uids), len(self._rest)) > step:  # only the first and the last step compare all queues
+            earlier = plan = self._plans[0]
+            missing = self._rest
+        else:
+            earlier, gone = self._closest(uids)
+            plan = earlier.without(gone) if gone else earlier
+            missing = sorted(uids - plan.uids) if len(plan.uids) < len(uids) else []
         if missing:
             queues = list(filter(None, map(metadata.topology.queue_by_uid, missing[:step])))
             self._prepare(queues)
             plan = plan.joined(new_plan(queues)) if plan.uids else new_plan(queues)
         self._plans = [plan, *[each for each in self._plans if each is not earlier]][:AUDIENCES_MAX]
-        if len(missing) > step:
+        self._rest = missing[step:]
+        if self._rest:
             self._attempts, self._paused_ms = self._attempts + 1, self._node.clock.now_ms
             return None
         self._attempts = 0
         return plan
 
-    def _closest(self, uids: set[int]) -> tuple[RoutePlan, frozenset[int]]:
+    def _closest(self, uids: frozenset[int]) -> tuple[RoutePlan, frozenset[int]]:
         """The largest plan that is of use, and its queues that are not wanted."""
         for plan in sorted(self._plans, key=lambda each: -len(each.uids)):
             gone_max = len(plan.uids) // ALIKE_RATIO
@@ -75,4 +82,4 @@ class Audiences:
         return not self._plans
 
     def clear(self) -> None:
-        self._plans = []
+        self._plans, self._rest = [], []

@@ -120,7 +120,8 @@ class Router:
                     vhost, topic or topic_of(routing_keys[0]), sender=sender, is_local=is_local
                 )
                 if uids:
-                    uids.update([queue.uid for queue in queues])
+                    if queues:
+                        uids = uids.union([queue.uid for queue in queues])
                     if len(uids) >= WIDE_MIN and accepts is None:
                         return self._wide_plan(plans, uids, inboxes)
                     queues = list(filter(None, map(topology.queue_by_uid, sorted(uids))))
@@ -137,12 +138,12 @@ class Router:
     ) -> RoutePlan:
         """The plan for a message whose queues are known. Raises QueueMoving."""
         if len(queues) >= WIDE_MIN:
-            return self._wide_plan(plans, {queue.uid for queue in queues}, inboxes)
+            return self._wide_plan(plans, frozenset([queue.uid for queue in queues]), inboxes)
         self._prepare(queues)
         return plans.to(queues, inboxes)
 
-    def _wide_plan(self, plans: PlanCache, uids: set[int], inboxes: Sequence[Inbox]) -> RoutePlan:
-        plan = plans.wide(frozenset(uids), inboxes)
+    def _wide_plan(self, plans: PlanCache, uids: frozenset[int], inboxes: Sequence[Inbox]) -> RoutePlan:
+        plan = plans.wide(uids, inboxes)
         if plan is not None:
             return plan
         if (audience := self._audiences.plan_for(uids)) is None:

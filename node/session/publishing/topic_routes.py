@@ -79,7 +79,7 @@ class TopicRoutes:
         *,
         sender: int,
         is_local: bool,
-    ) -> tuple[set[int], Sequence[Inbox]]:
+    ) -> tuple[frozenset[int], Sequence[Inbox]]:
         """The uids of the queues of the topic's subscribers, and the inboxes that want it.
 
         Args:
@@ -88,13 +88,13 @@ class TopicRoutes:
         """
         # A reserved topic has come through another exchange, or as a dead letter.
         if is_reserved(topic) or topic.startswith(TEMPORARY_TOPIC_PREFIX):
-            return set(), ()
+            return frozenset(), ()
         node = self._node
         metadata = node.metadata
         matched = metadata.subscribers.matching(vhost, topic)
-        uids: set[int] = set().union(*matched)
+        uids: frozenset[int] = frozenset().union(*matched)
         if sender in uids and all(each[sender].no_local for each in matched if sender in each):
-            uids.remove(sender)
+            uids -= {sender}
         nodes = [*self._flooded]
         nodes += [
             peer

@@ -115,6 +115,18 @@ def test_a_new_plan_takes_several_turns_and_always_ends(
     assert _meaning(scene.plan()) == _meaning(new_plan(list(scene.broker.metadata.topology.queues())))
 
 
+def test_the_last_step_of_a_plan_finds_who_has_come_or_gone(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(audiences, "STEP_QUEUES", COUNT // 4 + 2)
+    scene = Scene()
+    for attempt in range(3):
+        with pytest.raises(QueuesComing):
+            scene.plan()
+        scene.subscribe(COUNT // 2 + attempt, is_wanted=False)
+        scene.subscribe(COUNT + attempt)
+        scene.broker.tick(TICK_MS)
+    assert scene.plan().uids == scene.router.topics.subscribers("/", "all", sender=0, is_local=True)[0]
+
+
 def test_a_whole_tick_lies_between_two_steps_of_a_plan(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(audiences, "STEP_QUEUES", COUNT // 2)
     scene = Scene()
