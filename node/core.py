@@ -196,7 +196,9 @@ class NodeCore:
             changed=self._changed,
         )
         self.mover = MoveCoordinator(directory, metadata, shards, frontend)
-        self.transfers = Transfers(host, metadata, shards, self.mover, frontend.context.requests)
+        self.transfers = Transfers(
+            host, metadata, shards, self.mover, frontend.context.requests, reports=self.memory_reports
+        )
         self.copy_pacing = CopyPacing(host, self.transfers.running, frontend.context)
         self._gathering = Gathering(host, metadata, shards, self.mover)
         self.move_policy = MovePolicy(

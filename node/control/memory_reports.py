@@ -6,7 +6,7 @@ from cluster.replication import version
 from cluster.replication.envelope import MemoryReport
 from cluster.replication.group import Group
 from cluster.replication.messenger import Messenger
-from node.session.flow_control.memory_guard import Room
+from node.session.flow_control.memory_guard import UNMEASURED, Room
 from node.session.frontend import Frontend
 
 
@@ -42,6 +42,11 @@ class MemoryReports:
         if self._metadata.version >= version.RELEASE_0_4:
             for node in contacts:
                 self._messenger.send(node, MemoryReport(*own))
+
+    def room_of(self, node: int) -> Room:
+        if node == self._detector.node:
+            return self._frontend.context.memory.own_room
+        return self._rooms.get(node, UNMEASURED)
 
     def _receive(self, node: int, report: MemoryReport) -> None:
         self._rooms[node] = Room(*report)

@@ -15,7 +15,6 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.version import Behaviour
 from node.control.auditor import Auditor
 from node.session.context import SessionContext
-from node.session.flow_control.memory_guard import HEADROOM_RESERVES
 from node.session.pending_requests import NoReply, Script, Task
 from node.session.worker import Worker
 
@@ -109,8 +108,7 @@ class NameEviction:
     def _is_short(self) -> bool:
         """Whether names take more than their share, and more than is spare. That begins before they cause an alarm."""
         room, size_bytes = self._guard.own_room, sum([size for _, size in self._tables()])
-        spare_bytes = room.free_bytes - HEADROOM_RESERVES * room.reserve_bytes
-        return size_bytes > max(SHARE_RESERVES * room.reserve_bytes, spare_bytes)
+        return size_bytes > max(SHARE_RESERVES * room.reserve_bytes, room.spare_bytes)
 
     def _tables(self) -> Iterator[tuple[_Table, int]]:
         """The large ones, each with its bytes."""

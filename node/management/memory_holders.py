@@ -69,7 +69,7 @@ WORDS: Final = {
         "log entries in caches and on their way",
         "wait until the disk and the other nodes have them",
     ),
-    Holder.COPIES: ("snapshots and backups", "wait until these copies are complete"),
+    Holder.COPIES: ("snapshots, backups and moving queues", "wait until these copies are complete"),
     Holder.OTHER: ("other state", "restart the node"),
 }
 """The name of each holder, and what frees its memory."""

@@ -22,6 +22,7 @@ WAITS: Final = {
     Activity.AWAITS_GROUP: "the queues that x-colocate keeps with it are not ready to switch",
     Activity.AWAITS_UPGRADE: "an upgrade is unfinished: all nodes must be up and run the newest release",
     Activity.AWAITS_ROOM: "a node of the target shard is low on disk: make room there, or cancel the move",
+    Activity.AWAITS_MEMORY: "{short} has too little memory for the copy: free some there, or cancel the move",
     Activity.AWAITS_NODES: "the switch needs every node: start or drain {down}",
     Activity.AWAITS_QUEUE: "changed arguments are being applied to its messages",
     Activity.AWAITS_TURN: "another queue is switching",
@@ -105,7 +106,9 @@ def _progress_rows(core: NodeCore) -> Iterator[tuple[int, Row]]:
 def _progress(core: NodeCore, transfer: Transfer) -> Row:
     detector, target = core.host.health.detector, core.host.handles.get(transfer.plan.target)
     down = sorted({node_name_of(core.names[node]) for node in detector.peers.keys() - set(detector.contacts)})
-    waits_for = WAITS[transfer.activity].format(down=", ".join(down), abort_cause=transfer.abort_cause)
+    waits_for = WAITS[transfer.activity].format(
+        down=", ".join(down), abort_cause=transfer.abort_cause, short=transfer.short_of_memory
+    )
     if target is None or not target.leader:
         waits_for = "the target shard has no leader"
     return {

@@ -38,7 +38,7 @@ from node.broker.queues.handlers.reconfigure import Backfill
 from node.broker.queues.handlers.transactions import ConditionFailed
 from node.broker.queues.legacy.empty_moves import import_queue
 from node.broker.queues.moves.marks import MoveMarks
-from node.broker.queues.moves.rows import export_rows
+from node.broker.queues.moves.rows import Snapshot, export_rows
 from node.broker.queues.ordering.kind import order_of
 from node.broker.queues.ordering.summary import BusyKey, OrderSummary, busy_keys, summarize_order
 from node.broker.queues.part import Handler, ShardPart, StoredRows
@@ -332,7 +332,7 @@ class QueueMachine:
         """See `Engine.sealed`."""
         return uid in self._engine.sealed
 
-    def export_rows(self, uid: int) -> dict[bytes, bytes]:
+    def export_rows(self, uid: int) -> Snapshot:
         """See `moves.rows.export_rows`. Empty: the queue is not here."""
         queue = self._readable(uid)
         return export_rows(queue, self.version) if queue is not None else {}

@@ -7,7 +7,7 @@ then those rows. The target keeps the messages across any fault, so a new sender
 import heapq
 from collections.abc import Callable, Generator, Iterable, Iterator
 from functools import partial
-from itertools import groupby
+from itertools import chain, groupby
 from operator import itemgetter
 from typing import Any, Final
 
@@ -26,7 +26,9 @@ from node.broker.queues.moves.copy_commands import Resume
 from node.broker.queues.moves.places import FIRST_PLACE, Place, Span
 from node.broker.queues.moves.timelines import hand_over
 from node.broker.queues.state import columns
+from node.broker.queues.streams.kind import StreamKind
 from node.control.jobs import Job
+from node.control.queue_moves.name_rounds import STEP_NAMES_MAX, NameRounds
 from node.session.pending_requests import NoReply, Script
 
 COMMAND_BYTES_MAX = BATCH_BYTES_MAX // 2
@@ -58,6 +60,7 @@ class CopySender:
     Attributes:
         copied_bytes: of the messages that the target has, or is being sent.
         sent_bytes: of all commands of this sender.
+        state_bytes: about the memory that the rows of its first round take in the target, so far.
     """
 
     def __init__(
@@ -70,9 +73,10 @@ class CopySender:
         self._pace = pace
         self._token = int.from_bytes(job.requests.node.random_bytes(7))
         self._end: Place = (0, 0, 0)
-        self._sent_rows: dict[bytes, bytes] = {}
+        self._sent_rows: rows.Snapshot = {}
+        self._names: NameRounds | None = None
         self._unanswered_bytes = self.sent_bytes = 0
-        self.copied_bytes = 0
+        self.copied_bytes = self.state_bytes = 0
         self._copied_count = self._missing_count = self._round_count = self._received_count = 0
 
     @property
@@ -123,8 +127,11 @@ class CopySender:
         machine, before_bytes = self._job.machine, self.sent_bytes
         present, sent = machine.export_rows(self._uid), self._sent_rows
         self._received_count = machine.stored_queues()[self._uid].books.received if present else 0
-        changed = [(key, value) for key, value in present.items() if sent.get(key) != value]
+        changed = yield from self._changed_rows(present)
         yield from self._send_messages((yield from self._missing_spans(changed)))
+        for some in self._changed_names():
+            yield from self._send_rows(some)
+            yield from self._job.spend(len(some) / STEP_NAMES_MAX)
         yield from self._send_rows([*changed, *[(key, None) for key in sent if key not in present]])
         self._sent_rows = present
         return self.sent_bytes - before_bytes
@@ -140,6 +147,30 @@ class CopySender:
         for command in hand_over(self._uid, timelines, is_for_target=False):
             node.submit(self._plan.source, command)
 
+    def close(self) -> None:
+        if self._names is not None:
+            self._names.close()
+
+    def _changed_names(self) -> Iterable[list[Row]]:
+        queue = self._job.machine.stored_queues().get(self._uid)
+        kind = queue.kind if queue is not None else None
+        if self._names is None:
+            if not isinstance(kind, StreamKind):
+                return ()
+            self._names = NameRounds(self._uid, kind)
+        if not self._names.follows(kind):
+            raise CopyLost
+        return self._names.begin_round()
+
+    def _changed_rows(self, present: rows.Snapshot) -> Generator[None, Any, list[tuple[bytes, bytes]]]:
+        changed, sent = [], self._sent_rows
+        for key, value in present.items():
+            if sent.get(key) != value:
+                changed.append((key, rows.encoded(key, value)))
+                if isinstance(value, list):
+                    yield from self._job.spend(len(value) / STEP_RUNS_MAX)
+        return changed
+
     def _start_afresh(self) -> Script:
         """The source has all that the copy has. If another sender has taken over, the token is void."""
         yield from self._job.ask(self._plan.target, copy_commands.drop_copy, self._uid, self._token)
@@ -147,17 +178,22 @@ class CopySender:
 
     def _missing_spans(self, changed: list[tuple[bytes, bytes]]) -> Generator[None, Any, Iterator[Span]]:
         """Ascending. It is a merge sort of packed blocks, so it takes less memory than the queue."""
-        blocks, total, missing = [], 0, 0
+        chains: list[list[bytes]] = []  # of blocks that follow each other, as most do
+        last: Span = (0, 0, 0, 0)
+        total = missing = 0
         for key, value in changed:
             runs = rows.runs_of(key, value) if rows.has_runs(key) else ()
             if spans := sorted([run[:4] for run in runs if run[:3] >= self._end]):
-                blocks.append(columns.encode(list(zip(*spans, strict=True))))
+                if not chains or spans[0] < last:
+                    chains.append([])
+                chains[-1].append(columns.encode(list(zip(*spans, strict=True))))
+                last = spans[-1]
             total += sum([count for _, _, _, count, *_ in runs])
             missing += sum([count for *_, count in spans])
             yield from self._job.spend(len(runs) / STEP_RUNS_MAX)
         self._copied_count, self._missing_count = max(self._copied_count, total - missing), missing
         self._round_count = missing
-        return heapq.merge(*map(_spans_of, blocks))
+        return heapq.merge(*[chain.from_iterable(map(_spans_of, blocks)) for blocks in chains])
 
     def _send_messages(self, spans: Iterable[Span]) -> Script:
         copies: list[tuple[Place, Parts]] = []
@@ -211,7 +247,9 @@ class CopySender:
         self._unanswered_bytes = (
             WINDOW_BYTES  # so a round ends with a reply, and the target's clients get their turns
         )
-        return self._send(size_bytes, partial(copy_commands.copy_rows, rows=some))
+        yield from self._send(size_bytes, partial(copy_commands.copy_rows, rows=some))
+        if self.has_bulk:
+            self.state_bytes += sum([rows.memory_of(key, value) for key, value in some if value])
 
     def _send(self, size_bytes: int, command: Callable[[int, int, int], Parts]) -> Script:
         yield from self._pace(size_bytes)

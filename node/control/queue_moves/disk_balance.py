@@ -33,7 +33,6 @@ class Obstacle(IntEnum):
     BOUND = 8  # to a session
     PLACED = 9  # by an operator
     BACKING_OFF = 10
-    MANY_NAMES = 11
     SPLIT = 12  # its colocation group is in several shards
 
 

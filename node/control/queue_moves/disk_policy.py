@@ -13,7 +13,6 @@ from cluster.types import METADATA_GROUP
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import MovePlan, MoveReason
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.moves.weights import is_slow_to_switch
 from node.control.queue_moves.coordinator import MoveCoordinator
 from node.control.queue_moves.disk_balance import Backlog, Obstacle, choose_disk_moves, is_urgent
 from node.control.queue_moves.shard_scale import ShardScale
@@ -166,8 +165,6 @@ class DiskPolicy:
                 obstacle = Obstacle.BOUND
             elif weights.sampled[uid]:
                 obstacle = Obstacle.SHARED
-            elif can_wait and any(is_slow_to_switch(scale.machine, each) for each in members):
-                obstacle = Obstacle.MANY_NAMES
             elif (placed and can_wait) or not placed.isdisjoint(members) or uid in metadata.moves.plans:
                 obstacle = Obstacle.PLACED
             elif len(metadata.colocation.by_shard(uid)) > 1:

@@ -47,10 +47,6 @@ _CAUSES: dict[int, str] = {
         "with room for the whole shard."
     ),
     Obstacle.PLACED: "an operator has moved a queue there in the last hour. Wait, or use `warren queues move`.",
-    Obstacle.MANY_NAMES: (
-        "they are streams with so many names of readers and publishers that a move would pause their clients for "
-        "seconds. They move under a disk alarm, or with `warren queues move`."
-    ),
     Obstacle.SPLIT: "their colocation group must first come together in one shard.",
     Obstacle.BACKING_OFF: "their last move has just ended or was cancelled. They will be tried again.",
 }

@@ -21,7 +21,7 @@ from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import MovePlan, MoveReason
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.moves.weights import is_slow_to_switch, weight_of
+from node.broker.queues.moves.weights import weight_of
 from node.control.queue_moves import explanation
 from node.control.queue_moves.busy_queues import BusyQueue, QueueBalancer
 from node.control.queue_moves.disk_balance import is_as_safe, is_downhill
@@ -239,7 +239,7 @@ class MovePolicy:
         if plan.reason not in (MoveReason.LOAD, MoveReason.DISK):
             return False
         if (
-            transfer.activity in (Activity.AWAITS_ROOM, Activity.AWAITS_REPAIR)
+            transfer.activity in (Activity.AWAITS_ROOM, Activity.AWAITS_MEMORY, Activity.AWAITS_REPAIR)
             or plan.target > roster.shard_count
         ):
             return True
@@ -346,7 +346,7 @@ class MovePolicy:
             return False
         if record.settings.expires_ms and not machine.counts(uid)[2]:
             return False  # it might expire while a use of it waits
-        return weight_of(machine.stored_queues()[uid]) <= bytes_max and not is_slow_to_switch(machine, uid)
+        return weight_of(machine.stored_queues()[uid]) <= bytes_max
 
     def _is_backing_off(self, uid: int) -> bool:
         return uid in self._pasts and not self._pasts[uid].backoff.is_due(self._host.clock.now_ms)

@@ -22,7 +22,9 @@ from node.broker.queues.moves.marks import MoveMark, MoveMarks, Stage
 from node.broker.version import Behaviour
 from node.control.convergence import Convergence
 from node.control.jobs import Job, JobKind, Jobs
+from node.control.memory_reports import MemoryReports
 from node.control.queue_moves.coordinator import MoveCoordinator
+from node.control.queue_moves.copy_memory import CopyMemory, Footprint
 from node.control.queue_moves.copy_sender import CopySender, MessagesLost
 from node.control.queue_moves.disk_balance import room_for_copy
 from node.session.pending_requests import PendingRequests, Script, Task
@@ -46,6 +48,10 @@ RETRY_MS_MIN = 2_000
 RETRY_MS_MAX = 60_000
 CUTOVERS_MAX = 6
 """Each that is aborted has paused the clients. After so many, the plan is cancelled."""
+ALARM_MS_MAX = 30_000
+"""A copy that waits may be what keeps a memory alarm on, and with it all publishers blocked. After so long, it goes."""
+WEIGH_MS = 1_000
+"""The memory of a queue is counted again after so long."""
 GIVEN_UP_MAX = 64
 BUSY_MESSAGES_PER_S = 4_000
 DUTY_MS, CYCLE_MS = 100, 400
@@ -61,6 +67,7 @@ class Activity(StrEnum):
     SWITCHING = "switching"
     AWAITS_UPGRADE = "awaits_upgrade"
     AWAITS_ROOM = "awaits_room"  # a node of the target is low on disk
+    AWAITS_MEMORY = "awaits_memory"  # on a node of the target, or on this one
     AWAITS_NODES = "awaits_nodes"  # a cutover needs every member
     AWAITS_QUEUE = "awaits_queue"  # changed arguments are being applied to its messages
     AWAITS_GROUP = "awaits_group"  # for the queues that share its cutover
@@ -70,6 +77,7 @@ class Activity(StrEnum):
 
 
 _SENDING = (Activity.COPYING, Activity.THROTTLING)
+_STUCK = (Activity.AWAITS_ROOM, Activity.AWAITS_MEMORY, Activity.AWAITS_NODES, Activity.AWAITS_REPAIR)
 
 
 class Transfers:
@@ -87,7 +95,13 @@ class Transfers:
         shards: Mapping[int, QueueMachine],
         coordinator: MoveCoordinator,
         requests: PendingRequests,
+        *,
+        reports: MemoryReports,
     ) -> None:
+        self.memory = CopyMemory(host, reports)
+        self._alarm_ms: dict[
+            tuple[int, MovePlan, int], int
+        ] = {}  # since when each has seen the alarm of a node
         self.host = host
         self.metadata = metadata
         self.coordinator = coordinator
@@ -117,7 +131,20 @@ class Transfers:
                     taken[plan.source, plan.reason] += 1
                     due[uid, plan] = None
         self._jobs.step(led)
+        self._relieve_memory()
         self.has_more = bool(self.running) and self._jobs.budget <= 0
+
+    def _relieve_memory(self) -> None:
+        alarmed, run_ms = sorted(self.memory.alarmed()) if self._due else [], self.host.clock.run_ms
+        keys = [(*key, node) for node in alarmed for due in self._due.values() for key in due]
+        self._alarm_ms = {key: self._alarm_ms.get(key, run_ms) for key in keys}
+        for uid, plan, node in keys:
+            is_overdue = run_ms >= self._alarm_ms[uid, plan, node] + ALARM_MS_MAX
+            if is_overdue and uid in self.running and self.running[uid].burdens(node):
+                self._alarm_ms |= {(uid, plan, each): run_ms for each in alarmed}
+                self.running[uid].give_up_for(node)
+        if alarmed and not any(each.activity in _SENDING for each in self.running.values()):
+            self._jobs.evict(0)
 
     def _run(self, job: Job, key: tuple[int, MovePlan]) -> Script:
         uid, plan = key
@@ -125,7 +152,7 @@ class Transfers:
         try:
             yield from self.running[uid].run()
         finally:
-            del self.running[uid]
+            self.running.pop(uid).sender.close()
             if not self.running:
                 self._jobs.evict(0)
 
@@ -145,6 +172,8 @@ class Transfer:
         self._convergence = Convergence()
         self._is_caught_up = self._is_idle = False  # idle: it has stopped its rounds for a while
         self._late: list[str] = []  # the members that the last cutover has waited for
+        self.short_of_memory = ""  # the node that it last waited for
+        self._footprint, self._weigh_at_ms = Footprint(), 0
 
     @property
     def abort_cause(self) -> str:
@@ -161,6 +190,18 @@ class Transfer:
         is_racing = self.activity in (*_SENDING, Activity.AWAITS_GROUP) and not self._is_idle
         return self._convergence.limit(self._host.clock.now_ms) if is_racing else 0
 
+    def burdens(self, node: int) -> bool:
+        """Whether it keeps memory of a node that has the alarm, and will not soon end."""
+        if self._uid in self._moves.active or self._is_sealed():
+            return False
+        if self.sender.copied_bytes + self.sender.state_bytes <= SHORT_ROUND_BYTES:
+            return False
+        is_stuck_here = node == self._host.membership.node and self.activity in _STUCK
+        return is_stuck_here or node in self._transfers.memory.replicas(self.plan.target)
+
+    def give_up_for(self, node: int) -> None:
+        self._job.requests.run(self._give_up, f"{self._name_of(node)} stayed low on memory")
+
     def run(self) -> Script:
         job, uid, plan, node = self._job, self._uid, self.plan, self._job.requests.node
         while not all(
@@ -172,7 +213,7 @@ class Transfer:
         imported = yield from self.sender.begin()
         try:
             if not (yield from self._copy_until_sealed()):
-                yield from job.shield(self._give_up)
+                yield from job.shield(self._give_up, self.abort_cause)
                 return
             self.activity, mark = Activity.SWITCHING, self._mark()
             if mark.target != plan.target:  # after a recovery. The coordinator corrects the plan
@@ -219,6 +260,9 @@ class Transfer:
 
     def _send_round(self) -> Script:
         clock, convergence = self._host.clock, self._convergence
+        while not self._is_sealed() and self._lacks_memory():  # the snapshot takes some too
+            yield from self._wait(Activity.AWAITS_MEMORY)
+            convergence.interrupt()
         self.activity, began_ms = self._sending(), clock.now_ms
         convergence.begin_round(self.sender.sent_bytes, began_ms)
         size_bytes = yield from self.sender.send_round()
@@ -248,13 +292,13 @@ class Transfer:
         is_optional = self.plan.is_automatic and self.plan.reason is not MoveReason.COLOCATION
         return is_optional and self.sender.copied_bytes <= SHORT_ROUND_BYTES
 
-    def _give_up(self, task: Task) -> Script:
+    def _give_up(self, task: Task, cause: str) -> Script:
         """It outlasts the job, which ends with the plan."""
         uid, plan, transfers = self._uid, self.plan, self._transfers
-        transfers.given_up.append((uid, plan, self.abort_cause))
+        transfers.given_up.append((uid, plan, cause))
         is_ended = yield from task.ask(METADATA_GROUP, changes.cancel_plan, uid, plan.id)
         if is_ended and (record := transfers.metadata.topology.queue_by_uid(uid)) is not None:
-            transfers.coordinator.report_given_up(record, plan.target, self.abort_cause)
+            transfers.coordinator.report_given_up(record, plan.target, cause)
 
     def _obstacle(self) -> Activity | None:
         """What would make a cutover fail now."""
@@ -311,6 +355,9 @@ class Transfer:
             if self._lacks_room():
                 yield from self._wait(Activity.AWAITS_ROOM)
                 self._convergence.interrupt()
+            elif self._lacks_memory():
+                yield from self._wait(Activity.AWAITS_MEMORY)
+                self._convergence.interrupt()
             elif self._convergence.futile_rounds < PATIENT_ROUNDS and (
                 not limit.has_refilled(0, clock.now_ms) or self._gives_way(clock.now_ms)
             ):
@@ -337,6 +384,28 @@ class Transfer:
         ]:
             return not all(room_for_copy(host.roster, usage, plan.source, node) for node in full)
         return bool(full)
+
+    def _lacks_memory(self) -> bool:
+        """A copy that waits claims none. So if there is room for only some, those go on."""
+        now_ms, transfers = self._host.clock.now_ms, self._transfers
+        if (
+            now_ms >= self._weigh_at_ms
+            and (queue := self._job.machine.stored_queues().get(self._uid)) is not None
+        ):
+            self._footprint, self._weigh_at_ms = Footprint.of(queue), now_ms + WEIGH_MS
+        needs: Counter[int] = Counter()
+        for each in transfers.running.values():
+            if each is self or each.activity in _SENDING:
+                needs[each.plan.target] += each._footprint.missing_bytes(
+                    state_bytes=each.sender.state_bytes, message_bytes=each.sender.copied_bytes
+                )
+        own_bytes = 0 if self.sender.sent_bytes else self._footprint.index_bytes
+        if node := transfers.memory.short_node(self.plan.target, own_bytes, needs.items()):
+            self.short_of_memory = self._name_of(node)
+        return bool(node)
+
+    def _name_of(self, node: int) -> str:
+        return node_name_of(self._host.membership.names.get(node, "a node"))
 
     def _wait(self, activity: Activity) -> Script:
         self.activity = activity

@@ -58,6 +58,11 @@ class Room(NamedTuple):
     reserve_bytes: int
 
     @property
+    def spare_bytes(self) -> int:
+        """What can be taken without keeping an alarm from ending. It may be negative."""
+        return self.free_bytes - HEADROOM_RESERVES * self.reserve_bytes
+
+    @property
     def budget_bytes(self) -> int:
         """For messages on their way in, and the same for those on their way out. They take up to twice as much."""
         return max(self.free_bytes // 4, self.reserve_bytes)
@@ -107,7 +112,7 @@ class _Account:
     def available_bytes(self, *, is_urgent: bool) -> int:
         if is_urgent:
             return self.room.free_bytes
-        return 0 if self.is_low else self.room.free_bytes - HEADROOM_RESERVES * self.room.reserve_bytes
+        return 0 if self.is_low else self.room.spare_bytes
 
     def spend(self, size_bytes: int) -> None:
         self.unmeasured_bytes += size_bytes

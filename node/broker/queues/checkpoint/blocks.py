@@ -7,6 +7,7 @@ import struct
 from collections.abc import Iterator
 from functools import lru_cache
 
+from cluster.replication.steps import Steps
 from node.broker.queues.checkpoint.layout import (
     DEAD_LETTER_BLOCK,
     DELAYED_BLOCK,
@@ -86,7 +87,7 @@ def read_block(queue: Queue, key: bytes, value: bytes) -> None:
     queue.saved_blocks.setdefault((section, priority), {})[number] = value
 
 
-def restore(queue: Queue) -> None:
+def restore(queue: Queue) -> Steps[None]:
     """Give a queue the blocks of its rows. They are not copied, so a start takes no more memory than the queue did."""
     saved = queue.saved_blocks = _shared(queue.saved_blocks)
     if saved and not queue.is_in_blocks:
@@ -107,6 +108,7 @@ def restore(queue: Queue) -> None:
                 size_bytes = packed.size_of(checked(block, dead_letter_outbox.FIELDS))
                 queue.own_outbox().add_block(number, block, size_bytes)
                 queue.stored_bytes += size_bytes
+            yield
     queue.kind.restore_blocks(queue)
 
 

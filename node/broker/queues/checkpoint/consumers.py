@@ -19,7 +19,7 @@ from node.broker.queues.commands.links import pack_sequences, unpack_sequences
 from node.broker.queues.state.consumer import Consumer, ConsumerKey, Held, Member, Turn
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, EXPIRES_AT, PRIORITY, PRIORITY_MASK, TRAITS, size_of
+from node.broker.queues.state.runs import EXPIRES_AT, PRIORITY, PRIORITY_MASK, TRAITS, count_of, size_of
 
 CONSUMER_VALUE = struct.Struct(">QQBiQQQ")  # session, window, flags, priority, next id, timeout, number
 IS_ATTACHED, NO_ACK, IS_EXCLUSIVE, HAS_READ_AHEAD, HAS_LINK, HAS_NAME, IS_PINNED, IS_DATED = (
@@ -38,12 +38,18 @@ SINCE = struct.Struct(">Q")  # before the name of the user who has paused the qu
 
 
 def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
+    """Without those of `held_chunks`."""
     for key, consumer in queue.consumers.by_key.items():
         yield CONSUMER_KEY.pack(b"Q", queue.uid, CONSUMER, *key), _consumer_value(consumer)
-        for number, chunk in consumer.chunks.items():
-            yield HELD_KEY.pack(b"Q", queue.uid, HELD, *key, number), encode_held(chunk)
     if queue.consumers.pause is not None:
         yield QUEUE_KEY.pack(b"Q", queue.uid, PAUSE), _pause_value(queue.consumers.pause)
+
+
+def held_chunks(queue: Queue) -> Iterator[tuple[bytes, list[Held]]]:
+    """Each with the key of its row."""
+    for key, consumer in queue.consumers.by_key.items():
+        for number, chunk in consumer.chunks.items():
+            yield HELD_KEY.pack(b"Q", queue.uid, HELD, *key, number), chunk
 
 
 def add_changes(queue: Queue, rows: Rows) -> None:
@@ -179,13 +185,13 @@ def decode_held(value: bytes, decoder: RunDecoder) -> list[Held]:
 def read_held(queue: Queue, key: bytes, value: bytes, decoder: RunDecoder) -> None:
     _, _, _, origin, number, chunk = HELD_KEY.unpack(key)
     consumer = queue.consumers.by_key[origin, number]
-    held = decode_held(value, decoder)
-    consumer.chunks[chunk] = held
-    for _, run in held:
-        consumer.unacked += run[COUNT]
-        queue.unacked_count += run[COUNT]
-        queue.is_timed = queue.is_timed or run[TRAITS][EXPIRES_AT] > 0
-    queue.stored_bytes += size_of(run for _, run in held)
+    held = consumer.chunks[chunk] = decoder.decoded.get(key) or decode_held(value, decoder)
+    runs = [run for _, run in held]
+    count = sum(map(count_of, runs))
+    consumer.unacked += count
+    queue.unacked_count += count
+    queue.is_timed = queue.is_timed or any(run[TRAITS][EXPIRES_AT] for run in runs)
+    queue.stored_bytes += size_of(runs)
 
 
 def _pause_value(pause: Pause) -> bytes:

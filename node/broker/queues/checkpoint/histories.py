@@ -22,10 +22,10 @@ EXTENSION = struct.Struct(">QQ")  # see `Kind.history_head`
 
 
 def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
+    """Without those of `Kind.all_rows`."""
     if (history := queue.kind.history) is not None:
         yield QUEUE_KEY.pack(b"Q", queue.uid, HISTORY), _head(queue, history)
         yield from [(_block_key(queue, start), block) for start, block in history.pack().items()]
-        yield from queue.kind.all_rows(queue.uid).items()
 
 
 def add_changes(queue: Queue, rows: Rows) -> None:

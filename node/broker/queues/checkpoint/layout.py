@@ -36,7 +36,8 @@ counts, timers and sessions are not stored: they are derived from the rows.
 """
 
 import struct
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from typing import Any
 
 from node.broker.queues.state.runs import (
     COUNT,
@@ -117,9 +118,14 @@ def decode_records(record: struct.Struct, value: bytes, before: int = 0) -> list
 
 
 class RunDecoder:
-    """Makes runs of the fields of `RUN`. Runs share equal traits, to save memory."""
+    """Makes runs of the fields of `RUN`. Runs share equal traits, to save memory.
 
-    def __init__(self) -> None:
+    Args:
+        decoded: by key, the rows of held and returned runs that were decoded ahead. Their queue takes the lists.
+    """
+
+    def __init__(self, decoded: Mapping[bytes, list[Any]] | None = None) -> None:
+        self.decoded = decoded or {}
         self._traits: dict[Traits, Traits] = {PLAIN: PLAIN}
 
     def decode(self, fields: tuple[int, ...]) -> Run:

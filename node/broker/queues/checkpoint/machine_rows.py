@@ -139,7 +139,11 @@ def state_bytes(queues: Mapping[int, Queue], expired: Mapping[int, object]) -> b
 
 
 def restore(
-    rows: Iterable[tuple[bytes, bytes]], kind_for: header.KindFor, *, in_blocks: bool
+    rows: Iterable[tuple[bytes, bytes]],
+    kind_for: header.KindFor,
+    *,
+    in_blocks: bool,
+    decoder: RunDecoder | None = None,
 ) -> Steps[tuple[dict[int, Queue], list[int]]]:
     """Return the queues by uid, and the uids of expired queues.
 
@@ -152,7 +156,7 @@ def restore(
     queues: dict[int, Queue] = {}
     orders: dict[int, header.ConsumerOrder] = {}
     expired: list[int] = []
-    decoder = RunDecoder()
+    decoder = decoder or RunDecoder()
     # In key order, a queue comes before its runs, and a consumer before its deliveries.
     for number, (key, value) in enumerate(sorted(rows)):
         if not number:
@@ -170,7 +174,7 @@ def restore(
         else:
             raise queue_rows.foreign_row(key)
     for uid, queue in queues.items():
-        queue_rows.finish(queue, orders[uid])
+        yield from queue_rows.finish(queue, orders[uid])
         yield
     return queues, expired
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from cluster.replication.steps import Steps
 from cluster.replication.version import RELEASE_0_4
 from node.broker.queues.checkpoint import blocks, consumers, duplicates, header, histories, layout, returned
 from node.broker.queues.checkpoint.layout import (
@@ -19,6 +20,17 @@ from node.broker.queues.state.unused import EMPTY_DICT
 
 def all_rows(queue: Queue, packed: Blocks | None) -> list[tuple[bytes, bytes]]:
     """In no order. `packed` is the result of `blocks.pack`. None: the rows are in the layout without blocks."""
+    rows = compact_rows(queue, packed)
+    if queue.consumers.by_key:
+        rows += [(key, consumers.encode_held(chunk)) for key, chunk in consumers.held_chunks(queue)]
+    if not queue.is_bare:
+        rows += [(key, layout.encode_runs(runs)) for key, runs in returned.chunks(queue)]
+        rows += queue.kind.all_rows(queue.uid).items()
+    return rows
+
+
+def compact_rows(queue: Queue, packed: Blocks | None) -> list[tuple[bytes, bytes]]:
+    """Without those that take long to encode: held runs, returned runs and the names of a stream."""
     rows = [(QUEUE_KEY.pack(b"Q", queue.uid, HEADER), header.encode(queue))]
     if queue.has_ended or queue.is_sealed:
         rows.append((_closed_key(queue), b""))
@@ -27,7 +39,6 @@ def all_rows(queue: Queue, packed: Blocks | None) -> list[tuple[bytes, bytes]]:
     if queue.sources or queue.dedup_window is not NO_IDS:
         rows += duplicates.all_rows(queue)
     if not queue.is_bare:
-        rows += returned.all_rows(queue)
         rows += unpacked.all_rows(queue) if packed is None else blocks.all_rows(queue, packed)
         rows += histories.all_rows(queue)
     return rows
@@ -120,7 +131,7 @@ def foreign_row(key: bytes) -> ValueError:
     return ValueError(f"row {key!r} is not of a queue machine")
 
 
-def finish(queue: Queue, order: header.ConsumerOrder) -> None:
+def finish(queue: Queue, order: header.ConsumerOrder) -> Steps[None]:
     """Call this when a queue has read all its rows."""
     if queue.consumers.by_key:
         header.link(queue, order)
@@ -129,7 +140,7 @@ def finish(queue: Queue, order: header.ConsumerOrder) -> None:
         for consumer in queue.consumers.by_key.values():
             consumer.saved_chunks = ()
     else:
-        blocks.restore(queue)
+        yield from blocks.restore(queue)
         _mark_saved(queue)
 
 

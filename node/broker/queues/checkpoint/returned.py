@@ -14,12 +14,13 @@ from node.broker.queues.checkpoint.layout import (
 )
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, EXPIRES_AT, TRAITS, size_of
+from node.broker.queues.state.runs import COUNT, EXPIRES_AT, TRAITS, Run, size_of
 
 
-def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
+def chunks(queue: Queue) -> Iterator[tuple[bytes, list[Run]]]:
+    """Each with the key of its row."""
     for lane in queue.in_order:
-        yield from _returned_rows(queue.uid, lane, 0)
+        yield from _chunks(queue.uid, lane, 0)
 
 
 def add_changes(queue: Queue, rows: Rows) -> None:
@@ -27,7 +28,8 @@ def add_changes(queue: Queue, rows: Rows) -> None:
         for number in range(chunk_count(len(lane.returned)), chunk_count(lane.returned_saved)):
             rows[LANE_KEY.pack(b"Q", queue.uid, RETURNED, lane.priority, number)] = None
         if lane.returned_kept < max(lane.returned_saved, len(lane.returned)):
-            rows.update(_returned_rows(queue.uid, lane, lane.returned_kept >> layout.CHUNK_SHIFT))
+            for key, runs in _chunks(queue.uid, lane, lane.returned_kept >> layout.CHUNK_SHIFT):
+                rows[key] = encode_runs(runs)
 
 
 def saved_keys(queue: Queue) -> Iterator[bytes]:
@@ -36,19 +38,23 @@ def saved_keys(queue: Queue) -> Iterator[bytes]:
             yield LANE_KEY.pack(b"Q", queue.uid, RETURNED, lane.priority, number)
 
 
-def _returned_rows(uid: int, lane: Lane, first: int) -> list[tuple[bytes, bytes]]:
+def _chunks(uid: int, lane: Lane, first: int) -> list[tuple[bytes, list[Run]]]:
     returned, size = lane.returned, 1 << layout.CHUNK_SHIFT
     return [
         (
             LANE_KEY.pack(b"Q", uid, RETURNED, lane.priority, number),
-            encode_runs(returned[number * size : number * size + size]),
+            returned[number * size : number * size + size],
         )
         for number in range(first, chunk_count(len(returned)))
     ]
 
 
+def decode(value: bytes, decoder: RunDecoder) -> list[Run]:
+    return [decoder.decode(fields) for fields in layout.decode_records(RUN, value)]
+
+
 def read_returned(queue: Queue, key: bytes, value: bytes, decoder: RunDecoder) -> None:
-    runs = [decoder.decode(fields) for fields in layout.decode_records(RUN, value)]
+    runs = decoder.decoded.get(key) or decode(value, decoder)
     queue.lane(LANE_KEY.unpack(key)[3]).returned += runs
     for run in runs:
         queue.ready_count += run[COUNT]

@@ -25,9 +25,7 @@ def begin_copy(marks: MoveMarks, meta: Meta, data: bytes, body: int, end: int) -
         incoming.drop(uid)
         head = Head(plan)
     incoming.put_head(uid, head._replace(token=token))
-    for key in list(incoming.by_uid[uid].rows):
-        incoming.put_row(uid, key, None)
-        yield
+    yield from incoming.drop_rows(uid)
     resume = Resume(marks.get(uid).move, *head[2:], incoming.by_uid[uid].places.end)
     marks.engine.effects.reply(meta, request_id, resume.encode())
 

@@ -13,6 +13,7 @@ from node.broker.queues.moves.commands import decode_seal, decode_windows
 from node.broker.queues.moves.marks import MoveMark, MoveMarks, Stage
 from node.broker.queues.moves.rows import import_rows
 from node.broker.queues.reservations import NO_NODE
+from node.broker.queues.state.lane import BLOCK_RUNS
 from node.broker.queues.state.queue import Queue
 from node.broker.version import Behaviour
 
@@ -109,11 +110,16 @@ def import_copy(marks: MoveMarks, _origin: int, uid: int, move: int, rest: bytes
     engine, token, copy = marks.engine, decode_one(rest, 0, len(rest)), marks.incoming.by_uid.get(uid)
     if move <= marks.get(uid).move or copy is None or copy.head.token != token:
         return
-    if (queue := (yield from import_rows(uid, copy.rows))) is not None:
+    if (queue := (yield from import_rows(uid, copy.rows, copy.loose))) is not None:
+        runs = queue.loose_runs()
+        for start in range(0, len(runs), BLOCK_RUNS):
+            engine.refcounts.add(runs[start : start + BLOCK_RUNS])
+            yield
+        engine.refcounts.add((), queue.blocks())
         _make_room(engine, uid)
         engine.dirty.add_rows(uid, copy.rows)
-        engine.refcounts.add(queue.loose_runs(), queue.blocks())
-        marks.incoming.drop(uid)
+        engine.add(queue)
+        marks.incoming.drop(uid, is_imported=True)
         _serve(marks, queue, move)
 
 
@@ -125,6 +131,7 @@ def import_queue(marks: MoveMarks, _origin: int, uid: int, move: int, rest: byte
         return
     queue = empty_moves.import_queue(uid, rest)
     _make_room(marks.engine, uid)
+    marks.engine.add(queue)
     _serve(marks, queue, move)
 
 
@@ -138,7 +145,6 @@ def _make_room(engine: Engine, uid: int) -> None:
 
 def _serve(marks: MoveMarks, queue: Queue, move: int) -> None:
     engine, uid = marks.engine, queue.uid
-    engine.add(queue)
     if queue.kind.has_many_names:
         engine.with_many_names[uid] = None
     if queue.config.awaits_upgrade():

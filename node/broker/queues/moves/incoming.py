@@ -3,24 +3,30 @@
 C uid 0                a `Head`
 C uid 1 number u32     a block of the `PlaceTable`
 C uid 2 key            a row of the queue, with the places of this shard
+
+Rows without a head are `Remains`. An empty head stands before those whose names belong to the imported stream.
 """
 
 import struct
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from cluster.replication.state_machine import Row
+from cluster.replication.steps import Steps
 from node.broker.queues.checkpoint.blocks import checked
-from node.broker.queues.checkpoint.layout import Rows
+from node.broker.queues.checkpoint.layout import QUEUE_KEY, Rows
 from node.broker.queues.engine import Engine
-from node.broker.queues.moves import places
-from node.broker.queues.moves.places import PlaceTable, pin_of
+from node.broker.queues.moves import places, rows
+from node.broker.queues.moves.places import PlaceTable
+from node.broker.queues.moves.remains import Remains
 from node.broker.queues.state import packed
-from node.broker.queues.state.lane import BLOCK_RUNS
 from node.broker.queues.state.runs import COUNT, Run
+from node.broker.queues.streams.kind import STREAM_BYTES, StreamKind, stream_of
 
 PREFIX: Final = b"C"
+UNSAVED_ROWS_MAX = 4096
+"""So many changed rows make a checkpoint due, and one deletes so many `Remains`."""
 _KEY: Final = struct.Struct(">cQB")
 _HEAD, _PLACES, _ROW = range(3)
 _HEAD_VALUE: Final = struct.Struct(">QQQQQ")
@@ -42,55 +48,100 @@ class Head(NamedTuple):
 
 @dataclass(slots=True)
 class IncomingCopy:
-    """Change it only through `IncomingCopies`."""
+    """Change it only through `IncomingCopies`. Rows are decoded as they come, because clients wait for the import.
+
+    Args:
+        rows: all but the names of a stream, which are in the tables of `names`.
+        loose: by key, the decoded rows of held and returned runs.
+    """
 
     head: Head = field(default_factory=Head)
     places: PlaceTable = field(default_factory=PlaceTable)
     rows: dict[bytes, bytes] = field(default_factory=dict)
+    loose: dict[bytes, list[Any]] = field(default_factory=dict)
+    names: StreamKind = field(default_factory=StreamKind)
 
 
 class IncomingCopies:
     """`pinned_count`: their references to entries, which stand for no message of a queue."""
 
-    __slots__ = ("_changed", "_engine", "by_uid", "pinned_count")
+    __slots__ = ("_changed", "_engine", "_remains", "by_uid", "pinned_count")
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self.by_uid: dict[int, IncomingCopy] = {}
         self.pinned_count = 0
         self._changed: Rows = {}
+        self._remains: dict[int, Remains] = {}  # by uid. No copy has the same
 
     def put_head(self, uid: int, head: Head) -> None:
         if uid not in self.by_uid:
+            while uid in self._remains:
+                self._delete_remains(uid)
             self.by_uid[uid] = IncomingCopy()
         self.by_uid[uid].head = head
         self._changed[_KEY.pack(PREFIX, uid, _HEAD)] = _HEAD_VALUE.pack(*head)
 
     def add_places(self, uid: int, block: bytes) -> None:
-        table, pin = self.by_uid[uid].places, pin_of(block)
+        table = self.by_uid[uid].places
         self._changed[_places_key(uid, len(table.blocks))] = block
         table.add(block)
+        (pin,) = table.pins(-1)
         self._engine.refcounts.add([pin])
         self.pinned_count += pin[COUNT]
 
     def put_row(self, uid: int, key: bytes, value: bytes | None) -> None:
         self._changed[_KEY.pack(PREFIX, uid, _ROW) + key] = value
-        if value is None:
-            self.by_uid[uid].rows.pop(key, None)
+        self._engine.dirty.is_save_due |= len(self._changed) >= UNSAVED_ROWS_MAX
+        copy = self.by_uid[uid]
+        if rows.is_name(key):
+            table = copy.names.tables(uid)[key[: QUEUE_KEY.size]]
+            if table.forget(key[QUEUE_KEY.size :]):
+                table.take_dirty()
+            if value is not None:
+                copy.names.read_row(key, value)
+        elif value is None:
+            copy.rows.pop(key, None)
+            copy.loose.pop(key, None)
         else:
-            self.by_uid[uid].rows[key] = value
+            copy.rows[key] = value
+            if rows.is_loose(key):
+                copy.loose[key] = rows.decoded(key, value)
 
-    def drop(self, uid: int) -> None:
-        pins = self.pins(uid)
-        self._changed |= {key: None for key, _ in self._rows_of(uid)}
+    def drop_rows(self, uid: int) -> Steps[None]:
+        copy = self.by_uid[uid]
+        for prefix, suffixes in ({b"": copy.rows} | copy.names.tables(uid)).items():
+            for suffix in list(suffixes):
+                self.put_row(uid, prefix + suffix, None)
+                yield
+
+    def drop(self, uid: int, *, is_imported: bool = False) -> None:
+        """`is_imported`: the engine has the queue of its rows, which now gets the names."""
+        copy, prefix = self.by_uid[uid], _KEY.pack(PREFIX, uid, _ROW)
+        numbers = range(len(copy.places.blocks))
+        suffixes = {prefix + key: list(table) for key, table in copy.names.tables(uid).items()}
+        suffixes |= {
+            prefix: list(copy.rows),
+            _KEY.pack(PREFIX, uid, _PLACES): [n.to_bytes(4) for n in numbers],
+        }
+        self._remains[uid] = Remains({key: each for key, each in suffixes.items() if each})
         del self.by_uid[uid]
-        self.pinned_count -= sum([pin[COUNT] for pin in pins])
-        for start in range(0, len(pins), BLOCK_RUNS):
-            self._engine.refcounts.release_block(packed.pack(pins[start : start + BLOCK_RUNS]))
+        if is_imported and (stream := stream_of(self._engine.stored[uid])) is not None:
+            stream.offsets, stream.marks = copy.names.stream.offsets, copy.names.stream.marks
+            self._follow(uid)
+        self._delete_remains(uid)
+        for block in copy.places.packed_pins():
+            self.pinned_count -= packed.message_count(block)
+            self._engine.refcounts.release_block(block)
             self._engine.dirty.is_save_due = True  # only a checkpoint frees their entries
 
     def pins(self, uid: int) -> list[Run]:
-        return list(map(pin_of, self.by_uid[uid].places.blocks))
+        return self.by_uid[uid].places.pins()
+
+    def names_bytes(self) -> int:
+        """The memory that a survey passes over."""
+        streams = [copy.names.stream for copy in self.by_uid.values()]
+        return sum([STREAM_BYTES + each.offsets_bytes + each.marks_bytes for each in streams])
 
     def pinned_among(self, indexes: Collection[int]) -> set[int]:
         return {
@@ -100,8 +151,44 @@ class IncomingCopies:
     # --- checkpoints ---
 
     def take_rows(self, *, full: bool) -> list[Row]:
+        """The queues have given their rows before."""
+        for uid in self._remains:
+            self._update_remains(uid)
         changed, self._changed = self._changed, {}
-        return [*self.all_rows()] if full else list(changed.items())
+        if full:
+            while self._remains:
+                self._remains.popitem()[1].stop_following()
+            return [*self.all_rows()]
+        if self._remains:
+            self._delete_remains(next(iter(self._remains)))
+            self._engine.dirty.is_save_due = True
+        return list(changed.items())
+
+    def _follow(self, uid: int) -> None:
+        kind, prefix = self._engine.stored[uid].kind, _KEY.pack(PREFIX, uid, _ROW)
+        assert isinstance(kind, StreamKind)
+        self._remains[uid].follow(kind.stream, {prefix + key: each for key, each in kind.tables(uid).items()})
+
+    def _update_remains(self, uid: int) -> None:
+        """No restart may bring back a name that has gone since, by itself or with its stream."""
+        remains = self._remains[uid]
+        self._changed |= dict.fromkeys(remains.take_forgotten())
+        if not remains.suffixes or remains.stream is not stream_of(self._engine.stored.get(uid)):
+            remains.stop_following()
+        self._changed[_KEY.pack(PREFIX, uid, _HEAD)] = None if remains.stream is None else b""
+
+    def _delete_remains(self, uid: int) -> None:
+        """Some of them, with the next checkpoint."""
+        remains = self._remains[uid]
+        self._update_remains(uid)
+        self._changed |= dict.fromkeys(remains.take(UNSAVED_ROWS_MAX))
+        if remains.stream is not None:
+            self._engine.dirty.touch(uid)
+        if remains.suffixes:
+            self._engine.dirty.is_save_due = True
+        else:
+            self._update_remains(uid)
+            del self._remains[uid]
 
     def all_rows(self) -> list[tuple[bytes, bytes]]:
         return sorted([row for uid in self.by_uid for row in self._rows_of(uid)])
@@ -110,18 +197,35 @@ class IncomingCopies:
         copy, prefix = self.by_uid[uid], _KEY.pack(PREFIX, uid, _ROW)
         yield _KEY.pack(PREFIX, uid, _HEAD), _HEAD_VALUE.pack(*copy.head)
         yield from [(_places_key(uid, number), block) for number, block in enumerate(copy.places.blocks)]
-        yield from [(prefix + key, value) for key, value in copy.rows.items()]
+        yield from [(prefix + key, value) for key, value in (copy.rows | copy.names.all_rows(uid)).items()]
 
     def read_row(self, key: bytes, value: bytes) -> None:
-        """The rows must come in the order of their keys."""
+        """The rows must come in the order of their keys, and after those of the queues."""
         _, uid, section = _KEY.unpack_from(key)
-        if section == _HEAD:
+        if section == _HEAD and value:
             self.put_head(uid, Head(*_HEAD_VALUE.unpack(value)))
+        elif uid not in self.by_uid:
+            self._read_remains(uid, section, key, value)
         elif section == _PLACES:
             self.add_places(uid, checked(value, places.FIELDS))
         else:
             self.put_row(uid, key[_KEY.size :], value)
         self._changed.clear()
+
+    def _read_remains(self, uid: int, section: int, key: bytes, value: bytes) -> None:
+        engine, size = self._engine, _KEY.size + QUEUE_KEY.size * (section == _ROW)
+        if uid not in self._remains:
+            self._remains[uid], engine.dirty.is_save_due = Remains(), True
+        if section == _HEAD:
+            self._follow(uid)
+            return
+        remains, prefix, suffix = self._remains[uid], key[:size], key[size:]
+        remains.suffixes.setdefault(prefix, []).append(suffix)
+        if prefix in remains.tables and suffix not in remains.tables[prefix]:
+            kind = engine.stored[uid].kind
+            kind.read_row(key[_KEY.size :], value)
+            if kind.has_many_names and uid in engine.queues:
+                engine.with_many_names[uid] = None
 
 
 def _places_key(uid: int, number: int) -> bytes:

@@ -85,6 +85,7 @@ class MovePart(ShardPart):
 
     def count_memory(self, sizes: Sizes) -> None:
         sizes.measure(Holder.QUEUES, self.state)
+        sizes.add(Holder.COPIES, self.state.incoming.names_bytes())
 
 
 def _encode(mark: MoveMark) -> bytes:

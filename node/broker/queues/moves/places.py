@@ -9,7 +9,8 @@ from bisect import bisect_right
 from functools import partial
 from typing import Final
 
-from node.broker.queues.state import columns
+from node.broker.queues.state import columns, packed
+from node.broker.queues.state.lane import BLOCK_RUNS
 from node.broker.queues.state.runs import NO_ENTRY, PLAIN, RANKED, Run
 
 Place = tuple[int, int, int]
@@ -26,21 +27,39 @@ _COUNT, _NEW_INDEX = 3, 4
 class PlaceTable:
     """`blocks` has one for each command `copy_messages`, and `end` is the place behind the last span."""
 
-    __slots__ = ("_hint", "_indexes", "_starts", "blocks", "end")
+    __slots__ = ("_counts", "_hint", "_indexes", "_packed_pins", "_starts", "blocks", "end")
 
     def __init__(self) -> None:
         self.blocks: list[bytes] = []
         self.end: Place = (0, 0, 0)
         self._starts: list[list[int]] = []
         self._indexes = array("Q")  # of the entries with the copies, ascending
+        self._counts = array("Q")  # of their `pins`
+        self._packed_pins: list[bytes] = []  # as they come, because clients wait for their release
         self._hint = 0  # the position that was found last. Mostly the next run is there, or beside it
 
     def add(self, block: bytes) -> None:
         self.blocks.append(block)
         self._indexes.append(columns.bounds(block, _NEW_INDEX)[0])
+        self._counts.append(columns.total(block, _COUNT) + 1)
+        if not len(self.blocks) % BLOCK_RUNS:
+            self._packed_pins.append(packed.pack(self.pins(-BLOCK_RUNS)))
         self._starts.append(_place_at(block, 0))
         index, offset, first, count, *_ = columns.record(block, columns.length(block) - 1)
         self.end = (index, offset, first + count)
+
+    def pins(self, start: int = 0) -> list[Run]:
+        """For each block from `start` on, the references that keep the entry of its copies alive.
+
+        They outnumber its messages. So the entry's count stays above 0 while an imported queue releases messages whose
+        own references are not counted yet; see `EntryRefCounts.add`.
+        """
+        pairs = zip(self._indexes[start:], self._counts[start:], strict=True)
+        return [(index, 0, 0, count, 0, 0, PLAIN) for index, count in pairs]
+
+    def packed_pins(self) -> list[bytes]:
+        rest = self.pins(len(self._packed_pins) * BLOCK_RUNS)
+        return self._packed_pins + ([packed.pack(rest)] if rest else [])
 
     def has_copies_in(self, index: int) -> bool:
         following = bisect_right(self._indexes, index)
@@ -71,15 +90,6 @@ class PlaceTable:
                 self._hint = at % len(positions)
                 return row
         return None
-
-
-def pin_of(block: bytes) -> Run:
-    """The references that keep the entry of a block's copies alive.
-
-    They outnumber its messages. So the entry's count stays above 0 while an imported queue releases messages whose own
-    references are not counted yet; see `EntryRefCounts.add`.
-    """
-    return (columns.bounds(block, _NEW_INDEX)[0], 0, 0, columns.total(block, _COUNT) + 1, 0, 0, PLAIN)
 
 
 def _place_at(block: bytes, position: int) -> list[int]:

@@ -4,17 +4,17 @@ New state of a queue therefore moves without any code here, unless it holds runs
 """
 
 from collections.abc import Callable, Mapping
-from itertools import chain
-from typing import Final
+from typing import Any, Final
 
 from cluster.replication.steps import Steps
-from node.broker.queues.checkpoint import blocks, consumers, layout, machine_rows, queue_rows
+from node.broker.queues.checkpoint import blocks, consumers, layout, machine_rows, queue_rows, returned
 from node.broker.queues.checkpoint.layout import QUEUE_KEY, RUN, RunDecoder
 from node.broker.queues.kinds import kind_for
 from node.broker.queues.ordering.rows import PARKED_RUNS
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import LOG_INDEX, NO_ENTRY, Run
+from node.broker.queues.state.runs import LOG_INDEX, NO_ENTRY, RUN_BYTES, Run
+from node.sizes import PAIR_BYTES, TEXT_BYTES
 
 _SECTION: Final = QUEUE_KEY.size - 1
 """Its position in a key."""
@@ -26,16 +26,49 @@ _WITH_BLOCKS: Final = (
     bytes(PARKED_RUNS),
 )
 
+Snapshot = dict[bytes, bytes | list[Any]]
+"""Rows by key. Held and returned runs are lists, which are quick to copy and to compare; see `encoded`."""
 
-def export_rows(queue: Queue, version: int) -> dict[bytes, bytes]:
-    """A snapshot that shares the queue's blocks. It packs the queue, so no entry may be half applied."""
-    rows = dict(queue_rows.all_rows(queue, blocks.pack(queue, version)))
+
+def export_rows(queue: Queue, version: int) -> Snapshot:
+    """All but the names of a stream. It packs the queue and shares its blocks, so no entry may be half applied."""
+    rows: Snapshot = dict(queue_rows.compact_rows(queue, blocks.pack(queue, version)))
     rows.pop(QUEUE_KEY.pack(b"Q", queue.uid, layout.SEALED), None)
+    rows.update({key: chunk[:] for key, chunk in consumers.held_chunks(queue)})
+    rows.update(returned.chunks(queue))
     return rows
 
 
+def encoded(key: bytes, value: bytes | list[Any]) -> bytes:
+    if isinstance(value, bytes):
+        return value
+    return consumers.encode_held(value) if key[_SECTION] == layout.HELD else layout.encode_runs(value)
+
+
+def decoded(key: bytes, value: bytes) -> list[Any]:
+    """Of a row that `is_loose`."""
+    if key[_SECTION] == layout.HELD:
+        return consumers.decode_held(value, RunDecoder())
+    return returned.decode(value, RunDecoder())
+
+
+def memory_of(key: bytes, value: bytes) -> int:
+    """About what a row takes in a copy."""
+    runs = len(value) // RUN.size if is_loose(key) else 0
+    return PAIR_BYTES + TEXT_BYTES + len(key) + len(value) + RUN_BYTES * runs
+
+
+def is_name(key: bytes) -> bool:
+    return key[_SECTION] in (layout.STORED_OFFSET, layout.PUBLISHER)
+
+
+def is_loose(key: bytes) -> bool:
+    """Whether it has runs that are not packed."""
+    return key[_SECTION] in (layout.RETURNED, layout.HELD)
+
+
 def has_runs(key: bytes) -> bool:
-    return key.startswith(_WITH_BLOCKS, _SECTION) or key[_SECTION] in (layout.RETURNED, layout.HELD)
+    return key.startswith(_WITH_BLOCKS, _SECTION) or is_loose(key)
 
 
 def runs_of(key: bytes, value: bytes) -> list[Run]:
@@ -61,16 +94,25 @@ def translated(key: bytes, value: bytes, translate: Callable[[Run], Run]) -> byt
     )
 
 
-def import_rows(uid: int, rows: Mapping[bytes, bytes]) -> Steps[Queue | None]:
-    """None: the rows are of no such queue, or it has a message that was not copied."""
+def import_rows(
+    uid: int, rows: Mapping[bytes, bytes], loose: Mapping[bytes, list[Any]]
+) -> Steps[Queue | None]:
+    """None: the rows are of no such queue, or it has a message that was not copied. `loose` are `decoded`."""
     version = (layout.VERSION_KEY, bytes([layout.ROW_VERSION]))
     if QUEUE_KEY.pack(b"Q", uid, layout.HEADER) not in rows:
         return None
-    queues, _ = yield from machine_rows.restore([version, *rows.items()], kind_for, in_blocks=True)
+    queues, _ = yield from machine_rows.restore(
+        [version, *rows.items()], kind_for, in_blocks=True, decoder=RunDecoder(loose)
+    )
     queue = queues[uid]
-    held = queue.outstanding_runs() if queue.kind.HAS_COMPETING_CONSUMERS else ()
-    if any(run[LOG_INDEX] == NO_ENTRY for run in chain(queue.loose_runs(), held)):
-        return None
+    for key, chunk in loose.items():
+        if key[_SECTION] == layout.RETURNED:
+            indexes = [run[LOG_INDEX] for run in chunk]
+        else:  # a stream's reader may hold what retention has removed
+            indexes = [run[LOG_INDEX] for _, run in chunk] if queue.kind.HAS_COMPETING_CONSUMERS else []
+        if NO_ENTRY in indexes:
+            return None
+        yield
     for block in queue.blocks():
         if columns.bounds(block, LOG_INDEX)[0] == NO_ENTRY and NO_ENTRY in columns.column(block, LOG_INDEX):
             return None

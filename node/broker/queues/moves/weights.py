@@ -29,8 +29,6 @@ SHARED_SAMPLES_MAX = 0.25
 QUEUE_COST = 4
 BLOCK_COST = 16
 """To look at a queue with messages, or into a block. To pass over either costs 1."""
-NAMES_MAX = 50_000
-"""The cutover of a stream with more names of readers and publishers pauses its clients for a second or longer."""
 
 T = TypeVar("T")
 
@@ -55,11 +53,6 @@ def weight_of(queue: Queue) -> int:
     history = queue.kind.history
     body_bytes = queue.stored_bytes + (history.size_bytes if history is not None else 0)
     return body_bytes + OVERHEAD_BYTES * _message_count(queue)
-
-
-def is_slow_to_switch(machine: QueueMachine, uid: int) -> bool:
-    stream = machine.stream(uid)
-    return stream is not None and len(stream.offsets) + len(stream.marks) > NAMES_MAX
 
 
 def _message_count(queue: Queue) -> int:

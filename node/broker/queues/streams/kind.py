@@ -3,7 +3,7 @@
 import struct
 from collections.abc import Iterable, Iterator
 from itertools import chain
-from typing import Final
+from typing import Any, Final
 
 from cluster.replication import incarnations
 from node.broker.effects import Rejection
@@ -22,6 +22,7 @@ from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, FIRST, Run
 from node.broker.queues.streams import appending, forgetting, groups, merging, overtaking, publishers, readers
 from node.broker.queues.streams.commands import Start, decode_start
+from node.broker.queues.streams.names import NameTable
 from node.broker.queues.streams.stream import HighWaterMark, StoredOffset, Stream
 from node.broker.version import Behaviour
 from node.sizes import PAIR_BYTES, Holder, Sizes
@@ -192,17 +193,25 @@ class StreamKind(Kind[Queue, Engine]):
         queue.is_timed = queue.is_timed or stream.overtaken_ts > 0
 
     def all_rows(self, uid: int) -> dict[bytes, bytes]:
-        return {key: value for key, value in self._rows(uid, self.stream.offsets, self.stream.marks) if value}
+        return {
+            key: value for key, value in self.name_rows(uid, self.stream.offsets, self.stream.marks) if value
+        }
+
+    def tables(self, uid: int) -> dict[bytes, NameTable[Any]]:
+        """By what the keys of their rows have before the name."""
+        return {
+            QUEUE_KEY.pack(b"Q", uid, STORED_OFFSET): self.stream.offsets,
+            QUEUE_KEY.pack(b"Q", uid, PUBLISHER): self.stream.marks,
+        }
 
     def saved_keys(self, uid: int) -> Iterator[bytes]:
-        tables = ((STORED_OFFSET, self.stream.offsets), (PUBLISHER, self.stream.marks))
-        return chain(*[map(QUEUE_KEY.pack(b"Q", uid, at).__add__, each.dissolve()) for at, each in tables])
+        return chain(*[map(prefix.__add__, each.dissolve()) for prefix, each in self.tables(uid).items()])
 
     def take_changed_rows(self, uid: int) -> dict[bytes, bytes | None]:
         stream = self.stream
-        return dict(self._rows(uid, stream.offsets.take_dirty(), stream.marks.take_dirty()))
+        return dict(self.name_rows(uid, stream.offsets.take_dirty(), stream.marks.take_dirty()))
 
-    def _rows(
+    def name_rows(
         self, uid: int, of_readers: Iterable[bytes], of_publishers: Iterable[bytes]
     ) -> Iterator[tuple[bytes, bytes | None]]:
         for name in of_readers:

@@ -9,6 +9,8 @@ from collections.abc import Iterator
 from sys import getsizeof
 from typing import Final, TypeVar
 
+from node.sizes import CountedByOwner
+
 FEW_NAMES = 1_000
 """A table of at most so many names keeps them, however short memory is."""
 PAGE_NAMES_MAX = 512
@@ -24,11 +26,13 @@ _VALUE_BYTES: Final = 128
 _Value = TypeVar("_Value", bound=tuple[int, int])
 
 
-class NameTable(dict[bytes, _Value]):
+class NameTable(dict[bytes, _Value], CountedByOwner):
     """Read it like a dict, but change it only with these methods, which count its size and note what is to be saved.
 
     Attributes:
         dirty: the names that were put or forgotten since the last checkpoint.
+        changed: the same since a round of a move began. None: no move asks, or they have become too many.
+        forgotten: since the last checkpoint, while the store has `Remains` of the table.
         total: the sum of the numbers.
     """
 
@@ -39,12 +43,16 @@ class NameTable(dict[bytes, _Value]):
         "_least",
         "_pages",
         "_stale",
+        "changed",
         "dirty",
+        "forgotten",
         "total",
     )
 
     def __init__(self) -> None:
         self.dirty: dict[bytes, None] = {}
+        self.changed: dict[bytes, None] | None = None
+        self.forgotten: list[bytes] | None = None
         self._characters = self._dirty_characters = self.total = 0
         self._pages: list[list[bytes]] = []  # none is empty
         self._bounds: list[bytes] = []  # where each page but the first begins
@@ -56,6 +64,9 @@ class NameTable(dict[bytes, _Value]):
         """The memory that it takes. Each dirty name counts again, because it may be another object."""
         tables = getsizeof(self) + getsizeof(self.dirty) + len(self._pages) * _PAGE_BYTES
         names = (len(self) + len(self.dirty)) * _NAME_BYTES + self._characters + self._dirty_characters
+        for noted in (self.changed, self.forgotten):
+            if noted is not None:
+                names += getsizeof(noted) + len(noted) * (_NAME_BYTES + self._characters // max(len(self), 1))
         return tables + names + len(self) * _VALUE_BYTES
 
     @property
@@ -100,6 +111,8 @@ class NameTable(dict[bytes, _Value]):
         if name not in self.dirty:
             self.dirty[name] = None
             self._dirty_characters += len(name)
+        if self.changed is not None:
+            self.changed[name] = None
 
     def restore(self, name: bytes, value: _Value) -> None:
         """Add a name that is saved."""
@@ -121,6 +134,10 @@ class NameTable(dict[bytes, _Value]):
         self.put(name, self[name])
         self.total -= self.pop(name)[0]
         self._characters -= len(name)
+        if self.forgotten is not None:
+            self.forgotten.append(name)
+        if self.changed and len(self.changed) > 2 * len(self) + FEW_NAMES:
+            self.changed = None
         at = bisect_right(self._bounds, name)
         page = self._pages[at]
         del page[bisect_left(page, name)]

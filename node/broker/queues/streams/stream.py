@@ -9,6 +9,7 @@ from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.queues.state.history import History
 from node.broker.queues.streams import gaps
 from node.broker.queues.streams.names import NameTable
+from node.sizes import CountedByOwner
 
 INCARNATIONS_MAX = 64
 """A stream forgets older ones."""
@@ -34,7 +35,7 @@ class HighWaterMark(NamedTuple):
 
 
 @dataclass(slots=True, eq=False)
-class Stream:
+class Stream(CountedByOwner):
     """`StreamKind` has the rules.
 
     Attributes:
