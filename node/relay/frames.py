@@ -12,6 +12,7 @@ from cluster.replication.outbox import Item
 from cluster.replication.relay import ReadEntry
 from node.broker.queues import commands
 from node.broker.queues.commands.due_time import due_ms
+from node.broker.queues.commands.publishing import is_placeholder
 from node.message import codec
 from node.relay import effect_codec, payload
 from node.relay.payload import Excerpt, Span
@@ -66,7 +67,7 @@ def read_excerpts(read: ReadEntry, group: int, spans: Iterable[Span]) -> Iterato
         except KeyError:
             yield span, memoryview(b""), 0
             continue
-        if data[:3] == MARK:
+        if data[:3] == MARK or is_placeholder(data, span.command_offset):
             for excerpt in _hollow_excerpts(data, ts, span):
                 yield excerpt
                 size += len(excerpt[1])

@@ -6,7 +6,7 @@ from typing import Final
 from cluster.replication.hollow import MARK
 from node.broker.errors import UnknownCommand
 from node.broker.queues.commands import MalformedCommand, framing, hollow
-from node.broker.queues.commands.publishing import ENQUEUE_KINDS, enqueue_layout
+from node.broker.queues.commands.publishing import ENQUEUE_KINDS, enqueue_layout, is_placeholder
 from node.broker.queues.moves.copy_commands import decode_messages
 from node.broker.queues.parts import PARTS
 from node.message import codec
@@ -31,7 +31,10 @@ def are_valid(data: bytes, offset: int) -> bool:
                     return False
             elif kind == _COPY_MESSAGES:
                 for start, stop in decode_messages(data, body, end).commands:
-                    if not codec.are_records(data, *enqueue_layout(data, start), stop):
+                    if not (
+                        is_placeholder(data, start)
+                        or codec.are_records(data, *enqueue_layout(data, start), stop)
+                    ):
                         return False
             elif kind in _RECORD_FINDERS and not all(
                 codec.are_records(record, 0, 1, len(record))

@@ -121,7 +121,7 @@ class CopySender:
         return resume.move
 
     def send_round(self) -> Generator[None, Any, int]:
-        """Returns the bytes that it took. Raises `MessagesLost`."""
+        """Returns the bytes that it took. Before the seal, it may raise `MessagesLost`."""
         while self._source.is_amid_entry:
             yield from self._job.pause()
         machine, before_bytes = self._job.machine, self.sent_bytes
@@ -199,8 +199,8 @@ class CopySender:
         copies: list[tuple[Place, Parts]] = []
         size_bytes = 0
         for index, of_entry in groupby(spans, itemgetter(0)):
-            entry, wanted = (yield from self._read(index)), [span[1:] for span in of_entry]
-            for (offset, first, _), parts in self._copies(entry, wanted) if entry else ():
+            wanted = [span[1:] for span in of_entry]
+            for (offset, first, _), parts in (yield from self._copies(index, wanted)):
                 command = b"".join(parts)  # its views would keep the whole entry in memory
                 copies.append(((index, offset, first), (command,)))
                 size_bytes += len(command)
@@ -214,8 +214,17 @@ class CopySender:
         if copies:
             yield from self._send_copies(copies, size_bytes)
 
-    def _copies(self, entry: Entry, wanted: list[hollow.Span]) -> Iterable[tuple[hollow.Span, Parts]]:
-        if (queue := self._job.machine.stored_queues().get(self._uid)) is None:
+    def _copies(
+        self, index: int, wanted: list[hollow.Span]
+    ) -> Generator[None, Any, Iterable[tuple[hollow.Span, Parts]]]:
+        """A sealed queue cannot wait for the end of a lost message, because no consumer can skip it there."""
+        try:
+            entry = yield from self._read(index)
+        except MessagesLost:
+            if not self._job.machine.is_sealed(self._uid):
+                raise
+            return hollow.placeholders(wanted)
+        if entry is None or (queue := self._job.machine.stored_queues().get(self._uid)) is None:
             return ()
         return hollow.copies(entry.data, wanted, entry.ts, generation=queue.generation, index=entry.index)
 

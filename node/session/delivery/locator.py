@@ -12,7 +12,7 @@ from cluster.replication.hollow import MARK
 from node.broker.effects import PartlyLost, Slice
 from node.broker.queues import commands
 from node.broker.queues.commands.due_time import due_ms
-from node.broker.queues.commands.publishing import KIND_ENQUEUE
+from node.broker.queues.commands.publishing import KIND_ENQUEUE, KIND_ENQUEUE_COPIED, is_placeholder
 from node.errors import InternalError
 from node.message import codec
 from node.session.interfaces import NodeInterface
@@ -81,7 +81,12 @@ class Locator:
             self._entry = (group, index, ts, data)
         if data[:3] == MARK:
             return self._in_hollow_entry(data, ts, piece)
-        self.due_ms = ts if data[command_offset] == KIND_ENQUEUE else due_ms(data, command_offset, record, ts)
+        if data[command_offset] == KIND_ENQUEUE:
+            self.due_ms = ts
+        elif data[command_offset] == KIND_ENQUEUE_COPIED and is_placeholder(data, command_offset):
+            raise LostEntry
+        else:
+            self.due_ms = due_ms(data, command_offset, record, ts)
         key = (group, index, command_offset)
         position = self._runs.get(key)
         if position is None:

@@ -9,7 +9,7 @@ from cluster.replication.origin import HEADER
 from cluster.types import Entry, EntryKind
 from node.broker.queues import commands
 from node.broker.queues.commands import MalformedCommand, MessageOptions, QueueConfig, hollow
-from node.broker.queues.commands.publishing import TimeColumns
+from node.broker.queues.commands.publishing import TimeColumns, placeholder
 from node.broker.queues.hollowing.census import Census
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import PLAIN
@@ -66,6 +66,15 @@ def test_a_backfill_finds_traits_at_the_numbers_of_the_batch():
     assert traits[:4] == commands.read_traits(BATCH, 3, SECOND, 1_000, has_sizes=True)[:4]
     for at in (2, 7, 8):
         assert (traits.sizes[at], traits.times[0][at], traits.times[1][at]) == (at, 1_100 + at, at)
+
+
+def test_the_messages_of_a_placeholder_are_gone_for_every_reader():
+    data, span = FRONT + b"".join(placeholder(5)), (SECOND, 1, 3)
+    assert commands.find(data, *span) == (b"", 0, 0, 3)
+    assert not list(hollow.kept_parts(data, SECOND))
+    assert commands.read_traits(data, 3, SECOND, 1_000, has_sizes=True).sizes == ()
+    assert list(hollow.copies(data, [span], 1_000)) == [(span, placeholder(3))]
+    assert hollow.hollowed(data, [(FIRST, 0, 1), span], as_of=9) is None, "the next move needs it"
 
 
 def test_a_reader_that_expects_a_batch_gets_no_wrong_message():

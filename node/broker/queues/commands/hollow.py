@@ -31,7 +31,7 @@ _ROWS_AT = hollow.HEAD.size + _COUNT.size
 
 
 class Found(NamedTuple):
-    """`messages` records of the enqueue command at `command_offset` in `data`. Without data, they were taken out."""
+    """`messages` records of the enqueue command at `command_offset` in `data`. Without data, they are gone."""
 
     data: bytes
     command_offset: int
@@ -63,6 +63,8 @@ def find(data: bytes, command_offset: int, first: int, count: int) -> Found:
     happens only to a reader whose state is out of date. It must not take the others for gone.
     """
     if data[:3] != hollow.MARK:
+        if publishing.is_placeholder(data, command_offset):
+            return Found(b"", 0, 0, count)
         return Found(data, command_offset, first, count)
     numbers = _row_numbers(data)
     following = _rows_before(data, command_offset, first + 1)
@@ -77,6 +79,11 @@ def find(data: bytes, command_offset: int, first: int, count: int) -> Found:
     return Found(b"", 0, 0, count)
 
 
+def has_gaps(data: bytes, command_offset: int) -> bool:
+    """Whether an entry may lack messages of an enqueue command, so that only `find` can read them."""
+    return data[:3] == hollow.MARK or publishing.is_placeholder(data, command_offset)
+
+
 def find_all(data: bytes, command_offset: int, first: int, count: int) -> Iterator[tuple[int, Found]]:
     """Repeat `find` until the span is covered. Each part comes with the number of its first record in the batch."""
     while count > 0:
@@ -87,15 +94,17 @@ def find_all(data: bytes, command_offset: int, first: int, count: int) -> Iterat
 
 def kept_parts(data: bytes, command_offset: int) -> Iterator[tuple[int, Found]]:
     """What an entry still has of an enqueue command, in the form of `find_all`."""
-    count = 1 << 32 if data[:3] == hollow.MARK else publishing.enqueue_layout(data, command_offset)[1]
+    count = 1 << 32 if has_gaps(data, command_offset) else publishing.enqueue_layout(data, command_offset)[1]
     return (part for part in find_all(data, command_offset, 0, count) if part[1].data)
 
 
 def read_traits(data: bytes, index: int, command_offset: int, ts: int, *, has_sizes: bool) -> EntryTraits:
     """Read the traits of an enqueue command's messages. `ts` is the time of the entry. Those taken out get zeros."""
-    if data[:3] != hollow.MARK:
+    if not has_gaps(data, command_offset):
         return publishing.command_traits(data, index, command_offset, ts, has_sizes=has_sizes)
     traits = EntryTraits(index, command_offset, ts, -1, ())
+    if data[:3] != hollow.MARK:
+        return traits
     columns: tuple[list[int], ...] = ([], [], [])
     numbers = _row_numbers(data)
     for number in numbers[_rows_before(data, command_offset, 0) :]:
@@ -144,6 +153,8 @@ def hollowed(data: bytes, live: Iterable[Span], *, as_of: int, bytes_max: int = 
             commands += _excerpts(found.data, 0, [found[1:]])
     else:
         for command_offset, of_command in groupby(spans, itemgetter(0)):
+            if publishing.is_placeholder(data, command_offset):
+                return None
             commands += _excerpts(data, command_offset, of_command)
     sizes = [sum(map(len, parts)) for parts in commands]
     positions = list(accumulate(sizes, initial=_ROWS_AT + _ROW.size * len(spans)))
@@ -159,13 +170,21 @@ def copies(
     """A command `enqueue_copied` for each span that an entry of the time `ts` still has. Spans that touch are one."""
     for command_offset, of_command in groupby(_union(wanted), itemgetter(0)):
         spans, here = list(of_command), Provenance(generation, index, command_offset, 0)
-        if data[:3] != hollow.MARK:
+        if not has_gaps(data, command_offset):
             yield from zip(spans, _excerpts(data, command_offset, spans, ts, here), strict=True)
+            continue
+        if data[:3] != hollow.MARK:
+            yield from placeholders(spans)
             continue
         for first, found in chain.from_iterable([find_all(data, *span) for span in spans]):
             if found.data:
                 (copy,) = _excerpts(found.data, 0, [found[1:]], ts, here.after(first - found.first_record))
                 yield (command_offset, first, found.messages), copy
+
+
+def placeholders(wanted: Iterable[Span]) -> list[tuple[Span, tuple[bytes, ...]]]:
+    """Like `copies`, for an entry that is lost."""
+    return [(span, publishing.placeholder(span[2])) for span in _union(wanted)]
 
 
 def _union(spans: Iterable[Span]) -> list[Span]:

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from cluster.replication.hollow import MARK
 from node.broker.queues.commands.fields import U32, FieldReader, pack_blob, pack_numbers, pack_text
 from node.broker.queues.commands.framing import HEAD, U64, CommandKind, MalformedCommand, Parts
-from node.broker.queues.commands.provenance import PROVENANCE, Provenance
+from node.broker.queues.commands.provenance import NOWHERE, PROVENANCE, Provenance
 from node.broker.queues.commands.special_ids import IF_CONSUMED, NUMBER_END, NUMBERED
 from node.message import codec
 
@@ -39,6 +39,7 @@ COLUMN_MS_MAX = 1 << 60
 
 _NO_COLUMNS: Final = pack_numbers("q", ()) * 3
 _new: Final = tuple.__new__  # makes a named tuple in a third of the time
+_PLACEHOLDER_HEAD = HEAD.pack(KIND_ENQUEUE_COPIED, ENQUEUE_BODY.size + PROVENANCE.size + OPTIONS_LENGTH.size)
 
 RecordFinder = Callable[[bytes, int, int], list[bytes]]
 """Returns the packed records in the body of a command. An empty one stands for none."""
@@ -214,6 +215,15 @@ def enqueue_copied(
     size_bytes = ENQUEUE_BODY.size + PROVENANCE.size + len(extra) + len(records)
     head = ENQUEUE.pack(KIND_ENQUEUE_COPIED, size_bytes, arrived_ms, count, PROVENANCE.size // UID_BYTES)
     return head + PROVENANCE.pack(*provenance) + extra, records
+
+
+def placeholder(count: int) -> Parts:
+    """Stands for messages that no replica could read when their queue moved. Readers skip them, as in a lost entry."""
+    return enqueue_copied(NOWHERE, 0, count, b"", None)
+
+
+def is_placeholder(data: bytes, command_offset: int) -> bool:
+    return data.startswith(_PLACEHOLDER_HEAD, command_offset)
 
 
 def decode_enqueue_with(data: bytes, body: int, end: int) -> tuple[int, int, tuple[int, ...], MessageOptions]:

@@ -21,7 +21,12 @@ from node.broker.queues.commands.framing import (
     Parts,
     frame,
 )
-from node.broker.queues.commands.publishing import KIND_ENQUEUE_COPIED, enqueue_layout
+from node.broker.queues.commands.publishing import (
+    ENQUEUE,
+    KIND_ENQUEUE_COPIED,
+    enqueue_layout,
+    is_placeholder,
+)
 from node.broker.queues.moves.places import Place
 from node.broker.queues.state import columns
 
@@ -89,12 +94,13 @@ def decode_messages(data: bytes, body: int, end: int) -> CopiedMessages:
     (as_of, incarnation), block, commands, counts = reader.fixed(U64_PAIR), reader.blob(), [], []
     at = reader.offset
     while at < end and data[at] == KIND_ENQUEUE_COPIED:
-        counts.append(enqueue_layout(data, at)[1])
+        is_lost = is_placeholder(data, at) and at + ENQUEUE.size <= end
+        counts.append(ENQUEUE.unpack_from(data, at)[3] if is_lost else enqueue_layout(data, at)[1])
         commands.append((at, at := at + HEAD.size + HEAD.unpack_from(data, at)[1]))
     if at != end or not columns.is_valid(block, _PLACE_FIELDS) or columns.length(block) != len(commands):
         raise MalformedCommand
     places = columns.decode(block, _PLACE_FIELDS)
-    if max(map(max, places)) >= TOKEN_END:
+    if max(map(max, places)) >= TOKEN_END or 0 in counts:
         raise MalformedCommand
     return CopiedMessages(as_of, incarnation, places, commands, counts)
 
