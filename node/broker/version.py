@@ -53,6 +53,7 @@ class Behaviour(IntEnum):
     A move has a plan, and copies its queue with all messages. Those that no node claims afterwards are requeued.
     A queue counts its seals, copies know their provenance, and followed messages are handed to the target.
     Its source keeps the queue until the move is settled, and a twin that a recovery has left is dropped.
+    A target that has lost the import refuses the queue's messages. One that no replica can read moves as a placeholder.
     The metadata remembers which queues an operator has placed, and lets one shard at a time balance.
     Queues with the same x-colocate are declared in one shard, and are planned, begun and sealed together.
     Messages that return from a dead node or after a consumer timeout are flagged as possible duplicates."""

@@ -13,7 +13,7 @@ from cluster.recovery.plan import Plan, worst_losses
 from cluster.recovery.survey import Loss
 from cluster.roster import State, node_name_of
 from cluster.types import METADATA_GROUP, Query
-from node.broker.metadata.records import RECOVERED_VHOST
+from node.broker.metadata.records import RECOVERED_VHOST, Phase
 from node.control.recovery import repairs
 from node.core import NodeCore
 from node.management.processes import by_node
@@ -68,7 +68,16 @@ async def run(procedure: Procedure, queries: Queries) -> Plan:
 
 
 def _progress(core: NodeCore) -> Reply:
-    return {"node": core.node_id, "waiting": _waiting_groups(core), "losses": list(_losses(core).items())}
+    """`arrived`: the queues that have moved into an emptied shard since, with their messages."""
+    losses = _losses(core)
+    emptied = [shard for gid, shard in core.shards.items() if losses.get(gid) is Loss.ALL]
+    arrived = [uid for shard in emptied for uid, queue in shard.stored_queues().items() if queue.generation]
+    return {
+        "node": core.node_id,
+        "waiting": _waiting_groups(core),
+        "losses": list(losses.items()),
+        "arrived": arrived,
+    }
 
 
 def _waiting_groups(core: NodeCore) -> list[int]:
@@ -105,7 +114,7 @@ def describe_plan(core: NodeCore, plan: Plan, replies: list[Reply]) -> dict[str,
         ],
         "are_definitions_at_risk": METADATA_GROUP in plan.losses,
         "queues_at_risk": _describe_risks(
-            [queue for reply in replies for queue in reply["queues"]], plan.losses
+            core, [queue for reply in replies for queue in reply["queues"]], plan.losses
         ),
     }
 
@@ -116,6 +125,7 @@ def describe_progress(core: NodeCore, replies: list[Reply]) -> dict[str, Any]:
     reported = [(gid, Loss(loss)) for reply in replies for gid, loss in reply.get("losses", ())]
     at_risk = worst_losses(reported)
     waiting = {reply["node"]: reply["waiting"] for reply in replies}
+    arrived = [uid for reply in replies for uid in reply.get("arrived", ())]
     recovered = core.metadata.topology.queues(RECOVERED_VHOST)
     return {
         "generation": roster.generation,
@@ -129,7 +139,7 @@ def describe_progress(core: NodeCore, replies: list[Reply]) -> dict[str, Any]:
         "replicas": roster.replicas,
         "recovered_queues": _describe_queues([(each.vhost, each.name, each.group) for each in recovered]),
         "are_definitions_at_risk": METADATA_GROUP in at_risk,
-        "queues_at_risk": _describe_risks(_queues_in(core, at_risk), at_risk),
+        "queues_at_risk": _describe_risks(core, _queues_in(core, at_risk), at_risk, arrived),
     }
 
 
@@ -139,15 +149,31 @@ def _losses(core: NodeCore) -> dict[int, Loss]:
 
 
 def _queues_in(core: NodeCore, groups: Collection[int]) -> list[QueueName]:
-    return [
-        (each.vhost, each.name, each.group)
-        for each in core.metadata.topology.queues()
-        if each.group in groups
+    """A queue in a cutover may have had messages in its target, because a recovery can lose or undo a switch."""
+    active, found = core.metadata.moves.active, []
+    for each in core.metadata.topology.queues():
+        shard = active[each.uid].target if each.uid in active and each.group not in groups else each.group
+        if shard in groups:
+            found.append((each.vhost, each.name, shard))
+    return found
+
+
+def _describe_risks(
+    core: NodeCore, queues: list[QueueName], losses: Mapping[int, Loss], arrived: Collection[int] = ()
+) -> list[dict[str, Any]]:
+    """Until a move is settled, its source keeps what the queue had before."""
+    moves, find = core.metadata.moves, core.metadata.topology.queue_by_uid
+    in_source = [
+        uid
+        for uid, move in (moves.active | moves.unsettled).items()
+        if (uid in moves.unsettled or move.phase is Phase.DRAINING)
+        and losses.get(move.source) is not Loss.ALL
     ]
-
-
-def _describe_risks(queues: list[QueueName], losses: Mapping[int, Loss]) -> list[dict[str, Any]]:
-    return [each | {"loses_all": losses[each["shard"]] is Loss.ALL} for each in _describe_queues(queues)]
+    kept = {(each.vhost, each.name) for each in map(find, [*in_source, *arrived]) if each is not None}
+    return [
+        each | {"loses_all": losses[each["shard"]] is Loss.ALL and (each["vhost"], each["name"]) not in kept}
+        for each in _describe_queues(queues)
+    ]
 
 
 def _describe_queues(queues: list[QueueName]) -> list[dict[str, Any]]:

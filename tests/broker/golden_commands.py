@@ -36,11 +36,11 @@ from node.broker.queues.commands import (
 )
 from node.broker.queues.commands.internal import query_pending
 from node.broker.queues.commands.provenance import NOWHERE
-from node.broker.queues.commands.publishing import enqueue_copied
+from node.broker.queues.commands.publishing import enqueue_copied, placeholder
 from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
 from node.broker.queues.legacy.empty_moves import export_queue
 from node.broker.queues.moves import commands as moving
-from node.broker.queues.moves.copy_commands import drop_copy
+from node.broker.queues.moves.copy_commands import copy_messages, drop_copy
 from node.broker.queues.moves.locating import locate_held
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.consumer import Consumer
@@ -217,7 +217,9 @@ def _move_in(rng: random.Random) -> Parts:
     queue.own_dedup_window().add(digests_of([b"id"]), [b"id"] if rng.random() < 0.5 else ())
     made = sum(small_copy(uid + 10_000)[: rng.randint(2, 5)], ()) + drop_copy(1, uid + 10_000, 2)
     made += one_timeline(uid + 10_000)
+    made += moving.await_import(1, uid + 10_000, rng.randint(0, 2))
     made += locate_held(1, uid, 1, [(uid, 1)])
+    made += copy_messages(1, uid + 10_000, 3, (1, 1), [((99, 1, 0), placeholder(2))])
     made += enqueue_copied(NOWHERE, 1, 1, _records(rng, 1), None)
     made += moving.import_queue(1, uid, 1, export_queue(queue)) + moving.claim_consumers(
         1, uid, 1, [(uid, 2)]

@@ -278,6 +278,7 @@ SHARD_ROWS = (
     Row(K.COPY_ROWS, lambda _: sum(_COPY[:3], ())),
     Row(K.IMPORT_COPY, lambda _: sum(_COPY, ())),
     Row(K.DROP_COPY, lambda _: _COPY[0] + drop_copy(1, 9, 1)),
+    Row(K.AWAIT_IMPORT, lambda _: moves.await_import(1, MOVING, 1)),
     Row(K.KEEP_QUEUE, lambda _: moves.keep_queue(1, MOVING, 1)),
     Row(K.IMPORT_QUEUE, lambda _: _IMPORT),
     Row(K.HAND_OVER_TIMELINES, lambda _: sum(_COPY[:3], ()) + one_timeline(9)),

@@ -7,6 +7,7 @@ once. If the group does not have the queue after that, the queue was deleted, an
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
+from node.broker.queues.moves.commands import await_import
 from node.session.interfaces import NodeInterface
 
 CREATED_MAX = 1 << 20
@@ -43,7 +44,8 @@ class QueueCreator:
 
     def create(self, record: QueueRecord, *, is_deferred: bool = False) -> None:
         """Create the queue in its group. If the group has it already, this counts as use of the queue (x-expires)."""
-        self.created[record.uid] = None
+        if record.uid not in self._node.metadata.moves.unsettled:  # else the group may refuse
+            self.created[record.uid] = None
         submit = self._node.submit_held if is_deferred else self._node.submit
         submit(record.group, create_command(self._node.metadata, record))
 
@@ -52,6 +54,8 @@ def create_command(metadata: MetadataMachine, record: QueueRecord) -> commands.P
     """The commands that create a queue in its group, with its effective arguments."""
     config = commands.QueueConfig(record.durable, record.exclusive, record.auto_delete, record.table)
     created = commands.create_queue(0, record.uid, config.encode())
+    if (move := metadata.moves.unsettled.get(record.uid)) is not None and move.target == record.group:
+        created = await_import(0, record.uid, move.id) + created
     current = metadata.topology.queue_by_uid(record.uid)
     is_changed = current is not None and current.effective_arguments != current.table
     return created + arguments_command(metadata, record.uid, 0) if is_changed else created

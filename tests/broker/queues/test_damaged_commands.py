@@ -92,6 +92,7 @@ VALID = [
     *small_copy(9),
     drop_copy(REQUEST_ID, 9, 1),
     enqueue_copied(NOWHERE, 5, 1, packed(1), None),
+    moving.await_import(REQUEST_ID, 7, 5),
     moving.keep_queue(REQUEST_ID, 7, 5),
     moving.import_queue(REQUEST_ID, 9, 5, export_queue(Queue(9, commands.QueueConfig()))),
     one_timeline(9),

@@ -115,6 +115,7 @@ class CommandKind(IntEnum):
     IMPORT_COPY = 86
     LOCATE_HELD = 87
     HAND_OVER_TIMELINES = 88
+    AWAIT_IMPORT = 89
 
 
 # Read for each command. A constant is faster than an attribute of an enum.

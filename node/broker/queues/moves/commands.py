@@ -50,6 +50,11 @@ def import_queue(request_id: int, uid: int, move: int, exported: bytes) -> Parts
     return frame(CommandKind.IMPORT_QUEUE, MOVE.pack(request_id, uid, move) + exported)
 
 
+def await_import(request_id: int, uid: int, move: int) -> Parts:
+    """To the target: if a recovery has lost this import, leave a tombstone in its place (`Behaviour.RELEASE_1_1`)."""
+    return frame(CommandKind.AWAIT_IMPORT, MOVE.pack(request_id, uid, move))
+
+
 def claim_consumers(request_id: int, uid: int, move: int, windows: Iterable[tuple[int, int]]) -> Parts:
     """To the target: this node still has these consumers, each with its window. Its others have ended."""
     pairs = b"".join([U64_PAIR.pack(*each) for each in windows])

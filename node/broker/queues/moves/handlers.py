@@ -135,6 +135,14 @@ def import_queue(marks: MoveMarks, _origin: int, uid: int, move: int, rest: byte
     _serve(marks, queue, move)
 
 
+def await_import(marks: MoveMarks, _origin: int, uid: int, move: int, _rest: bytes) -> None:
+    """The import will be repeated, and would replace a queue that a client has created and filled meanwhile."""
+    engine, mark = marks.engine, marks.get(uid)
+    is_absent = uid not in engine.stored and uid not in engine.expired
+    if is_absent and mark.move < move and engine.version >= Behaviour.RELEASE_1_1:
+        marks.put(uid, mark._replace(stage=Stage.SEALED))
+
+
 def _make_room(engine: Engine, uid: int) -> None:
     if uid in engine.stored:  # sealed by an earlier move, or left behind by a recovery
         engine.drop(engine.stored[uid])
@@ -224,6 +232,7 @@ STEPS: dict[int, Step] = {
     CommandKind.SEAL_QUEUE: seal,
     CommandKind.KEEP_QUEUE: keep,
     CommandKind.IMPORT_QUEUE: import_queue,
+    CommandKind.AWAIT_IMPORT: await_import,
     CommandKind.CLAIM_CONSUMERS: claim,
     CommandKind.DROP_UNCLAIMED: drop_unclaimed,
     CommandKind.TRIM_MARK: trim,

@@ -10,7 +10,7 @@ from node.broker.queues.commands.framing import CommandKind, decode_head
 from node.broker.queues.engine import Engine
 from node.broker.queues.moves import copy_handlers, incoming
 from node.broker.queues.moves.commands import MOVE
-from node.broker.queues.moves.handlers import STEPS, Step
+from node.broker.queues.moves.handlers import STEPS, Step, await_import
 from node.broker.queues.moves.locating import apply_locate
 from node.broker.queues.moves.marks import MoveMark, MoveMarks, Stage
 from node.broker.queues.moves.timelines import apply_hand_over
@@ -75,9 +75,8 @@ class MovePart(ShardPart):
         Until then, no client may create that queue in its target. And a stream may have given out offsets there.
         """
         engine, marks = self._engine, self.state
-        for uid in sorted(marks.incoming.by_uid.keys() - engine.stored.keys() - engine.expired.keys()):
-            if marks.get(uid).move < marks.incoming.by_uid[uid].head.plan:
-                marks.put(uid, marks.get(uid)._replace(stage=Stage.SEALED))
+        for uid in sorted(marks.incoming.by_uid):
+            await_import(marks, 0, uid, marks.incoming.by_uid[uid].head.plan, b"")
         for uid, queue in engine.sealed.items():
             if (stream := stream_of(queue)) is not None:
                 stream.skip_lost_offsets(engine.now)
