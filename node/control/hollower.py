@@ -47,6 +47,8 @@ CREDIT_PER_REPLACED_BYTE = 2
 CREDIT_BYTES_MAX = 256 << 20
 ENTRY_COST_BYTES = 512
 """Charged for each entry, beside its size."""
+GAP_ENTRIES_MAX = 4
+"""An entry so near behind a pending one is left to the read-ahead. Its own request would cut that short."""
 STEP_BYTES_MAX = 8 << 20
 STEP_ENTRIES_MAX = 256
 STEP_SPANS_MAX = 4_096
@@ -230,6 +232,9 @@ class Hollower:
             if pending_bytes >= min(replica.credit_bytes, STEP_BYTES_MAX) or self.read_bytes >= until_bytes:
                 break
             index = work.unread.popleft()
+            if pending and 0 < index - pending[-1] <= GAP_ENTRIES_MAX:
+                pending.append(index)
+                continue
             try:
                 entry = self._store.entry_nowait(replica.group.id, index) if index in live else None
             except ReadPending:

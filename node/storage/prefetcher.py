@@ -109,12 +109,13 @@ class Prefetcher:
             return
         window = self._window_of(group, index)
         if window is None:
-            self._request((group, index), WINDOW_BYTES_MIN)
+            self._request_missed(group, index)
             raise ReadPending
         self._is_promised, window.is_read = not window.is_read, True
         if window.has_more:
             window.has_more = False
-            if self._window_of(group, window.stop) is None:
+            following = self._window_of(group, window.stop)
+            if following is None or following.is_read:  # an earlier reader's window requests no further one
                 self._request((group, window.stop), 2 * window.size_bytes)
 
     def check(self, group: int, index: int) -> None:
@@ -126,13 +127,20 @@ class Prefetcher:
         if not self._is_promised:
             if (window := self._window_of(group, index)) is not None:
                 window.stop = index
-            self._request((group, index), WINDOW_BYTES_MIN)
+            self._request_missed(group, index)
             raise ReadPending
 
     def _window_of(self, group: int, index: int) -> _Window | None:
         at = bisect_right(self._windows, (group, index), key=_key_of)
         window = self._windows[at - 1] if at else None
         return window if window and window.key[0] == group and index < window.stop else None
+
+    def _request_missed(self, group: int, index: int) -> None:
+        """A reader that has passed its next window before that was reported keeps its size."""
+        passed = self._window_of(group, index - 1)
+        self._request(
+            (group, index), 2 * passed.size_bytes if passed and passed.has_more else WINDOW_BYTES_MIN
+        )
 
     def _request(self, key: _Key, size_bytes: int) -> None:
         requested = self._requested
@@ -145,6 +153,9 @@ class Prefetcher:
         for window in loaded:
             if window.key in self._by_age:
                 self._forget(window.key)
+            for older in self._within(window):
+                if older.is_read:
+                    self._forget(older.key)
             self._by_age[window.key] = self._requested.pop(window.key)
             insort(self._windows, window, key=_key_of)
             if window.was_on_disk:
@@ -152,6 +163,12 @@ class Prefetcher:
         while len(self._windows) > WINDOWS_MAX:
             self._forget(next(iter(self._by_age)))
         on_prefetched()
+
+    def _within(self, window: _Window) -> list[_Window]:
+        """Those that would hide a part of it, and add nothing."""
+        first = bisect_right(self._windows, window.key, key=_key_of)
+        stop = bisect_right(self._windows, (window.key[0], window.stop - 1), key=_key_of)
+        return [each for each in self._windows[first:stop] if each.stop <= window.stop]
 
     def _forget(self, key: _Key) -> None:
         del self._by_age[key], self._windows[bisect_right(self._windows, key, key=_key_of) - 1]

@@ -76,6 +76,31 @@ def test_cold_entries_come_in_few_windows_and_the_loop_hardly_faults(reader: Rea
     assert 0 < reader.waits < 50
 
 
+def test_windows_of_earlier_readers_do_not_cut_the_read_ahead_short(reader: Reader, monkeypatch) -> None:
+    monkeypatch.setattr(prefetcher, "major_faults", lambda: 1)
+    monkeypatch.setattr(prefetcher, "COLD_S", 3_600)
+    for index in range(1_901, 0, -202):
+        reader.read(IN_LOG, index)
+    cold, starts = reader.store.prefetcher, []
+    request = cold._request
+
+    def noting(key, size_bytes) -> None:
+        if size_bytes == prefetcher.WINDOW_BYTES_MIN and key not in cold._requested:
+            starts.append(key)
+        request(key, size_bytes)
+
+    while cold._requested:
+        reader.wait()
+    for window in cold._windows:
+        window.is_read, window.has_more = True, False
+    monkeypatch.setattr(cold, "_request", noting)
+    for each in ENTRIES:
+        assert reader.read(IN_LOG, each.index) == each
+        while cold._requested:
+            reader.wait()
+    assert starts == [(IN_LOG, 1)]
+
+
 def test_warm_entries_are_read_at_once(reader: Reader, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(prefetcher, "major_faults", lambda: 0)
     assert [reader.attempt(IN_LOG, each.index) for each in ENTRIES] == ENTRIES
