@@ -28,6 +28,8 @@ READ_BYTES_MAX: Final = 4 << 20
 """Bytes of entries that use up the budget of a step. One more entry is always read."""
 ENTRY_BYTES: Final = 400
 """The memory of a cached entry beside its data."""
+SCAN_WAIT_MS: Final = 2_000
+"""A scan that has read nothing for so long is left behind by the others."""
 STARTED_MAX: Final = 128
 """Jobs that one step starts. One message may give work to any number of queues, with a single entry to read."""
 
@@ -62,6 +64,7 @@ class Jobs:
         budget: the share of it that is left.
         stepped: resumes the jobs that have paused.
         cached: by group and index, the entries that were read last.
+        scans: the key in `cached` that each scan has reached, and when.
     """
 
     def __init__(self, kind: JobKind, requests: PendingRequests, directory: GroupDirectory) -> None:
@@ -74,6 +77,7 @@ class Jobs:
         self.stepped = Signal()
         self.cached: OrderedDict[tuple[int, int], Entry] = OrderedDict()
         self._cached_bytes = 0
+        self.scans: dict[Job, tuple[tuple[int, int], int]] = {}
 
     def step(self, machines: Mapping[int, QueueMachine]) -> None:
         """Close, resume and start jobs. `machines`: of the groups that this node leads, at least those with work."""
@@ -105,7 +109,7 @@ class Jobs:
             ):
                 self.groups[gid] = self.groups.pop(gid)  # if it takes the rest, the others go first next time
                 self._start(gid, self.groups[gid])
-        if self.cached:
+        if self.cached and not self.scans:
             self.evict(self._kind.cached_bytes if self.groups else 0)
 
     def cache(self, group: int, entry: Entry) -> None:
@@ -117,6 +121,14 @@ class Jobs:
     def evict(self, bytes_max: int) -> None:
         while self._cached_bytes > bytes_max:
             self._cached_bytes -= len(self.cached.popitem(last=False)[1].data) + ENTRY_BYTES
+
+    def is_ahead(self, key: tuple[int, int]) -> bool:
+        """Whether a scan behind this entry is about to fall out of the cache, or has just done so."""
+        if key in self.cached or self._cached_bytes <= self._kind.cached_bytes:
+            return False
+        (group, oldest), since_ms = next(iter(self.cached)), self.requests.node.now_ms() - SCAN_WAIT_MS
+        low, high = (group, oldest - len(self.cached)), min((group, oldest + len(self.cached) // 2), key)
+        return any(low <= reached < high and read_ms > since_ms for reached, read_ms in self.scans.values())
 
     def _start(self, gid: int, group: _Group) -> None:
         def run(job: Job, key: Hashable) -> Script:
@@ -130,6 +142,7 @@ class Jobs:
                 raise
             finally:
                 del group.running[key]
+                self.scans.pop(job, None)
 
         if not group.waiting:
             group.waiting += [key for key in group.due if key not in group.running]
@@ -185,6 +198,18 @@ class Job(Task):
                     jobs.budget -= len(entry.data) / READ_BYTES_MAX
                     jobs.cache(self.group, entry)
                     return entry
+            yield from self.pause()
+
+    def scan(self, index: int) -> Generator[None, Any, Entry]:
+        """Like `read`, for a synchronized scan: whoever is far ahead of another scan waits for it.
+
+        Otherwise they would drift apart, and each would read all entries again.
+        """
+        jobs, key = self._jobs, (self.group, index)
+        while True:
+            jobs.scans[self] = (key, jobs.requests.node.now_ms())
+            if not jobs.is_ahead(key):
+                return (yield from self.read(index))
             yield from self.pause()
 
     def submit(self, command: Parts, share: float = 0.0) -> None:

@@ -92,3 +92,34 @@ def test_jobs_with_a_cache_read_the_same_entries_once() -> None:
     assert (read, len(seen)) == (list(range(6)), 18)
     leader.jobs.step({})
     assert not leader.jobs.cached
+
+
+def scanned(pauses: dict[str, int], steps: int) -> tuple[list[int], list[str]]:
+    """What was read, and who has reached the end. Each scan pauses so often after each entry."""
+    read, ended = [], []
+
+    def work(job: Job, key: str) -> Script:
+        for index in range(20):
+            yield from job.scan(index)
+            for _ in range(pauses[key]):
+                yield from job.pause()
+        ended.append(key)
+        yield from job.wait(Signal())
+
+    leader = LoneLeader(
+        JobKind(lambda _: pauses, work, cached_bytes=3_000),
+        lambda index: read.append(index) or Entry(index, 1, 0, 0, bytes(index % 3 * 500)),
+    )
+    for _ in range(steps):
+        leader.step(leader)
+    leader.jobs.step({})
+    assert not leader.jobs.cached and not leader.jobs.scans
+    return read, ended
+
+
+def test_scans_of_unequal_speed_read_each_entry_once() -> None:
+    assert scanned({"a": 1, "b": 2, "c": 5}, 110) == (list(range(20)), ["a", "b", "c"])
+
+
+def test_scan_that_is_stuck_is_left_behind() -> None:
+    assert scanned({"a": 1, "b": 1_000}, 70) == (list(range(20)), ["a"])

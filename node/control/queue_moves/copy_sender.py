@@ -230,8 +230,10 @@ class CopySender:
 
     def _read(self, index: int) -> Generator[None, Any, Entry | None]:
         """None: its messages have died since the snapshot."""
+        is_awaited = self._job.machine.is_sealed(self._uid)
+        read = self._job.scan if self.has_bulk and not is_awaited else self._job.read
         try:
-            return (yield from self._job.read(index)) if index in self._job.machine.live() else None
+            return (yield from read(index)) if index in self._job.machine.live() else None
         except KeyError as error:
             if isinstance(error, LostEntry) and index in self._job.machine.live():
                 raise MessagesLost from error

@@ -29,7 +29,7 @@ from node.control.queue_moves.copy_sender import CopySender, MessagesLost
 from node.control.queue_moves.disk_balance import room_for_copy
 from node.session.pending_requests import PendingRequests, Script, Task
 
-RUNNING_MAX = 8
+RUNNING_MAX = 16
 """Queues of one shard that are copied at once, beside those that must switch with them. Each reason has as many, so
 moves that wait for room cannot hold up those that would make it."""
 CACHED_BYTES = 16 << 20
