@@ -22,7 +22,7 @@ from bench.wide import sizes
 from bench.wide.servers import Servers
 from bench.wide.sizes import Case, Trial
 from bench.wide.steps import STEP_S_MAX, wait_for
-from bench.wide.watchers import bystander, noting_most
+from bench.wide.watchers import noting_most
 from bench.workload import Plan
 
 BODY_BYTES = 2000
@@ -31,6 +31,7 @@ BACKLOG: Settings = {"size": BODY_BYTES, "kind": "classic"}
 BESIDE: Settings = {"name": "beside", "seconds": STEP_S_MAX}
 QUEUES = 24
 TURNS = 3
+PROBE_S = 0.2
 REST_S = 40
 """The cluster is at rest when nothing has moved for so long, and no node has freed a hundredth of its bytes."""
 COPIED = ("warren_queue_move_sent_bytes_total", "warren_snapshot_sent_bytes_total")
@@ -114,7 +115,7 @@ def full_nodes(trial: Trial, size_mb: int) -> None:
     with _watching(trial, "from the join to rest", [f"full-{number}" for number in range(QUEUES)]):
         servers.launch(range(NODES, 2 * NODES))
         trial.note(
-            "until the alarm ends, s", wait_for("disk alarms", partial(_alarms, servers), 0, pause_s=2)
+            "until the alarm ends, s", wait_for("disk alarms", partial(_alarms, servers), 0, pause_s=5)
         )
         stored = _wait_for_rest(servers)
     trial.note("fullest node / mean", max(stored) / statistics.mean(stored))
@@ -156,28 +157,29 @@ def _wait_for_rest(servers: Servers) -> list[int]:
             last, since_s = stored, time.monotonic()
         return min(int(time.monotonic() - since_s), REST_S)
 
-    wait_for("seconds of rest", rested_s, REST_S, pause_s=2)
+    wait_for("seconds of rest", rested_s, REST_S, pause_s=5)
     return last
 
 
 @contextlib.contextmanager
 def _watching(trial: Trial, title: str, queues: list[str]) -> Iterator[None]:
-    """A client gets and returns one message of each queue, again and again. Its slowest round bounds their pauses."""
-    servers, most = trial.servers, Figures()
+    """A client gets and returns one message of each queue, again and again."""
+    servers, most, trial.probe_s = trial.servers, Figures(), PROBE_S
     with pika.BlockingConnection(pika.URLParameters(f"amqp://{servers.hosts[0]}")) as connection:
         channel = connection.channel()
 
-        def get_of_each() -> None:
-            for name in queues:
-                channel.basic_reject(channel.basic_get(name)[0].delivery_tag)
+        def get_s(name: str) -> float:
+            began_s = time.monotonic()
+            channel.basic_reject(channel.basic_get(name)[0].delivery_tag)
+            return time.monotonic() - began_s
 
         with (
             trial.step(title),
-            bystander(most, get_of_each),
+            noting_most(most, "get_s", [lambda: max(map(get_s, queues))], PROBE_S),
             noting_most(most, "bytes", [servers.memory_bytes], 1),
         ):
             yield
-    trial.note(f"{title}: longest pause of a client, s", most["bystander_s"])
+    trial.note(f"{title}: longest pause of a client, s", most["get_s"])
     trial.note(f"{title}: peak of memory, MiB", most["bytes"] / MIB)
 
 
