@@ -73,7 +73,7 @@ def test_the_messages_of_a_placeholder_are_gone_for_every_reader():
     assert commands.find(data, *span) == (b"", 0, 0, 3)
     assert not list(hollow.kept_parts(data, SECOND))
     assert commands.read_traits(data, 3, SECOND, 1_000, has_sizes=True).sizes == ()
-    assert list(hollow.copies(data, [span], 1_000)) == [(span, placeholder(3))]
+    assert list(hollow.copies(data, [span], 1_000, generation=0, index=0)) == [(span, placeholder(3))]
     assert hollow.hollowed(data, [(FIRST, 0, 1), span], as_of=9) is None, "the next move needs it"
 
 

@@ -165,7 +165,7 @@ def hollowed(data: bytes, live: Iterable[Span], *, as_of: int, bytes_max: int = 
 
 
 def copies(
-    data: bytes, wanted: Iterable[Span], ts: int, *, generation: int = 0, index: int = 0
+    data: bytes, wanted: Iterable[Span], ts: int, *, generation: int, index: int
 ) -> Iterator[tuple[Span, tuple[bytes, ...]]]:
     """A command `enqueue_copied` for each span that an entry of the time `ts` still has. Spans that touch are one."""
     for command_offset, of_command in groupby(_union(wanted), itemgetter(0)):
