@@ -5,38 +5,10 @@ all that it has yet to send would fit, because half a copy is of no use. The nod
 """
 
 from collections.abc import Iterable
-from typing import Final, NamedTuple
 
 from cluster.multiraft.host import Host
 from cluster.replication.envelope import Health
-from node.broker.queues.moves.weights import weight_of
-from node.broker.queues.sizes import count_queue
-from node.broker.queues.state.queue import Queue
 from node.control.memory_reports import MemoryReports
-from node.sizes import Sizes
-
-PLACED_BYTES: Final = 256
-"""For so many bytes of messages, the table of places takes one, beside what it takes for each run."""
-INDEX_COPIES: Final = 2
-"""Beside the queue's own: the table of places, and the checkpoint after the import."""
-
-
-class Footprint(NamedTuple):
-    """Of a queue: its memory, the part of that which lists its messages, and the bytes of those."""
-
-    state_bytes: int = 0
-    index_bytes: int = 0
-    message_bytes: int = 0
-
-    @classmethod
-    def of(cls, queue: Queue) -> "Footprint":
-        count_queue(queue, sizes := Sizes())
-        return cls(sizes.by_holder.total(), sum(map(len, queue.blocks())), weight_of(queue))
-
-    def missing_bytes(self, *, state_bytes: int, message_bytes: int) -> int:
-        """The memory that a replica of the target still needs when it has got so much."""
-        places_bytes = max(self.message_bytes - message_bytes, 0) // PLACED_BYTES
-        return max(self.state_bytes - state_bytes, 0) + INDEX_COPIES * self.index_bytes + places_bytes
 
 
 class CopyMemory:

@@ -23,12 +23,12 @@ from node.broker.queues.commands import Parts, hollow
 from node.broker.queues.moves import copy_commands, rows
 from node.broker.queues.moves.commands import import_copy
 from node.broker.queues.moves.copy_commands import Resume
+from node.broker.queues.moves.name_rounds import STEP_NAMES_MAX, NameRounds
 from node.broker.queues.moves.places import FIRST_PLACE, Place, Span
 from node.broker.queues.moves.timelines import hand_over
 from node.broker.queues.state import columns
 from node.broker.queues.streams.kind import StreamKind
 from node.control.jobs import Job
-from node.control.queue_moves.name_rounds import STEP_NAMES_MAX, NameRounds
 from node.session.pending_requests import NoReply, Script
 
 COMMAND_BYTES_MAX = BATCH_BYTES_MAX // 2

@@ -18,13 +18,14 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import MovePlan, MoveReason, Phase
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves import commands as moving
+from node.broker.queues.moves.footprint import Footprint
 from node.broker.queues.moves.marks import MoveMark, MoveMarks, Stage
 from node.broker.version import Behaviour
 from node.control.convergence import Convergence
 from node.control.jobs import Job, JobKind, Jobs
 from node.control.memory_reports import MemoryReports
 from node.control.queue_moves.coordinator import MoveCoordinator
-from node.control.queue_moves.copy_memory import CopyMemory, Footprint
+from node.control.queue_moves.copy_memory import CopyMemory
 from node.control.queue_moves.copy_sender import CopySender, MessagesLost
 from node.control.queue_moves.disk_balance import room_for_copy
 from node.session.pending_requests import PendingRequests, Script, Task

@@ -5,10 +5,9 @@ import random
 import pytest
 
 from node.broker.queues.commands.forgetting import Remembered, forget
-from node.broker.queues.moves import incoming
+from node.broker.queues.moves import incoming, name_rounds
 from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams import names
-from node.control.queue_moves import name_rounds
 from tests.sim.checks.memory import check_memory
 from tests.sim.scenarios.move_steps import steps_of
 from tests.sim.scenarios.test_backlog_moves import KINDS, arrive, filled
