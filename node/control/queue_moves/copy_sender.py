@@ -27,7 +27,6 @@ from node.broker.queues.moves.name_rounds import STEP_NAMES_MAX, NameRounds
 from node.broker.queues.moves.places import FIRST_PLACE, Place, Span
 from node.broker.queues.moves.timelines import hand_over
 from node.broker.queues.state import columns
-from node.broker.queues.streams.kind import StreamKind
 from node.control.jobs import Job
 from node.session.pending_requests import NoReply, Script
 
@@ -154,10 +153,9 @@ class CopySender:
     def _changed_names(self) -> Iterable[list[Row]]:
         queue = self._job.machine.stored_queues().get(self._uid)
         kind = queue.kind if queue is not None else None
+        self._names = self._names or NameRounds.of(self._uid, kind)
         if self._names is None:
-            if not isinstance(kind, StreamKind):
-                return ()
-            self._names = NameRounds(self._uid, kind)
+            return ()
         if not self._names.follows(kind):
             raise CopyLost
         return self._names.begin_round()

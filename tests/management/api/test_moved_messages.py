@@ -31,7 +31,7 @@ KINDS = {
 def small_parts(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(copy_sender, "COMMAND_BYTES_MAX", 3_000)
     monkeypatch.setattr(moved_names, "LISTED_MIN", 2)
-    monkeypatch.setattr(moved_names, "BLOCK_RUNS", 4)
+    monkeypatch.setattr("node.broker.queues.moves.entry_runs.BLOCK_RUNS", 4)
     monkeypatch.setattr(moved_names, "PART_NAMES_MAX", 30)
     monkeypatch.setattr("node.broker.queues.state.lane.BLOCK_RUNS", 8)
 

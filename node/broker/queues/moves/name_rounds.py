@@ -24,13 +24,18 @@ class NameRounds:
         self._tables: tuple[NameTable[Any], ...] = (kind.stream.offsets, kind.stream.marks)
         self._changes: list[dict[bytes, None]] = []
 
+    @classmethod
+    def of(cls, uid: int, kind: object) -> "NameRounds | None":
+        """None: it is no stream."""
+        return cls(uid, kind) if isinstance(kind, StreamKind) else None
+
     def follows(self, kind: object) -> bool:
         """False: it has missed changes, as when a snapshot has replaced the stream."""
         return kind is self._kind and len(self._noting()) == len(self._changes)
 
     def begin_round(self) -> Iterator[list[Row]]:
         """The rows, a step's worth at a time. The stream may change between two steps."""
-        of_readers, of_publishers = self._changes or [list(table) for table in self._tables]
+        of_readers, of_publishers = [list(names) for names in self._changes or self._tables]
         self._changes = [{}, {}]
         for table, changed in zip(self._tables, self._changes, strict=True):
             table.changed = changed

@@ -16,10 +16,7 @@ from node.broker.metadata.records import NO_MOVE, QueueRecord
 from node.broker.queues.commands import hollow
 from node.broker.queues.commands.framing import MalformedCommand
 from node.broker.queues.commands.provenance import NOWHERE, Provenance
-from node.broker.queues.state import columns, packed
-from node.broker.queues.state.lane import BLOCK_RUNS
-from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import LOG_INDEX, OFFSET
+from node.broker.queues.moves.entry_runs import EntryRuns
 from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.management.awaiting import await_readable
@@ -69,7 +66,7 @@ async def answer_translation(core: NodeCore, query: TranslateNames) -> AsyncIter
         yield [[group], 0, *names]
     else:
         translator, rows = (
-            _Translator(core, group, queue, names, is_reverse=query.is_reverse),
+            _Translator(core, group, EntryRuns(queue), names, is_reverse=query.is_reverse),
             list[Provenance](),
         )
         ends_s = 0.0
@@ -93,14 +90,13 @@ class _Translator:
     """For one query. The queue may change meanwhile: its blocks do not, and an entry that dies is left out."""
 
     def __init__(
-        self, core: NodeCore, group: int, queue: Queue, names: list[Provenance], *, is_reverse: bool
+        self, core: NodeCore, group: int, runs: EntryRuns, names: list[Provenance], *, is_reverse: bool
     ) -> None:
         self._core = core
         self._group = group
-        self._queue = queue
+        self._runs = runs
         self._is_reverse = is_reverse
         self._last_name = max(filter(self._needs_search, names), default=NOWHERE)
-        self._blocks: dict[int, list[bytes]] = {}  # by the index of each entry in which they have a run
         self._indexes: list[int] | None = None
         self._firsts: dict[int, _Span] = {}
         self._damaged: list[int] = []
@@ -117,8 +113,8 @@ class _Translator:
         end = before.wanted.after(before.messages) if before else NOWHERE
         for index in () if self._is_reverse else sorted(self._damaged):
             if end.log_index < index and (behind is None or index < behind.wanted.log_index):
-                run = min(packed.runs_of_entries(self._blocks[index][0], index, index).values())
-                return Provenance(self._queue.generation, *run[:3])  # a search counts it as unreadable
+                place = min(next(self._runs.places_in(index)))
+                return Provenance(self._runs.generation, *place)  # a search counts it as unreadable
         # A cursor at the end of a run must stay in its command, by which `browse` finds the run again.
         return (
             end
@@ -127,7 +123,7 @@ class _Translator:
         )
 
     def _needs_search(self, name: Provenance) -> bool:
-        return name.log_index > 0 and (self._is_reverse or name.generation < self._queue.generation)
+        return name.log_index > 0 and (self._is_reverse or name.generation < self._runs.generation)
 
     async def _neighbours(self, name: Provenance) -> tuple[_Span | None, _Span | None]:
         """The last span that does not begin behind a name, and the next."""
@@ -151,29 +147,27 @@ class _Translator:
 
     async def _list_entries(self) -> list[int]:
         """Ascending, up to one that lies behind all names. So the messages that came since a move cost little."""
-        blocks, loose = list(self._queue.blocks()), self._queue.loose_runs()
-        for start in range(0, len(loose), BLOCK_RUNS):
-            blocks.append(packed.pack(loose[start : start + BLOCK_RUNS]))
-            await yield_if_due()
         bounded, due_count = [], LISTED_MIN
-        for block in blocks:
-            bounded.append((columns.bounds(block, LOG_INDEX)[0], block))
+        for each in self._runs.blocks():
+            bounded.append(each)
             await yield_if_due()
         for low, block in sorted(bounded, key=itemgetter(0)):
-            if len(self._blocks) >= due_count:
-                due_count, whole = 2 * len(self._blocks), sorted(filter(low.__gt__, self._blocks))
+            if len(self._runs.by_index) >= due_count:
+                due_count, whole = (
+                    2 * len(self._runs.by_index),
+                    sorted(filter(low.__gt__, self._runs.by_index)),
+                )
                 if whole and (spans := await self._spans_in(whole[-1])) and spans[0].given > self._last_name:
                     return whole
-            for index in set(columns.column(block, LOG_INDEX)):
-                self._blocks.setdefault(index, []).append(block)
+            self._runs.add(block)
             await yield_if_due()
-        return sorted(self._blocks)
+        return sorted(self._runs.by_index)
 
     async def _spans_in(self, index: int) -> list[_Span]:
         if self._last_read[0] != index:
             offsets = set[int]()
-            for block in self._blocks[index]:
-                offsets |= {run[OFFSET] for run in packed.runs_of_entries(block, index, index).values()}
+            for places in self._runs.places_in(index):
+                offsets |= {offset for _, offset, _ in places}
                 await yield_if_due()
             self._last_read = (index, await self._read(index, sorted(offsets)))
         if spans := self._last_read[1]:
@@ -185,7 +179,7 @@ class _Translator:
         for offset in command_offsets if data else ():
             with suppress(MalformedCommand):  # the caller has made up a cursor
                 for first, found in hollow.kept_parts(data, offset):
-                    place = Provenance(self._queue.generation, index, offset, first)
+                    place = Provenance(self._runs.generation, index, offset, first)
                     names = (place, found.provenance or place)
                     spans.append(_Span(*(names if self._is_reverse else names[::-1]), found.messages))
             await yield_if_due()
