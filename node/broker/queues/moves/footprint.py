@@ -9,8 +9,6 @@ from node.sizes import Sizes
 
 PLACED_BYTES: Final = 256
 """For so many bytes of messages, the table of places takes one, beside what it takes for each run."""
-INDEX_COPIES: Final = 2
-"""Beside the queue's own: the table of places, and the checkpoint after the import."""
 
 
 class Footprint(NamedTuple):
@@ -26,6 +24,12 @@ class Footprint(NamedTuple):
         return cls(sizes.by_holder.total(), sum(map(len, queue.blocks())), weight_of(queue))
 
     def missing_bytes(self, *, state_bytes: int, message_bytes: int) -> int:
-        """The memory that a replica of the target still needs when it has got so much."""
-        places_bytes = max(self.message_bytes - message_bytes, 0) // PLACED_BYTES
-        return max(self.state_bytes - state_bytes, 0) + INDEX_COPIES * self.index_bytes + places_bytes
+        """The memory that a replica of the target still needs when it has got so much.
+
+        The table of places grows with the messages. The checkpoint after the import takes the index once more.
+        """
+        unsent_bytes = max(self.message_bytes - message_bytes, 0)
+        places_bytes = unsent_bytes // PLACED_BYTES + self.index_bytes * unsent_bytes // max(
+            self.message_bytes, 1
+        )
+        return max(self.state_bytes - state_bytes, 0) + self.index_bytes + places_bytes
