@@ -15,17 +15,29 @@ CREATED_MAX = 1 << 20
 
 
 class QueueCreator:
-    """`created` has the uids of the queues whose creation this node has submitted."""
+    """`created` has the uids of the queues whose creation this node has submitted.
+
+    Each has the id of the move that was unsettled then, or 0. Its target may have refused, so that counts only while
+    the move is unsettled.
+    """
 
     __slots__ = ("_node", "created")
 
     def __init__(self, node: NodeInterface) -> None:
         self._node = node
-        self.created: dict[int, None] = {}
+        self.created: dict[int, int] = {}
 
     def is_created(self, record: QueueRecord) -> bool:
         """False also for a queue whose deletion has reached its group, and not yet the local metadata."""
-        return record.uid in self.created or self._node.knows_queue(record.group, record.uid)
+        if record.uid in self.created:
+            move = self.created[record.uid]
+            if not move or move == self._unsettled_move(record.uid):
+                return True
+        return self._node.knows_queue(record.group, record.uid)
+
+    def _unsettled_move(self, uid: int) -> int:
+        unsettled = self._node.metadata.moves.unsettled
+        return unsettled[uid].id if uid in unsettled else 0
 
     def ensure(self, record: QueueRecord, *, is_deferred: bool = False) -> None:
         """Make sure that the group knows the queue. Call this before a command that names the queue."""
@@ -44,8 +56,7 @@ class QueueCreator:
 
     def create(self, record: QueueRecord, *, is_deferred: bool = False) -> None:
         """Create the queue in its group. If the group has it already, this counts as use of the queue (x-expires)."""
-        if record.uid not in self._node.metadata.moves.unsettled:  # else the group may refuse
-            self.created[record.uid] = None
+        self.created[record.uid] = self._unsettled_move(record.uid)
         submit = self._node.submit_held if is_deferred else self._node.submit
         submit(record.group, create_command(self._node.metadata, record))
 

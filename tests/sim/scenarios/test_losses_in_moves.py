@@ -5,6 +5,7 @@ import pytest
 from cluster.repair import entry_repair
 from node.control.queue_moves.coordinator import MoveCoordinator
 from node.control.queue_moves.transfers import Activity, Transfer
+from node.session.topology.queue_creation import QueueCreator
 from tests.amqp_client import Received
 from tests.sim.cluster import SimCluster
 from tests.sim.recovery import await_service, carry_out, plan_at, shown_at
@@ -50,6 +51,19 @@ def test_emptied_target_confirms_nothing_that_the_queue_loses(
     for shown in (at_risk, outcome):
         assert [(each["name"], each["loses_all"]) for each in shown] == [("q", is_source_lost)]
     assert keepers(cluster, uid) == {record_of(cluster).group}
+
+
+def test_gateway_creates_a_queue_once_while_its_move_is_unsettled(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A later creation could follow its deletion, and would revive it."""
+    cluster = with_kind("quorum", 4, monkeypatch)
+    monkeypatch.setattr(MoveCoordinator, "_is_on_all_voters", lambda *_: False)
+    _, target = begin(cluster)
+    core = cluster.cores[max(cluster.gateways(target))]
+    until(cluster, lambda: core.metadata.moves.unsettled and record_of(cluster).group == target)
+    creator = QueueCreator(core)
+    assert not creator.is_created(record_of(cluster))
+    creator.ensure(record_of(cluster))
+    assert creator.is_created(record_of(cluster))
 
 
 def send_damaged(cluster: SimCluster) -> tuple[int, int]:
