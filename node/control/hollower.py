@@ -48,7 +48,8 @@ CREDIT_BYTES_MAX = 256 << 20
 ENTRY_COST_BYTES = 512
 """Charged for each entry, beside its size."""
 GAP_ENTRIES_MAX = 4
-"""An entry so near behind a pending one is left to the read-ahead. Its own request would cut that short."""
+READ_AHEAD_MS_MAX = 300
+"""An entry so near behind a pending one is left to the read-ahead for so long. Its own request would cut that short."""
 STEP_BYTES_MAX = 8 << 20
 STEP_ENTRIES_MAX = 256
 STEP_SPANS_MAX = 4_096
@@ -66,6 +67,7 @@ class _Round:
     unread: deque[int]
     thorough: set[int]  # the entries that the thorough pass has yet to examine
     ends_ms: int = 0
+    awaited: tuple[int, int] = (0, 0)  # the first unread entry, and since when
     made: list[tuple[Entry, int]] = field(default_factory=list)  # each with the bytes that it frees
     made_bytes: int = 0
 
@@ -227,12 +229,15 @@ class Hollower:
         examined: dict[int, int] = {}
         pending: list[int] = []  # requested together, or a cold store would give one entry a tick
         spans_left = STEP_SPANS_MAX
+        if work.unread and work.unread[0] != work.awaited[0]:
+            work.awaited = (work.unread[0], self._clock.now_ms)
+        is_patient = self._clock.now_ms - work.awaited[1] < READ_AHEAD_MS_MAX
         for _ in range(min(STEP_ENTRIES_MAX, len(work.unread))):
             pending_bytes = len(pending) * BATCH_BYTES_MAX
             if pending_bytes >= min(replica.credit_bytes, STEP_BYTES_MAX) or self.read_bytes >= until_bytes:
                 break
             index = work.unread.popleft()
-            if pending and 0 < index - pending[-1] <= GAP_ENTRIES_MAX:
+            if pending and is_patient and 0 < index - pending[-1] <= GAP_ENTRIES_MAX:
                 pending.append(index)
                 continue
             try:
