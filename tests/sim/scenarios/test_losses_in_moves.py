@@ -7,6 +7,7 @@ from node.control.queue_moves.coordinator import MoveCoordinator
 from node.control.queue_moves.transfers import Activity, Transfer
 from node.session.topology.queue_creation import QueueCreator
 from tests.amqp_client import Received
+from tests.management.api.simulated import SimulatedApi
 from tests.sim.cluster import SimCluster
 from tests.sim.recovery import await_service, carry_out, plan_at, shown_at
 from tests.sim.scenarios.move_steps import keepers, steps_of
@@ -115,6 +116,11 @@ def test_sealed_queue_arrives_and_skips_what_is_damaged_on_all_replicas(
     got = [each for each in client.events if isinstance(each, Received)]
     assert [each.body for each in got] == [b"before", b"behind", b"new"]
     assert kind != "stream" or list(map(offset_of, got)) == [0, 2, 3]
+    if kind == "stream":
+        assert (
+            SimulatedApi(cluster, 1, {})("GET", "queues/%2F/q/messages?state=retained").json["unreadable"]
+            == 1
+        )
 
 
 def test_queue_whose_damage_shows_before_the_seal_serves_and_moves_once_that_is_gone(

@@ -38,7 +38,7 @@ class HistorySearch(Search):
                 except ReadPending:
                     await await_readable(self._core)
                     continue
-            if entry is None:
+            if entry is None or self._count_if_lost(entry, run):
                 self.left -= 1
                 self._move_to(extent.end)
             else:

@@ -16,11 +16,11 @@ from typing import Annotated, Literal, NamedTuple
 from pydantic import BeforeValidator, Field
 
 from cluster.interfaces import LostEntry, ReadPending, RepairPending
-from cluster.types import Entry
+from cluster.types import Entry, EntryKind
 from node.broker.queues import commands
 from node.broker.queues.browse import START, BrowsedRun, MessageState, Position, cursor_after
 from node.broker.queues.commands.provenance import NOWHERE, Provenance
-from node.broker.queues.commands.publishing import arrival_ms
+from node.broker.queues.commands.publishing import arrival_ms, is_placeholder
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import Behaviour
 from node.core import NodeCore
@@ -379,8 +379,10 @@ class Search:
         )
         entry = self._entry(run, skipped) if self.filters.may_have(run) else None
         provenance, ts = _arrival(entry, run, self.generation) if entry is not None else (NOWHERE, 0)
-        if entry is None or not self.filters.matches_age(
-            self._core.host.directory.log_time(self._group) - ts
+        if (
+            entry is None
+            or self._count_if_lost(entry, run)
+            or not self.filters.matches_age(self._core.host.directory.log_time(self._group) - ts)
         ):
             self._advance(run, number, run.messages)
             yield None
@@ -415,6 +417,12 @@ class Search:
         state = MessageState.HELD if run.state == MessageState.AHEAD else run.state
         self.cursor = Cursor(state, number + passed, cursor_after(run, passed))
         return self.cursor
+
+    def _count_if_lost(self, entry: Entry, run: BrowsedRun) -> bool:
+        """Whether the queue has moved without these messages."""
+        is_lost = entry.kind != EntryKind.HOLLOW and is_placeholder(entry.data, run.position[4])
+        self.unreadable += run.messages * is_lost
+        return is_lost
 
     def _entry(self, run: BrowsedRun, skipped: int) -> Entry | None:
         """The log entry of a run; None if the whole run is skipped, or the entry is unreadable or has no match."""
