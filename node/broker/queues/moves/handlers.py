@@ -180,6 +180,7 @@ def _adopt_consumers(engine: Engine, queue: Queue) -> None:
             registry.add(consumer, queue)
     if namesakes:
         ended = [queue.consumers.by_key[namesake.key] for namesake, _ in namesakes]
+        engine.witness.forget_holders([queue.uid], {each.key for each in ended}.__contains__)
         end_consumers(engine, queue, ended, engine.now, failed=False)
     for namesake in namesakes:
         registry.add(*namesake)
@@ -217,6 +218,7 @@ def _end_unclaimed(marks: MoveMarks, node: int, uid: int, move: int, claimed: Co
     if marks.engine.version < Behaviour.RELEASE_1_1:
         ended = [each for each in ended if each.attached and not each.unacked]
     if ended:
+        marks.engine.witness.forget_holders([uid], {each.key for each in ended}.__contains__)
         end_consumers(marks.engine, queue, ended, marks.engine.now, failed=False)
 
 
