@@ -53,6 +53,8 @@ ALARM_MS_MAX = 30_000
 """A copy that waits may be what keeps a memory alarm on, and with it all publishers blocked. After so long, it goes."""
 WEIGH_MS = 1_000
 """The memory of a queue is counted again after so long."""
+SWITCHING_BYTES_MAX = 1 << 20
+"""Queues with more state than this switch one after the other, because each would wait for the imports of all."""
 GIVEN_UP_MAX = 64
 BUSY_MESSAGES_PER_S = 4_000
 DUTY_MS, CYCLE_MS = 100, 400
@@ -302,9 +304,11 @@ class Transfer:
             transfers.coordinator.report_given_up(record, plan.target, cause)
 
     def _obstacle(self) -> Activity | None:
-        """What would make a cutover fail now."""
+        """What would make a cutover fail now, or take long."""
         machine, detector, active = self._job.machine, self._host.health.detector, self._moves.active
         if self._uid in active or any(move.source != self.plan.source for move in active.values()):
+            return Activity.AWAITS_TURN
+        if self._would_prolong_cutovers():
             return Activity.AWAITS_TURN
         if not self._moves.unsettled.keys().isdisjoint(self._moves.companions(self._uid)):
             return Activity.AWAITS_NODES
@@ -317,6 +321,18 @@ class Transfer:
             for each in self._companions()
         )
         return None if is_near else Activity.AWAITS_GROUP
+
+    def _would_prolong_cutovers(self) -> bool:
+        others = [
+            each
+            for uid, each in self._transfers.running.items()
+            if each.activity is Activity.SWITCHING and each.plan.target == self.plan.target
+            if uid != self._uid and uid not in self._moves.companions(self._uid)
+        ]
+        return (
+            bool(others)
+            and sum([each._footprint.state_bytes for each in (self, *others)]) > SWITCHING_BYTES_MAX
+        )
 
     def _cut_over(self) -> Generator[None, Any, bool]:
         """Go up to the seal or the abort. False: no cutover has begun."""

@@ -6,6 +6,7 @@ import pytest
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
+from node.broker.metadata.records import MoveReason
 from node.broker.queues.moves.marks import MoveMarks
 from node.control.queue_moves import copy_sender, transfers
 from node.message.properties import BasicProperties
@@ -105,6 +106,34 @@ def test_moved_queue_delivers_what_its_twin_does(kind):
     moved, stayed = (consume(cluster, name) for name in TWINS)
     assert moved == stayed
     assert acked[0] | {each[1] for each in moved} == set(range(COUNT))
+
+
+@pytest.mark.parametrize(("bytes_max", "at_once"), [(1, 1), (1 << 20, 2)])
+def test_long_queues_switch_one_after_the_other(monkeypatch, bytes_max, at_once):
+    monkeypatch.setattr(transfers, "SWITCHING_BYTES_MAX", bytes_max)
+    cluster, counts, finish = filled({}), set(), copy_sender.CopySender.finish
+
+    def finish_slowly(sender, move):
+        yield from sender._job.sleep(400)
+        yield from finish(sender, move)
+
+    monkeypatch.setattr(copy_sender.CopySender, "finish", finish_slowly)
+    source = record_of(cluster, "twin").group
+    if record_of(cluster).group != source:
+        arrive(cluster, begin(cluster)[1])
+    core = cluster.cores[cluster.cores[1].host.handles[source].leader]
+    core.host.senders.limit.per_s = 1 << 30
+    for name in TWINS:
+        core.mover.begin(
+            record_of(cluster, name).uid, source=source, target=3 - source, reason=MoveReason.OPERATOR
+        )
+
+    def have_moved() -> bool:
+        counts.add([each.activity for each in core.transfers.running.values()].count("switching"))
+        return all(record_of(cluster, name).group != source for name in TWINS)
+
+    until(cluster, have_moved)
+    assert max(counts) == at_once
 
 
 def test_new_leader_copies_only_what_the_target_lacks():
