@@ -32,6 +32,7 @@ BESIDE: Settings = {"name": "beside", "seconds": STEP_S_MAX}
 QUEUES = 24
 TURNS = 3
 PROBE_S = 0.2
+BALANCING_S_MAX = 3_600
 REST_S = 40
 """The cluster is at rest when nothing has moved for so long, and no node has freed a hundredth of its bytes."""
 COPIED = ("warren_queue_move_sent_bytes_total", "warren_snapshot_sent_bytes_total")
@@ -157,7 +158,7 @@ def _wait_for_rest(servers: Servers) -> list[int]:
             last, since_s = stored, time.monotonic()
         return min(int(time.monotonic() - since_s), REST_S)
 
-    wait_for("seconds of rest", rested_s, REST_S, pause_s=5)
+    wait_for("seconds of rest", rested_s, REST_S, pause_s=5, limit_s=BALANCING_S_MAX)
     return last
 
 

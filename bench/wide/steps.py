@@ -10,13 +10,15 @@ STEP_S_MAX = 900
 REPORT_S = 15
 
 
-def wait_for(what: str, count: Callable[[], int], goal: int, *, pause_s: float = 0.005) -> float:
+def wait_for(
+    what: str, count: Callable[[], int], goal: int, *, pause_s: float = 0.005, limit_s: float = STEP_S_MAX
+) -> float:
     """Returns the seconds until `count` is at its goal."""
     began_s = reported_s = time.monotonic()
     while (reached := count()) != goal:
         now_s = time.monotonic()
-        if now_s - began_s > STEP_S_MAX:
-            raise LoadError(f"{reached:,} of {goal:,} {what} after {STEP_S_MAX} s")
+        if now_s - began_s > limit_s:
+            raise LoadError(f"{reached:,} of {goal:,} {what} after {limit_s} s")
         if now_s - reported_s > REPORT_S:
             reported_s = now_s
             print(f"      {reached:,} of {goal:,} {what}", file=sys.stderr, flush=True)
