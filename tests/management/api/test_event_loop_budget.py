@@ -7,6 +7,7 @@ import asyncio
 import sys
 from base64 import b64encode
 from collections.abc import Iterator
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -16,6 +17,7 @@ from yarl import URL
 
 from node.broker.metadata import changes
 from node.broker.queues.streams.commands import Seek, store_offset
+from node.management import memory_holders
 from node.management.api.resource import Resource
 from node.management.http.server import build
 from node.management.stats import cluster
@@ -123,6 +125,10 @@ def test_no_request_blocks_the_event_loop(
     """Each round of the event loop has a bounded number of steps."""
     meter = _Meter()
     monkeypatch.setattr(cooperative, "perf_counter", meter.now_s)
+    # A survey of the memory is always due, is sliced by the same clock, and ends before the answer that awaits it.
+    monkeypatch.setattr(memory_holders, "time", SimpleNamespace(monotonic=float, thread_time=meter.now_s))
+    for name, value in {"REST_S_MIN": 0, "REST_FACTOR": 0, "WAIT_S_MAX": None}.items():
+        monkeypatch.setattr(memory_holders, name, value)
     monkeypatch.setattr(
         cluster, "TRAFFIC_S", 0
     )  # the second answer is not made of the counters of the first one
