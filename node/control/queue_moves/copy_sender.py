@@ -73,6 +73,7 @@ class CopySender:
         self._token = int.from_bytes(job.requests.node.random_bytes(7))
         self._end: Place = (0, 0, 0)
         self._sent_rows: rows.Snapshot = {}
+        self._rounds = 0
         self._names: NameRounds | None = None
         self._unanswered_bytes = self.sent_bytes = 0
         self.copied_bytes = self.state_bytes = 0
@@ -82,12 +83,12 @@ class CopySender:
     def percent(self) -> int:
         """How many of the messages are copied, as of the snapshot of the present round."""
         total = self._copied_count + self._missing_count
-        return 100 * self._copied_count // total if total else 100 * bool(self._sent_rows)
+        return 100 * self._copied_count // total if total else 100 * bool(self._rounds)
 
     @property
     def has_bulk(self) -> bool:
         """Whether its first round has yet to end."""
-        return not self._sent_rows
+        return not self._rounds
 
     def race(self) -> tuple[int, int]:
         """How many messages this round has copied, and at most how many have come meanwhile and are still there."""
@@ -133,6 +134,7 @@ class CopySender:
             yield from self._job.spend(len(some) / STEP_NAMES_MAX)
         yield from self._send_rows([*changed, *[(key, None) for key in sent if key not in present]])
         self._sent_rows = present
+        self._rounds += 1
         return self.sent_bytes - before_bytes
 
     def finish(self, move: int) -> Script:
