@@ -137,16 +137,16 @@ def _clear_in_translation(patch: Patch, field: int) -> None:
 
 MUTANTS = [
     (a_cancelled_plan_leaves_its_copy, 10),
-    (copied_messages_swap_their_bodies, 1),
+    (copied_messages_swap_their_bodies, 2),
     (copied_runs_begin_with_their_command, 3),
-    (copied_runs_forget_their_returns, 1),
+    (copied_runs_forget_their_returns, 2),
     (deleted_rows_stay_in_the_copy, 2),
     (publishers_are_not_held, 1),
     (the_seal_drops_ready_messages, 1),
     (the_last_round_is_left_out, 1),
     (imported_rows_are_not_saved, 2),
     (the_switch_does_not_await_the_import, 1),
-    (acks_before_the_claim_are_dropped, 1),
+    (acks_before_the_claim_are_dropped, 3),
     (the_source_never_drops_a_sealed_queue, 1),
     (the_source_drops_its_queue_before_the_import, 1),
 ]
