@@ -493,6 +493,7 @@ class SimCluster:
             case Write() if client.is_open:
                 client.received(b"".join(output.chunks))
             case Close():
+                client.is_closed_by_node = True
                 world.after(2, client.drop if client.is_open else partial(self.disconnect, client))
             case PauseReading():
                 client.pause()

@@ -18,6 +18,7 @@ class SimSocket(ABC):
     """`on_gone` is called when the connection has ended, for whatever reason."""
 
     kind = NETWORK
+    is_closed_by_node = False
 
     def __init__(self, cluster: "SimCluster", node: int, on_gone: Callable[[], None] | None) -> None:
         self.cluster = cluster
@@ -71,7 +72,9 @@ class SimSocket(ABC):
         """Whether its node has begun to close it. The client is told only after its messages are requeued."""
         core = self.cluster.cores.get(self.node)
         sessions = core.frontend.sessions() if core is not None else ()
-        return any(each.conn == self.conn and each.core.state in ENDING for each in sessions)
+        return self.is_closed_by_node or any(
+            each.conn == self.conn and each.core.state in ENDING for each in sessions
+        )
 
     def pause(self) -> None:
         """The server stopped reading."""
