@@ -93,7 +93,8 @@ class StreamModel:
         if self.kind == "sized":
             kept_bytes = self.bytes_max - self.bytes_max // PRECISION
             return bisect_left(self._bytes_before, self._bytes_before[-1] - kept_bytes)
-        return bisect_right(self.times, self._now - AGE_MS) if self.kind == "aged" else self.truncated
+        now = max(self._now, self.run.model.groups[self.group].ts)  # it may just have moved there
+        return bisect_right(self.times, now - AGE_MS) if self.kind == "aged" else self.truncated
 
     def wanted(self, start: int, stop: int, values: Filter) -> list[int]:
         """The offsets of a range that a reader must not skip."""
