@@ -196,6 +196,8 @@ def claim(marks: MoveMarks, origin: int, uid: int, move: int, rest: bytes) -> No
             marks.engine.effects.add(origin, Cancelled(number))
         elif consumer.attached:
             queue.consumers.resize(consumer, min(window, UNLIMITED_WINDOW))
+            if consumer.member is not None and consumer.name:  # its group may have waited for this claim
+                queue.consumers.changed_names |= {consumer.name: None}
     if queue is not None:
         _changed(marks.engine, queue)
 

@@ -2,13 +2,16 @@
 
 import pytest
 
+from node.broker.effects import TurnChanged
 from node.broker.queues import commands
 from node.broker.queues.commands.links import attach_link
 from node.broker.queues.moves import commands as moving
 from node.broker.queues.moves.locating import decode_places, locate_held
+from node.broker.queues.streams import commands as streams
 from node.session.delivery.read_ahead import ReadAheadBuffer
-from tests.broker.queues.driver import Driver, replies, slices_of
+from tests.broker.queues.driver import Driver, config, replies, slices_of
 from tests.broker.queues.handlers.test_copying import MOVE, UID, check_restart, moved, numbers_of, with_six
+from tests.broker.queues.test_streams import FIRST
 
 
 def link(number: int) -> commands.Parts:
@@ -64,3 +67,17 @@ def test_unsent_messages_are_found_up_to_the_first_that_is_gone(settled, found):
     (reply,) = replies(target.run(locate_held(1, UID, MOVE, [(1, buffer.next_id), (8, 1)])))
     buffer.keep(buffer.relocate(decode_places(reply)[1]))
     assert (buffer.next_id, numbers_of(target, buffer.peek(6))) == (3, found)
+
+
+def test_member_gets_its_turn_only_when_its_node_has_claimed_it():
+    source = Driver()
+    source.queue(UID, config(x_queue_type="stream"))
+    for node in (2, 1):
+        attach = commands.attach(9, node, node, UID, prefetch=0, no_ack=True, exclusive=False, priority=0)
+        source.run(streams.attach_reader(attach, FIRST, b"g", partition=-1), origin=node)
+    source.run(moving.stop_publishing(0, UID, MOVE), origin=2)
+    target = moved(source)
+    assert target.run(moving.drop_unclaimed(0, UID, MOVE, 2)) == []
+    check_restart(target)
+    assert target.run(moving.claim_consumers(0, UID, MOVE, [(1, 5)])) == [TurnChanged(1, is_active=True)]
+    check_restart(target)
