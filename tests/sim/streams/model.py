@@ -48,7 +48,7 @@ class StreamModel:
         self.done: dict[str, set[int]] = {name: set() for name in self.filters}
         self._offsets: dict[Message, int] = {}
         self._bytes_before = [0]
-        self._now = 0
+        self._clocks: dict[int, int] = {}  # of the groups that have had it
         self._checked = dict.fromkeys(self.filters, 0)
 
     @property
@@ -78,12 +78,12 @@ class StreamModel:
     def learn(self) -> None:
         """Its group has committed another entry."""
         log, history = self.run.model.groups[self.group], self.run.history
-        self._now = max(self._now, log.ts)
+        now = self._clocks[self.group] = max(self._clocks.get(self.group, 0), log.ts)
         for message in log.enqueued.get(self.uid, [])[self.end :]:
             if self.kind != "delayed":
                 self.messages[self.end] = message
             self.entries.append((self.group, log.commit))
-            self.times.append(self._now)
+            self.times.append(max([now, *self.times[-1:]]))
             self._bytes_before.append(self._bytes_before[-1] + history.sizes[message])
 
     def start_max(self) -> int:
@@ -93,7 +93,9 @@ class StreamModel:
         if self.kind == "sized":
             kept_bytes = self.bytes_max - self.bytes_max // PRECISION
             return bisect_left(self._bytes_before, self._bytes_before[-1] - kept_bytes)
-        now = max(self._now, self.run.model.groups[self.group].ts)  # it may just have moved there
+        now = max(
+            [*self._clocks.values(), self.run.model.groups[self.group].ts]
+        )  # it may just have moved there
         return bisect_right(self.times, now - AGE_MS) if self.kind == "aged" else self.truncated
 
     def wanted(self, start: int, stop: int, values: Filter) -> list[int]:
