@@ -37,6 +37,8 @@ BY_GROUP_ID = "group-id"
 HEADER_NAME_BYTES_MAX = 255
 COLOCATE = "x-colocate"
 GROUP_NAME_SIZE_MAX = 255
+RATE_COUNT_MAX = 1_000_000_000
+RATE_PERIOD_MS_MAX = 31 * 86_400_000
 NEVER_REACHED_BYTES = 1 << 62
 """The limit of a queue that only has to count its bytes."""
 
@@ -115,6 +117,20 @@ def age_ms(text: str) -> int:
 
 def _retention(value: Any, arguments: Arguments) -> str | None:
     return _text(value, arguments) or (None if age_ms(value) else '"expected an age such as 90m or 7D"')
+
+
+def _rate(value: Any, _: Arguments) -> str | None:
+    is_valid = isinstance(value, str) and interval_ns(value)
+    return None if is_valid else '"expected a rate such as 20/s, 600/m, 5000/h or 100/15m"'
+
+
+def interval_ns(text: str) -> int:
+    """The time between two messages at a rate such as `600/m` or `100/15m`. 0: it is none."""
+    count, _, period = text.partition("/")
+    period_ms = age_ms(f"1{period}" if period in ("s", "m", "h", "D") else period)
+    if not (count.isascii() and count.isdigit() and 0 < int(count.lstrip("0")[:20] or 0) <= RATE_COUNT_MAX):
+        return 0
+    return -(-period_ms * 1_000_000 // int(count.lstrip("0"))) if period_ms <= RATE_PERIOD_MS_MAX else 0
 
 
 def _order_by(value: Any, arguments: Arguments) -> str | None:
@@ -220,6 +236,14 @@ QUEUE_ARGUMENTS: dict[str, QueueArgument] = {
         _online("x-retain-acked-bytes", _not_negative, "history_bytes_max", Behaviour.RELEASE_1_0),
         _online("x-stuck-after", _milliseconds, "stuck_after_ms", Behaviour.RELEASE_1_1),
         _online(COLOCATE, _group_name, "colocate", Behaviour.RELEASE_1_1),
+        _online("x-delivery-rate", _rate, "delivery_rate", Behaviour.RELEASE_1_1),
+        _online("x-max-unacked", _positive, "unacked_max", Behaviour.RELEASE_1_1),
+        _online("x-fair-by", _order_by, "fair_by", Behaviour.RELEASE_1_1),
+        _online("x-key-max-unacked", _positive, "key_unacked_max", Behaviour.RELEASE_1_1),
+        _online("x-key-delivery-rate", _rate, "key_delivery_rate", Behaviour.RELEASE_1_1),
+        _online("x-dedup-window", _retention, "dedup_window", Behaviour.RELEASE_1_1),
+        _online("x-dedup-max", _positive, "dedup_ids_max", Behaviour.RELEASE_1_1),
+        _online("x-message-deduplication", _boolean, "is_unique", Behaviour.RELEASE_1_1),
     )
 }
 STREAM_SETTINGS = frozenset(
@@ -286,6 +310,14 @@ class Settings:
         history_bytes_max: most bytes of the bodies of such messages, -1: no limit.
         stuck_after_ms: a consumer without progress for so long is reported as stuck. 0: never, -1: the default.
         colocate: the queues of a vhost with the same name here are kept in one shard. Empty: none.
+        delivery_rate: for all consumers together; see `interval_ns`. Empty: no limit.
+        unacked_max: most messages that all consumers hold together, 0: no limit.
+        fair_by: like `order_by`. The next message is of the key that has the fewest unacked.
+        key_unacked_max: like `unacked_max`, for each key.
+        key_delivery_rate: like `delivery_rate`, for each key.
+        dedup_window: how long a deduplication id lasts; see `age_ms`. Empty: time evicts none.
+        dedup_ids_max: most deduplication ids, 0: the default.
+        is_unique: a message is dropped while another with its x-deduplication-header is in the queue.
     """
 
     type: str = "classic"
@@ -310,6 +342,24 @@ class Settings:
     history_bytes_max: int = -1
     stuck_after_ms: int = -1
     colocate: str = ""
+    delivery_rate: str = ""
+    unacked_max: int = 0
+    fair_by: str = ""
+    key_unacked_max: int = 0
+    key_delivery_rate: str = ""
+    dedup_window: str = ""
+    dedup_ids_max: int = 0
+    is_unique: bool = False
+
+    @cached_property
+    def key_by(self) -> str:
+        """Where a message's key is. Empty: the queue has no keys."""
+        return self.order_by or self.fair_by
+
+    @cached_property
+    def is_scheduled(self) -> bool:
+        """Whether keys or limits decide which message goes next, and when."""
+        return bool(self.key_by or self.delivery_rate or self.unacked_max)
 
     @cached_property
     def is_stream(self) -> bool:
@@ -332,10 +382,10 @@ class Settings:
 
     @cached_property
     def is_plain_fifo(self) -> bool:
-        """Whether new messages never affect the ready ones: the queue has no priorities, keys or length limit."""
+        """Whether new messages never affect the ready ones: the queue has no priorities, keys or limits."""
         return not (
             self.priority_max
-            or self.order_by
+            or self.is_scheduled
             or self.length_max >= 0
             or 0 <= self.bytes_max < NEVER_REACHED_BYTES
         )
@@ -398,7 +448,17 @@ def read_settings(arguments: Arguments, version: int = NEWEST) -> Settings:
             and (row.name in STREAM_SETTINGS if is_stream else not row.streams_only)
         }
     )
-    return replace(settings, priority_max=0) if settings.order_by else settings  # they would reorder a key
+    return _without_conflicts(settings)
+
+
+def _without_conflicts(settings: Settings) -> Settings:
+    """Policies can combine what a declaration cannot. Order wins over fairness, and keys over priorities."""
+    if not settings.key_by:
+        return replace(settings, key_unacked_max=0, key_delivery_rate="")
+    if settings.order_by:
+        fair_by = settings.fair_by if settings.fair_by == settings.order_by else ""
+        settings = replace(settings, fair_by=fair_by, key_unacked_max=0)
+    return replace(settings, priority_max=0)
 
 
 def settings_of(table: bytes, version: int = NEWEST) -> Settings:
