@@ -248,6 +248,7 @@ QUEUE_ARGUMENTS: dict[str, QueueArgument] = {
 }
 STREAM_SETTINGS = frozenset(
     {"x-queue-type", "x-max-age", "x-max-length-bytes", "x-consumer-timeout", "x-stuck-after", COLOCATE}
+    | {"x-dedup-window", "x-dedup-max"}
 )
 """The arguments that have an effect on a stream."""
 REFUSED_BY_STREAMS = frozenset(

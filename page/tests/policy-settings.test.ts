@@ -11,6 +11,11 @@ test("numbers become numbers, and what is none goes to the node as it is", () =>
   assert.deepEqual(definitionOf(SETTINGS, form, {}), { "max-length": 5, "message-ttl": "1 h", "dead-letter-routing-key": "7" });
 });
 
+test("true and false become booleans", () => {
+  const values = ["true", "false", ""].map((text) => definitionOf(SETTINGS, { "message-deduplication": text }, {})["message-deduplication"]);
+  assert.deepEqual(values, [true, false, undefined]);
+});
+
 test("the default exchange has a name in the form only", () => {
   const setting = SETTINGS.find(({ key }) => key === "dead-letter-exchange")!;
   assert.equal(toFieldText(setting, ""), "amq.default");
@@ -29,12 +34,13 @@ test("a long time and many bytes are shown in a readable unit", () => {
 test("an operator policy has limits only", () => {
   assert.deepEqual(settingsFor("operator-policies", "queues").map(({ key }) => key), [
     "max-length", "max-length-bytes", "overflow", "message-ttl", "expires", "delivery-limit",
+    "delivery-rate", "max-unacked", "fair-by", "key-delivery-rate", "key-max-unacked", "dedup-window", "dedup-max", "message-deduplication",
     "retain-acked", "retain-acked-bytes",
   ]);
   assert.deepEqual(settingsFor("policies", "exchanges").map(({ key }) => key), ["alternate-exchange"]);
 });
 
 test("a policy for streams has only what affects them", () => {
-  assert.deepEqual(settingsFor("policies", "streams").map(({ key }) => key), ["max-length-bytes", "consumer-timeout", "stuck-after", "colocate", "max-age"]);
+  assert.deepEqual(settingsFor("policies", "streams").map(({ key }) => key), ["max-length-bytes", "consumer-timeout", "dedup-window", "dedup-max", "stuck-after", "colocate", "max-age"]);
   assert.ok(settingsFor("policies", "quorum_queues").every(({ key }) => key !== "max-age"));
 });

@@ -488,6 +488,14 @@ QUEUES: dict[str, dict[str, Any]] = {
     "priority queue": {"x-max-priority": 255},
     "colocated queue": {"x-colocate": "shop"},
     "ordered queue": {"x-order-by": "routing-key"},
+    "fair queue with rates": {
+        "x-fair-by": "routing-key",
+        "x-delivery-rate": "20/s",
+        "x-max-unacked": 10,
+        "x-key-delivery-rate": "5/s",
+        "x-key-max-unacked": 2,
+    },
+    "queue that deduplicates": {"x-dedup-window": "10m", "x-dedup-max": 100, "x-message-deduplication": True},
     "queue that retains": {"x-retain-acked": "1h", "x-retain-acked-bytes": 1_000_000, "x-stuck-after": 0},
     "queue with limits": {
         "x-expires": 600_000,

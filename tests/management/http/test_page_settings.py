@@ -12,7 +12,15 @@ from node.broker.queue_arguments import QUEUE_ARGUMENTS, STREAM_SETTINGS
 FILE = Path(__file__).parents[3] / "page/src/pages/admin/policies/settings.json"
 SETTINGS: list[dict[str, Any]] = json.loads(FILE.read_text())
 TEXTS = ("text", "exchange")
-EXAMPLES = {"max-age": "7D", "retain-acked": "24h", "order-by": "routing-key"}
+EXAMPLES = {
+    "max-age": "7D",
+    "retain-acked": "24h",
+    "order-by": "routing-key",
+    "fair-by": "group-id",
+    "delivery-rate": "20/s",
+    "key-delivery-rate": "600/m",
+    "dedup-window": "10m",
+}
 
 
 def test_form_has_each_setting_that_has_an_effect() -> None:
@@ -24,6 +32,7 @@ def test_form_has_each_setting_that_has_an_effect() -> None:
 def test_node_takes_what_the_form_offers(setting: dict[str, Any]) -> None:
     key, is_text = setting["key"], setting["kind"] in TEXTS
     good = setting.get("choices") or [EXAMPLES.get(key, "cups") if is_text else 5]
+    good = [json.loads(each) for each in good] if setting["kind"] == "boolean" else good
     assert ("streams" in setting["for"]) is (f"x-{key}" in STREAM_SETTINGS)
     assert setting["isLive"] is (key != ALTERNATE and QUEUE_ARGUMENTS[f"x-{key}"].online)
     wrong = 5 if is_text else "cups"

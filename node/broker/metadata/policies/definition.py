@@ -3,6 +3,7 @@
 A policy key is the name of an argument without `x-`. `QUEUE_ARGUMENTS` says which ones a policy may set.
 """
 
+from collections.abc import Callable
 from functools import lru_cache
 from typing import Any
 
@@ -12,30 +13,50 @@ from node.broker.queue_arguments import (
     QueueArgument,
     age_ms,
     declares_stream,
+    interval_ns,
     version_to_set,
 )
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 
-LIMITS = frozenset(
-    {
-        "x-expires",
-        "x-message-ttl",
-        "x-max-length",
-        "x-max-length-bytes",
-        "x-delivery-limit",
-        "x-retain-acked-bytes",
-    }
-)
-"""For these the lowest value wins. A negative value is no limit."""
+
+def _number(value: Any) -> int | None:
+    return value if isinstance(value, int) and value >= 0 else None
+
+
+def _age(value: Any) -> int | None:
+    return (age_ms(value) or None) if isinstance(value, str) else None
+
+
+def _speed(value: Any) -> int | None:
+    return (-interval_ns(value) or None) if isinstance(value, str) else None
+
+
+LIMITS: dict[str, Callable[[Any], int | None]] = {
+    "x-expires": _number,
+    "x-message-ttl": _number,
+    "x-max-length": _number,
+    "x-max-length-bytes": _number,
+    "x-delivery-limit": _number,
+    "x-retain-acked-bytes": _number,
+    "x-delivery-rate": _speed,
+    "x-max-unacked": _number,
+    "x-key-delivery-rate": _speed,
+    "x-key-max-unacked": _number,
+    "x-dedup-window": _age,
+    "x-dedup-max": _number,
+}
+"""For these the lowest value wins. Each function ranks a value, and gives None for one that is no limit."""
 RETENTION = "x-retain-acked"
 """An operator policy can shorten it, but does not switch it on."""
 
 FOR_OPERATORS = frozenset(
     {
         *(name.removeprefix("x-") for name in LIMITS),
+        "fair-by",
         "max-in-memory-length",
         "max-in-memory-bytes",
+        "message-deduplication",
         "overflow",
         "queue-master-locator",
         "queue-version",
@@ -203,8 +224,8 @@ def _with_retention_cap(arguments: dict[str, Any], by_operator: Arguments) -> di
 def _merge(stronger: Arguments, weaker: Arguments) -> dict[str, Any]:
     """Of a limit the lower value, of everything else the value of the stronger side."""
     merged = {**weaker, **stronger}
-    for name in LIMITS & stronger.keys() & weaker.keys():
+    for name in LIMITS.keys() & stronger.keys() & weaker.keys():
         values = [side[name] for side in (stronger, weaker)]
-        limits = [value for value in values if isinstance(value, int) and value >= 0]
-        merged[name] = min(limits, default=values[0])
+        limits = {rank: value for value in reversed(values) if (rank := LIMITS[name](value)) is not None}
+        merged[name] = limits[min(limits)] if limits else values[0]
     return merged
