@@ -7,7 +7,7 @@ leads.
 
 A majority of the clocks may be wrong as well, and so may the clock of a single node. When these clocks are right
 again, the log is ahead of them. The time of the log cannot go back. It must not stand still either, because delays
-would stand still with it. So it is slewed: it runs a tenth slower than the clocks until they have caught up.
+would stand still with it. So it is slewed: it runs a little slower than the clocks until they have caught up.
 """
 
 from collections.abc import Mapping
@@ -18,6 +18,9 @@ CLOSE_MS = 1_000
 """Clocks that differ by no more count as equal: an envelope takes time to arrive, and nodes pause now and then."""
 SAMPLE_AGE_MS_MAX = 5_000
 """A peer's clock counts for this long after its last envelope."""
+SLEW_DIVISOR = 50
+"""A time that is corrected runs too fast or too slow by one part in so many, and so do the delivery rates of queues.
+A process's clock and a log can be slewed at once, and together they must stay within 5 %."""
 
 
 class Clock:
@@ -148,7 +151,7 @@ class LogTime:
             return self.last_ts
         ts = clock.ts
         if self.lead_ms:
-            passed_ms = (clock.run_ms - self._slew_start_run_ms) * 9 // 10
+            passed_ms = (clock.run_ms - self._slew_start_run_ms) * (SLEW_DIVISOR - 1) // SLEW_DIVISOR
             # The lead never grows, however fast the clock of this node runs.
             ts = max(ts, min(self._slew_start_ts + passed_ms, ts + self.lead_ms))
             if ts == clock.ts:

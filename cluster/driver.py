@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Protocol
 
-from cluster.cluster_time import TICK_MS
+from cluster.cluster_time import SLEW_DIVISOR, TICK_MS
 from cluster.interfaces import GroupWrite
 from cluster.pacer import Pacer
 from cluster.raft.lazy_followers import COMMIT_MS_MAX
@@ -81,7 +81,7 @@ class Core(Protocol):
 class ProcessClock:
     """The time that a core sees. It starts with the wall clock, and never jumps when somebody sets the wall clock.
 
-    It follows the wall clock slowly, by running at most a tenth too fast or too slow. So whatever waits for a certain
+    It follows the wall clock slowly, by running at most 2 % too fast or too slow. So whatever waits for a certain
     time waits about as long as it should.
     """
 
@@ -96,7 +96,7 @@ class ProcessClock:
         read_ns = self._passed_ns()
         step_ns, self._read_ns = read_ns - self._read_ns, read_ns
         error_ns = self._wall_ns() - self._now_ns - step_ns
-        most_ns = step_ns // 10
+        most_ns = step_ns // SLEW_DIVISOR
         self._now_ns += step_ns + (
             most_ns if error_ns > most_ns else -most_ns if error_ns < -most_ns else error_ns
         )

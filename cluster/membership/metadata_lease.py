@@ -29,7 +29,7 @@ UNAPPLIED_BYTES_MAX = 1 << 20
 
 
 def binding_ms(lease_ms: int) -> int:
-    """How long a promise binds its maker. While clocks are slewed, one runs up to 11/9 as fast as another."""
+    """How long a promise binds its maker. Up to release 1.0, a slewed clock runs up to 11/9 as fast as another."""
     return lease_ms * 5 // 4 + CLOCK_AGE_MS_MAX
 
 

@@ -75,7 +75,7 @@ class Alarms:
         if ahead and clock.now_ms - self._onsets.note("time") > CLOCK_MS_MAX:
             text = (
                 f"the time in groups {', '.join(ahead)} is up to {max(leads.values()) // 1000} s ahead, because clocks "
-                "were wrong: until they have caught up, delays and TTLs last a ninth longer there"
+                "were wrong: until they have caught up, delays and TTLs last 2 % longer there"
             )
             yield self._onsets.alarm("time", text)
 

@@ -93,7 +93,7 @@ def test_difference_of_clocks_is_counted_from_its_begin() -> None:
     assert (clock.ahead_ms, clock.ahead_since_ms) == (HOUR, began_ms)
 
 
-def test_log_that_is_ahead_goes_on_a_tenth_slower() -> None:
+def test_log_that_is_ahead_goes_on_a_little_slower() -> None:
     """The clocks were an hour ahead and were set right: delays are over nearly in time, until the clocks catch up."""
     clock = Clock(NOW)
     time = LogTime(clock, NOW + HOUR)
@@ -101,9 +101,9 @@ def test_log_that_is_ahead_goes_on_a_tenth_slower() -> None:
     for passed_ms in range(0, 10_001, 50):
         clock.advance(NOW + passed_ms)
         time.stamp()
-    assert time.last_ts == NOW + HOUR + 9_000
-    clock.advance(NOW + 10 * HOUR)
-    assert (time.stamp(), time.lead_ms) == (NOW + 10 * HOUR, 0)
+    assert time.last_ts == NOW + HOUR + 9_800
+    clock.advance(NOW + 50 * HOUR)
+    assert (time.stamp(), time.lead_ms) == (NOW + 50 * HOUR, 0)
 
 
 def test_log_that_is_ahead_goes_on_while_nothing_is_written() -> None:
@@ -112,7 +112,7 @@ def test_log_that_is_ahead_goes_on_while_nothing_is_written() -> None:
     time = LogTime(clock, NOW + HOUR)
     time.now()
     clock.advance(NOW + 60_000)
-    assert time.now() == NOW + HOUR + 54_000
+    assert time.now() == NOW + HOUR + 58_800
 
 
 def test_log_waits_for_a_clock_that_is_a_little_behind() -> None:

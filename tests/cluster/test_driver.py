@@ -75,10 +75,10 @@ class Shells:
 
 
 @pytest.mark.parametrize(
-    ("set_ms", "after_ms"), [(3_600_000, 1_100), (-3_600_000, 900), (50, 1_050), (0, 1_000)]
+    ("set_ms", "after_ms"), [(3_600_000, 1_020), (-3_600_000, 980), (10, 1_010), (0, 1_000)]
 )
 def test_process_clock_follows_the_wall_clock_without_a_jump(set_ms: int, after_ms: int) -> None:
-    """Whatever the wall clock is set to, a second takes the core between 0.9 and 1.1 s."""
+    """Whatever the wall clock is set to, a second takes the core between 0.98 and 1.02 s."""
     wall, passed = 5_000_000_000, 0
     clock = ProcessClock(lambda: wall, lambda: passed)
     wall += set_ms * 1_000_000

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, Protocol
 
+from cluster.cluster_time import SLEW_DIVISOR
 from cluster.interfaces import DamagedRow
 from cluster.replication.envelope import Envelope, RelayFrame, SnapshotPart
 from cluster.replication.version import FIRST, NewerVersion, incompatibility
@@ -20,7 +21,7 @@ from tests.sim.disk import Disk
 from tests.sim.trace import LINES_KEPT, Line
 
 TICK_MS = 50
-SLEW_MS = TICK_MS // 10
+SLEW_MS = TICK_MS // SLEW_DIVISOR
 """So much a process comes closer to the wall clock in a tick: see cluster.driver."""
 START_MS = 1_700_000_000_000
 
