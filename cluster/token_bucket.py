@@ -1,4 +1,6 @@
-"""The token bucket behind every rate limit: of publishes, of logins, and of the bytes of snapshots."""
+"""The token bucket behind every rate limit: of publishes, of deliveries, of logins, and of the bytes of snapshots."""
+
+from typing import NamedTuple
 
 UNLIMITED = 1 << 62
 """As a rate, or as a debt."""
@@ -27,3 +29,20 @@ class TokenBucket:
     def has_refilled(self, count: int, at_ms: int) -> bool:
         """Whether by `at_ms` the debt is repaid and `count` more tokens have accrued, the burst limit aside."""
         return self._zero_us + count * 1_000_000 // self.per_s <= at_ms * 1000
+
+
+class Rate(NamedTuple):
+    """The same bucket for a caller who stores the states of many, and overdraws by one token at most.
+
+    A state is the time from which a token may be taken. Times are in ns, and a token may take days.
+    """
+
+    interval_ns: int
+    burst_ns: int
+
+    def available(self, state: int, now_ns: int) -> int:
+        return min(now_ns - state, self.burst_ns) // self.interval_ns + 1
+
+    def after(self, state: int, count: int, now_ns: int) -> int:
+        """The state when `count` tokens are taken."""
+        return max(state, now_ns - self.burst_ns) + count * self.interval_ns

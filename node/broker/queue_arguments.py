@@ -358,6 +358,12 @@ class Settings:
         return self.order_by or self.fair_by
 
     @cached_property
+    def schedule(self) -> tuple[str | int, ...]:
+        """The settings for keys and for limits on deliveries."""
+        limits = (self.delivery_rate, self.unacked_max, self.key_delivery_rate, self.key_unacked_max)
+        return (self.order_by, self.fair_by, *limits)
+
+    @cached_property
     def is_scheduled(self) -> bool:
         """Whether keys or limits decide which message goes next, and when."""
         return bool(self.key_by or self.delivery_rate or self.unacked_max)

@@ -140,10 +140,13 @@ class Kind(Generic[Q, E]):
         raise NotImplementedError
 
     def on_released(self, runs: list[Run]) -> None:
-        """These runs have left a consumer, or no longer wait for their retry."""
+        """These runs have left a consumer."""
 
     def on_retry(self, run: Run) -> None:
         """A returned run waits for its retry."""
+
+    def on_retry_ended(self, run: Run) -> None:
+        """It no longer does."""
 
     def on_ready_again(self, runs: list[Run]) -> None:
         """These runs go back to their lanes."""

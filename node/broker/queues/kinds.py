@@ -18,7 +18,7 @@ from node.broker.queues.streams.kind import StreamKind
 
 
 def kind_for(settings: Settings) -> Kind[Queue, Any]:
-    """For a new queue. A stream stays one; `ordering.kind.rekey` changes between the other two."""
+    """For a new queue. A stream stays one; `ordering.kind.reschedule` changes between the other two."""
     if settings.is_stream:
         return StreamKind()
-    return KeyedKind() if settings.order_by else FifoKind()
+    return KeyedKind(settings) if settings.is_scheduled else FifoKind()

@@ -57,7 +57,7 @@ def a_lost_consumer_keeps_its_keys(patch: Patch) -> None:
 
 def parked_messages_are_not_saved(patch: Patch) -> None:
     original = key_orders.values_of
-    patch.setattr(key_orders, "values_of", lambda order: original(order) | {key_orders.PARKED_RUNS: {}})
+    patch.setattr(key_orders, "values_of", lambda *state: original(*state) | {key_orders.PARKED_RUNS: {}})
     patch.setattr(key_orders, "index_of", lambda _: {})
 
 

@@ -74,10 +74,13 @@ def upgrade_queues(engine: Engine, meta: Meta) -> Steps[None]:
 def _change(engine: Engine, queue: Queue, revision: int, arguments: bytes, meta: Meta) -> None:
     before = queue.settings
     engine.queue_changes += 1
-    reconfigure.change(queue, revision, queue.config.with_arguments(arguments, engine.version), meta)
+    reconfigure.change(
+        queue, revision, queue.config.with_arguments(arguments, engine.version), meta, engine.version
+    )
     if engine.version >= Behaviour.RELEASE_1_0:
         queue.kind.follow_settings(queue, before)
-    if queue.settings.order_by not in ("", before.order_by):  # what was not sent must follow the new order
+    # What was not sent must follow the new rules.
+    if queue.settings.is_scheduled and queue.settings.schedule != before.schedule:
         engine.effects.recall(queue.consumers.by_key, needs_reply=False, is_all=True)
     _reconfigured(engine, queue)
 

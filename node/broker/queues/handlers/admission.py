@@ -69,9 +69,9 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
         dues, ttls_ms = options.times(run[FIRST] + run[COUNT], now)
         runs = by_times(runs, priority, dues, expiries_of(dues, ttls_ms, settings.ttl_ms), 0)
         last_due = max(dues)
-    if settings.order_by:
+    if settings.key_by:
         runs = by_key(
-            runs, read_hashes(settings.order_by, data, run[OFFSET], run[FIRST], run[COUNT]), run[FIRST]
+            runs, read_hashes(settings.key_by, data, run[OFFSET], run[FIRST], run[COUNT]), run[FIRST]
         )
     rejected: list[Range] = []
     can_refuse = settings.can_refuse and is_warned

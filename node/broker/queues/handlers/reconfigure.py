@@ -15,7 +15,7 @@ from cluster.replication.state_machine import Meta
 from node.broker.queues.commands import EntryTraits, QueueConfig, read_traits
 from node.broker.queues.handlers.admission import by_size, by_times, expiries_of
 from node.broker.queues.ordering.keys import by_key, read_all_hashes
-from node.broker.queues.ordering.kind import rekey
+from node.broker.queues.ordering.kind import reschedule
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.lane import Lane
@@ -72,7 +72,7 @@ class Backfill(NamedTuple):
         return traits._replace(keys=keys)
 
 
-def change(queue: Queue, revision: int, config: QueueConfig, meta: Meta) -> None:
+def change(queue: Queue, revision: int, config: QueueConfig, meta: Meta, version: int) -> None:
     before = queue.settings
     if config.arguments != queue.config.arguments:
         queue.used_ts = meta.ts  # x-expires counts from here
@@ -85,9 +85,9 @@ def change(queue: Queue, revision: int, config: QueueConfig, meta: Meta) -> None
     counts_bytes_now = settings.counts_bytes and not before.counts_bytes
     if counts_bytes_now:
         queue.books.odd_bytes = 0
-    if settings.order_by != before.order_by:
-        rekey(queue, has_messages=bool(has_messages))
-    has_new_keys = settings.order_by not in ("", before.order_by)
+    if settings.schedule != before.schedule:
+        reschedule(queue, before, meta.ts, version, has_messages=bool(has_messages))
+    has_new_keys = settings.key_by not in ("", before.key_by)
     if has_messages and (settings.ttl_ms != before.ttl_ms or counts_bytes_now or has_new_keys):
         queue.backfill_pending = (1, meta.index)
     elif queue.backfill_pending[1]:
@@ -141,7 +141,7 @@ def to_backfill(queue: Queue, entries_max: int) -> Backfill:
     if len(entries) > entries_max:
         last = entries[entries_max - 1]
         commands = [command for command in commands if command[0] <= last]
-    order_by = queue.settings.order_by if queue.kind.is_rekeying else ""
+    order_by = queue.settings.key_by if queue.kind.is_rekeying else ""
     return Backfill(queue.revision, queue.counts_bytes, commands, last, max(len(named), len(work)), order_by)
 
 

@@ -1,1 +1,1 @@
-"""Order by key (x-order-by): the keys of messages, which message goes next, and which keys are stuck (ADR 72)."""
+"""Order by key, fairness and delivery limits: the keys of messages, which message goes next, and when (ADR 72)."""

@@ -1,21 +1,23 @@
-"""Serves the consumers of an ordered queue: the next message is the oldest one whose key is not busy.
+"""Serves the consumers of a queue with keys or delivery limits, with the messages that `selection` chooses.
 
-The ready messages of a key are, in their order: returned ones, parked ones, and the rest of the lanes. A message at the
-head of a lane whose key is busy is parked, so each is passed over only once. A replay goes before all of them.
+With order alone, a message at the head of a lane is parked if its key is busy, so each is passed over only once. A fair
+queue parks all that cannot go at once, so it sees a quiet key behind any backlog.
 """
 
-from enum import Enum, auto
-from itertools import islice, takewhile
+from itertools import chain
 from operator import attrgetter
 from typing import Final
 
+from cluster.token_bucket import UNLIMITED
 from node.broker.effects import GetResult
 from node.broker.queues.effect_buffer import EffectBuffer
 from node.broker.queues.engine import Engine
 from node.broker.queues.fifo import basic_get
+from node.broker.queues.ordering import selection
+from node.broker.queues.ordering.fair_order import FairOrder
 from node.broker.queues.ordering.key_order import KeyOrder
+from node.broker.queues.ordering.selection import Place, Schedule, Source
 from node.broker.queues.replay import feeding
-from node.broker.queues.replay.replay import Replay
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.lane import Lane
@@ -24,149 +26,188 @@ from node.broker.queues.state.runs import (
     COUNT,
     EXPIRES_AT,
     FAILURES,
-    KEY_SHIFT,
-    PRIORITY,
     RETURNS,
     SIZE,
     TRAITS,
     Run,
     key_of,
+    stretches,
 )
 
-BUSY_KEYS_MAX: Final = 65_536
-"""While so many keys of a queue are busy, no other begins."""
-LOOK_AHEAD_RUNS: Final = 1024
-"""If the keys of so many returned or replayed runs are busy, all behind them wait."""
 MESSAGE_COST: Final = 4
 """Of the budget of an entry, in which parking a message costs 1."""
 _SCANNED_PER_COST: Final = 32
 _unacked: Final = attrgetter("unacked")
 
 
-class _Source(Enum):
-    REPLAYED = auto()
-    RETURNED = auto()
-    PARKED = auto()
-    NEW = auto()  # its key may be busy
-
-
-_Place = tuple[_Source, Lane, int]
-"""With the index among the lane's returned runs, or the position among the parked ones or in the history."""
-
-
-def is_unfinished(queue: Queue, order: KeyOrder, replay: Replay) -> bool:
-    """Whether `serve` has something to do."""
-    consumers = queue.consumers
-    return bool(consumers.pending_gets or (consumers.with_credit and _next_place(queue, order, replay)))
-
-
-def serve(queue: Queue, order: KeyOrder, replay: Replay, engine: Engine) -> None:
+def serve(queue: Queue, schedule: Schedule, engine: Engine) -> None:
     """Answer the basic.gets that wait, and use the credit of consumers."""
-    consumers, now, budget = queue.consumers, engine.now, engine.slices_left
+    consumers, order, now, budget = queue.consumers, schedule.order, engine.now, engine.slices_left
+    can_all_go = type(order) is FairOrder and _can_all_go(queue, schedule)
+    if type(order) is FairOrder and not can_all_go:
+        budget -= _park_all(queue, order, -(-budget // 2))
     while budget > 0 and (consumers.pending_gets or consumers.with_credit):
-        place = _next_place(queue, order, replay)
+        place = selection.next_place(queue, schedule)
         if place is None:
             while consumers.pending_gets:
                 _answer_get(queue, None, engine)
             break
-        source, lane, at = place
-        if source is _Source.NEW and (count := _park(order, lane, budget)):
+        source, lane, _ = place
+        if source is Source.NEW and not can_all_go and (count := _park(queue, order, lane, budget)):
             budget -= count
             continue
-        budget -= MESSAGE_COST + min(len(lane.returned), LOOK_AHEAD_RUNS) // _SCANNED_PER_COST
-        if replay.remaining:
-            budget -= LOOK_AHEAD_RUNS // _SCANNED_PER_COST
-        if source is _Source.REPLAYED:
-            (run,) = feeding.take(queue, replay, {at: 1})
-            order.since[key_of(run)] = now
+        consumer = None if consumers.pending_gets else _least_loaded(queue)
+        count = 1 if consumer is None or order.is_ordered else _share(queue, schedule, consumer, budget)
+        budget -= selection.LOOK_AHEAD_RUNS // _SCANNED_PER_COST if schedule.replay.remaining else 0
+        expired: list[Run] = []
+        if source is Source.TURNS and type(order) is FairOrder:
+            runs = _take_turns(queue, order, count, now, expired)
+        elif source is Source.HEAD or can_all_go:
+            runs = _take_head(queue, schedule, count, now, expired)
         else:
-            if source is _Source.PARKED:
-                run = order.parked.take_at(at)
-            else:
-                run = lane.take_new(1) if source is _Source.NEW else lane.take_returned(at)
-            queue.ready_count -= 1
-            queue.ready_bytes -= run[TRAITS][SIZE]
-        if 0 < run[TRAITS][EXPIRES_AT] < now + (run[RETURNS] > 0):  # as in `Queue.expire`
-            queue.dead_letter([run], DeathReason.EXPIRED, now)
-            continue
-        order.delivered(run, now)
-        if consumers.pending_gets:
-            _answer_get(queue, run, engine)
-        else:
-            _assign(queue, run, engine.effects)
+            budget -= min(len(lane.returned), selection.LOOK_AHEAD_RUNS) // _SCANNED_PER_COST
+            runs = _take_at(queue, schedule, place, now, expired)
+        budget -= MESSAGE_COST * (len(runs) + len(expired))
+        if expired:
+            queue.dead_letter(expired, DeathReason.EXPIRED, now)
+        before = queue.unacked_count
+        if runs and consumer is None:
+            _answer_get(queue, runs[0], engine)
+        elif runs and consumer is not None:
+            _assign(queue, consumer, runs, engine.effects)
             budget -= consumers.attached_count // _SCANNED_PER_COST
+        if runs and schedule.limits.rate:
+            schedule.limits.charge(queue.unacked_count - before)
     engine.slices_left = budget
 
 
-def _next_place(queue: Queue, order: KeyOrder, replay: Replay) -> _Place | None:
-    if not (queue.ready_count or replay.remaining) or order.is_rekeying or queue.consumers.pause is not None:
-        return None
-    busy = order.busy
-    if replay.remaining:
-        extents = feeding.pending(replay, LOOK_AHEAD_RUNS)
-        for extent in extents:
-            if extent.run[TRAITS][PRIORITY] >> KEY_SHIFT not in busy:
-                return _place_in_replay(queue, order, replay, extent.run, extent.start)
-        if len(extents) == LOOK_AHEAD_RUNS:  # any key may have a message further on
-            return None
-    for lane in queue.in_order:
-        for skipped, run in enumerate(islice(reversed(lane.returned), LOOK_AHEAD_RUNS)):
-            if run[TRAITS][PRIORITY] >> KEY_SHIFT not in busy:
-                return _Source.RETURNED, lane, len(lane.returned) - 1 - skipped
-        if len(lane.returned) > LOOK_AHEAD_RUNS:
-            return None
-    if (position := order.next_parked()) >= 0:
-        return _Source.PARKED, queue.base, position
-    for lane in queue.in_order if len(busy) < BUSY_KEYS_MAX else ():
-        if lane.ready or lane.packed:
-            return _Source.NEW, lane, 0
-    return None
+def _can_all_go(queue: Queue, schedule: Schedule) -> bool:
+    """Whether the consumers of a fair queue keep up, so that there is nothing to choose."""
+    order, limits, left = schedule.order, schedule.limits, queue.ready_count
+    if order.parked.count or order.rekeying or schedule.replay.remaining:
+        return False
+    if limits.key_rate or limits.key_unacked_max < UNLIMITED or limits.allowance(queue.unacked_count) < left:
+        return False
+    for consumer in chain(*queue.consumers.with_credit.values()):
+        if (left := left - consumer.window + consumer.unacked) <= 0:
+            return True
+    return False
 
 
-def _place_in_replay(queue: Queue, order: KeyOrder, replay: Replay, run: Run, position: int) -> _Place | None:
-    """A replayed run is next, unless one of its key was returned that is older, or was replayed before it.
-
-    Returned runs of other keys wait, for the replay may have older ones of theirs, but only while they are few.
-    """
-    # Acks need not be in the order of publishing.
-    if order.since.get(key_of(run), 0) >= replay.started_ts:
-        for lane in queue.in_order:
-            for skipped, key in enumerate(map(key_of, reversed(lane.returned))):
-                if key == key_of(run):
-                    return _Source.RETURNED, lane, len(lane.returned) - 1 - skipped
-    for lane in queue.in_order:
-        older = list(takewhile(run.__gt__, islice(reversed(lane.returned), LOOK_AHEAD_RUNS)))
-        is_full = len(older) == LOOK_AHEAD_RUNS
-        for skipped, key in enumerate(map(key_of, older)):
-            if key not in order.busy if is_full else key == key_of(run):
-                return _Source.RETURNED, lane, len(lane.returned) - 1 - skipped
-        if is_full:
-            return None
-    return (_Source.REPLAYED, queue.base, position) if len(order.busy) < BUSY_KEYS_MAX else None
+def _least_loaded(queue: Queue) -> Consumer:
+    """In plain rotation, the keys and the unacked messages would gather in the slowest one's prefetch."""
+    rotations = queue.consumers.with_credit
+    return min(rotations[max(rotations)], key=_unacked)
 
 
-def _park(order: KeyOrder, lane: Lane, count_max: int) -> int:
-    """Park the next messages of a lane for as long as their keys are busy. Returns their number."""
+def _share(queue: Queue, schedule: Schedule, consumer: Consumer, budget: int) -> int:
+    """How many messages a consumer gets in a row. With limits for keys, nobody knows how many more may go."""
+    peers, limits = len(queue.consumers.with_credit[consumer.priority]), schedule.limits
+    if peers > 1 and (limits.key_rate or limits.key_unacked_max < UNLIMITED):
+        return 1
+    count = min(queue.ready_count + schedule.replay.remaining, selection.allowance(queue, schedule))
+    return min(-(-count // peers), consumer.window - consumer.unacked, -(-budget // MESSAGE_COST))
+
+
+def _park(queue: Queue, order: KeyOrder, lane: Lane, count_max: int) -> int:
+    """Park the next messages of a lane for as long as others may overtake them. Returns their number."""
+    if type(order) is FairOrder:
+        return _park_all(queue, order, count_max)
     count = 0
-    while count < count_max and (run := lane.next_new()) is not None and key_of(run) in order.busy:
+    while (
+        count < count_max and (run := selection.next_keyed(queue, order, lane)) and key_of(run) in order.busy
+    ):
         run = lane.take_new(count_max - count)
         order.parked.append(run)
         count += run[COUNT]
     return count
 
 
-def _assign(queue: Queue, run: Run, effects: EffectBuffer) -> None:
-    """Choose the consumer that holds least. In plain rotation, the keys would gather in the slowest one's prefetch."""
-    consumers = queue.consumers
-    consumer: Consumer = min(consumers.with_credit[max(consumers.with_credit)], key=_unacked)
-    first_id = consumer.hold(run)
-    queue.unacked_count += 1
+def _park_all(queue: Queue, order: FairOrder, count_max: int) -> int:
+    count = 0
+    while count < count_max and (lane := selection.lane_to_park(queue, order)):
+        runs = []
+        for _ in range(max(order.parked.by_key.room(selection.PARKED_KEYS_MAX, count_max - count), 1)):
+            runs.append(lane.take_new(count_max - count))
+            count += runs[-1][COUNT]
+            if count == count_max or not selection.next_keyed(queue, order, lane):
+                break
+        order.park(runs)
+    return count
+
+
+# --- each of these takes messages and counts them for their keys, or adds them to `expired` ---
+
+
+def _has_expired(run: Run, now: int) -> bool:
+    return 0 < run[TRAITS][EXPIRES_AT] < now + (run[RETURNS] > 0)  # as in `Queue.expire`
+
+
+def _take_at(queue: Queue, schedule: Schedule, place: Place, now: int, expired: list[Run]) -> list[Run]:
+    (source, lane, at), order = place, schedule.order
+    if source is Source.REPLAYED:
+        (run,) = feeding.take(queue, schedule.replay, {at: 1})
+        if order.is_ordered:
+            order.since[key_of(run)] = now
+    else:
+        if source is Source.PARKED:
+            run = order.parked.take_at(at)
+        else:
+            run = lane.take_new(1) if source is Source.NEW else lane.take_returned(at)
+        queue.ready_count -= 1
+        queue.ready_bytes -= run[TRAITS][SIZE]
+    if run[TRAITS][EXPIRES_AT] and _has_expired(run, now):
+        expired.append(run)
+        return []
+    order.delivered(run, now)
+    return [run]
+
+
+def _take_turns(queue: Queue, order: FairOrder, count_max: int, now: int, expired: list[Run]) -> list[Run]:
+    runs = []
+    for _ in range(count_max):
+        if (place := order.next_place(queue)) is None:
+            break
+        lane, at = place
+        run = order.parked.take_at(at) if lane is None else lane.take_returned(at)
+        queue.ready_count -= 1
+        queue.ready_bytes -= run[TRAITS][SIZE]
+        if run[TRAITS][EXPIRES_AT] and _has_expired(run, now):
+            expired.append(run)
+        else:
+            order.end_turn()
+            order.delivered(run, now)
+            runs.append(run)
+    return runs
+
+
+def _take_head(queue: Queue, schedule: Schedule, count: int, now: int, expired: list[Run]) -> list[Run]:
+    if schedule.replay.remaining:
+        others = queue.ready_count
+        feeding.feed(queue, schedule.replay, count)
+        count = max(queue.ready_count - others, 1)
+    runs: list[Run] = []
+    while count:
+        run = queue.take(count)
+        count -= run[COUNT]
+        (expired if run[TRAITS][EXPIRES_AT] and _has_expired(run, now) else runs).append(run)
+    for run in runs if schedule.order.is_counting else ():
+        schedule.order.delivered(run, now)
+    return runs
+
+
+def _assign(queue: Queue, consumer: Consumer, runs: list[Run], effects: EffectBuffer) -> None:
+    settings, first_id = queue.settings, consumer.hold_all(runs) if runs[1:] else consumer.hold(runs[0])
+    queue.unacked_count += consumer.next_id - first_id
     if consumer.timeout_ms:
         consumer.mark(first_id, effects.now)
-    effects.deliver(
-        consumer, run, first_id, run[FAILURES] if queue.settings.counts_attempts else 0, is_ordered=True
-    )
-    consumers.end_turn(consumer)
+    awaits_acks = bool(settings.order_by or settings.unacked_max or settings.key_unacked_max)
+    for run in stretches(runs) if runs[1:] else runs:
+        effects.deliver(
+            consumer, run, first_id, run[FAILURES] if settings.counts_attempts else 0, awaits_acks
+        )
+        first_id += run[COUNT]
+    queue.consumers.end_turn(consumer)
 
 
 def _answer_get(queue: Queue, run: Run | None, engine: Engine) -> None:

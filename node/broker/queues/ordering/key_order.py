@@ -1,46 +1,63 @@
-"""What an ordered queue knows of its keys. A key that is not busy and has no parked message takes no memory."""
+"""What a queue knows of its keys. A key that is not busy and has no parked message takes no memory."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
+from enum import IntEnum
 from heapq import heappop, heappush, heapreplace
 
-from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.parked import ParkedRuns
+from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, RETURNS, Run, key_of
 from node.sizes import NUMBER_BYTES, PAIR_BYTES, shallow_bytes
 
 
+class Rekeying(IntEnum):
+    """How far a backfill has read the keys of older messages. The numbers are stored."""
+
+    DONE = 0
+    PAUSED = 1  # nothing is delivered until it ends, as before `Behaviour.RELEASE_1_1`
+    AS_ONE_KEY = 2  # it has yet to reach the messages that are out or next
+    AHEAD = 3  # of the deliveries
+
+
 class KeyOrder:
-    """A key is busy while a consumer holds one of its messages, or one waits for a retry.
+    """A key is busy while a consumer holds one of its messages, or, if it `is_ordered`, one waits for a retry.
 
     Invariant: each key that has parked messages and is not busy is in `_free`, at or before its first position.
 
     Attributes:
-        busy: the number of such messages, by key. It exceeds 1 only for those delivered before this order was set.
+        busy: the number of such messages, by key. With order, it exceeds 1 only for those delivered before.
         since: when the present message of a key was first delivered. It stays while that message is ready again.
-        is_rekeying: a backfill reads the keys of older messages. Until it ends, nothing is delivered or counted.
+        is_counting: the queue has keys, and knows those of all messages that are out. If not, it counts none.
     """
 
-    __slots__ = ("_free", "_listed", "_released", "busy", "is_rekeying", "parked", "since")
+    __slots__ = (
+        "_free", "_listed", "_released", "busy", "is_counting", "is_ordered", "parked", "rekeying", "since",
+    )  # fmt: skip
 
-    def __init__(self) -> None:
+    def __init__(self, *, is_ordered: bool) -> None:
         self.parked = ParkedRuns()
         self.busy: dict[int, int] = {}
         self.since: dict[int, int] = {}
-        self.is_rekeying = False
+        self.is_ordered, self.is_counting, self.rekeying = is_ordered, False, Rekeying.DONE
         self._free: list[tuple[int, int]] = []  # a heap of (position, key)
         self._listed: set[int] = set()  # its keys
         self._released: dict[int, None] = {}  # keys whose message has left; empty between commands
 
-    def index(self, outstanding: Iterable[Run]) -> None:
-        """Build what is not stored, after a restore or a backfill."""
-        for run in outstanding:
+    @property
+    def is_rekeying(self) -> bool:
+        return self.rekeying is not Rekeying.DONE
+
+    def index(self, queue: Queue) -> None:
+        """Begin to count, and build what is not stored."""
+        self.is_counting = True
+        for run in queue.outstanding_runs(with_retries=self.is_ordered):
             self.lock(run)
         for key in self.parked.by_key:
             if key not in self.busy:
                 self._list(key)
 
     def delivered(self, run: Run, now: int) -> None:
-        """Nothing is delivered while it `is_rekeying`."""
+        """Call this only while it `is_counting`."""
         key = key_of(run)
         self.busy[key] = self.busy.get(key, 0) + run[COUNT]
         if not run[RETURNS] or key not in self.since:
@@ -51,12 +68,12 @@ class KeyOrder:
         self.since.update({key: now - 1 for key, ts in self.since.items() if ts >= now})
 
     def lock(self, run: Run) -> None:
-        if not self.is_rekeying:
+        if self.is_counting:
             key = key_of(run)
             self.busy[key] = self.busy.get(key, 0) + run[COUNT]
 
     def unlock(self, runs: Iterable[Run]) -> None:
-        for run in () if self.is_rekeying else runs:
+        for run in runs if self.is_counting else ():
             key = key_of(run)
             self.busy[key] -= run[COUNT]
             if not self.busy[key]:
@@ -64,12 +81,12 @@ class KeyOrder:
                 self._released[key] = None
                 self._list(key)
 
-    def returned(self, runs: Iterable[Run]) -> None:
+    def returned(self, runs: list[Run]) -> None:
         """Keep `since` for messages that are ready again."""
         for run in runs:
             self._released.pop(key_of(run), None)
 
-    def forget_settled(self, lanes: Sequence[Lane]) -> None:
+    def refresh(self, queue: Queue) -> None:
         """Remove from `since` the keys whose message has left the queue.
 
         Nobody reports a returned message that expires or is dropped. Such keys go when they are the majority.
@@ -77,7 +94,7 @@ class KeyOrder:
         for key in self._released:
             if key not in self.busy:
                 self.since.pop(key, None)
-        self._released = {}
+        self._released, lanes = {}, queue.in_order
         if len(self.since) > 2 * (len(self.busy) + sum([len(lane.returned) for lane in lanes])):
             returned = {key_of(run) for lane in lanes for run in lane.returned}
             self.since = {key: ts for key, ts in self.since.items() if key in self.busy or key in returned}

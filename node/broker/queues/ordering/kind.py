@@ -1,13 +1,18 @@
-"""The kind of a queue with x-order-by: a FIFO queue that passes over the messages whose key is busy."""
+"""The kind of a queue with keys or delivery limits: a FIFO queue that holds some messages back."""
+
+from itertools import chain
 
 from cluster.replication.state_machine import Meta
 from node.broker.effects import Pending
+from node.broker.queue_arguments import Settings
 from node.broker.queues.engine import Engine
 from node.broker.queues.fifo import basic_get
 from node.broker.queues.fifo.kind import FifoKind
 from node.broker.queues.kind import Blocks, Ranges
-from node.broker.queues.ordering import dispatch, rows
-from node.broker.queues.ordering.key_order import KeyOrder
+from node.broker.queues.ordering import dispatch, rows, selection
+from node.broker.queues.ordering.fair_order import FairOrder
+from node.broker.queues.ordering.key_order import KeyOrder, Rekeying
+from node.broker.queues.ordering.limits import Limits
 from node.broker.queues.replay.replay import Replay
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.queue import Queue
@@ -19,10 +24,14 @@ from node.sizes import Holder, Sizes
 class KeyedKind(FifoKind):
     HAS_BUSY_KEYS = True
 
-    def __init__(self, before: FifoKind | None = None, *, is_rekeying: bool = False) -> None:
+    def __init__(self, settings: Settings, before: FifoKind | None = None) -> None:
         super().__init__(before)
-        self.order = KeyOrder()
-        self.order.is_rekeying = is_rekeying
+        self.limits, is_ordered = Limits(settings), bool(settings.order_by)
+        is_fair = settings.fair_by or settings.key_delivery_rate
+        self.order = (
+            FairOrder(self.limits, is_ordered=is_ordered) if is_fair else KeyOrder(is_ordered=is_ordered)
+        )
+        self.order.is_counting = bool(settings.key_by)
         self.parked = (self.order.parked,)
 
     def begin_replay(self, replay: Replay) -> None:
@@ -36,17 +45,24 @@ class KeyedKind(FifoKind):
 
     def serve(self, queue: Queue, engine: Engine, *, allow_read_ahead: bool) -> bool:
         engine.dirty.touched[queue.uid] = None
-        self.order.forget_settled(queue.in_order)
-        dispatch.serve(queue, self.order, self.replay, engine)
+        if self.limits.rate or self.limits.key_rate:
+            self.limits.advance(engine.now)
+        self.order.refresh(queue)
+        dispatch.serve(queue, self, engine)
         return True
 
     def finish(self, queue: Queue) -> bool:
         if not self.order.busy:  # an empty queue may move, and must have no rows of its order
-            self.order.forget_settled(queue.in_order)
-        return dispatch.is_unfinished(queue, self.order, self.replay)
+            self.order.refresh(queue)
+        return selection.is_unfinished(queue, self)
 
     def is_unfinished(self, queue: Queue) -> bool:
-        return dispatch.is_unfinished(queue, self.order, self.replay)
+        return selection.is_unfinished(queue, self)
+
+    def next_due(self, queue: Queue) -> int:
+        due = super().next_due(queue)
+        refill_ts = selection.next_refill_ts(queue, self) if self.limits.served_ts else 0
+        return refill_ts if refill_ts and not 0 < due < refill_ts else due
 
     def get(
         self, queue: Queue, engine: Engine, holder: Consumer, meta: Meta, *, request_id: int, more: int
@@ -56,7 +72,7 @@ class KeyedKind(FifoKind):
 
     @property
     def pending(self) -> Pending:
-        """Unless it is rekeying, all their keys are busy."""
+        """Unless it is rekeying, busy keys or limits hold them back."""
         return Pending.COMING if self.order.is_rekeying else Pending.NOTHING
 
     @property
@@ -73,7 +89,12 @@ class KeyedKind(FifoKind):
         self.order.unlock(runs)
 
     def on_retry(self, run: Run) -> None:
-        self.order.lock(run)
+        if self.order.is_ordered:
+            self.order.lock(run)
+
+    def on_retry_ended(self, run: Run) -> None:
+        if self.order.is_ordered:
+            self.order.unlock([run])
 
     def on_ready_again(self, runs: list[Run]) -> None:
         self.order.returned(runs)
@@ -83,44 +104,90 @@ class KeyedKind(FifoKind):
         return self.order.is_rekeying
 
     def on_backfilled(self, queue: Queue, now: int) -> None:
-        """Once all messages have their keys, those that are out make them busy."""
         order = self.order
-        if order.is_rekeying and not queue.backfill_pending[1]:
-            order.is_rekeying = False
-            order.index(queue.outstanding_runs())
-            order.since = dict.fromkeys(order.busy, now)
+        if not queue.backfill_pending[1]:
+            order.rekeying = Rekeying.DONE
+        elif order.rekeying is Rekeying.AS_ONE_KEY and _knows_next_keys(queue):
+            order.rekeying = Rekeying.AHEAD
+        if not order.is_counting:
+            self.count_keys(queue, now)
         super().on_backfilled(queue, now)
+
+    def count_keys(self, queue: Queue, now: int) -> None:
+        """Once the messages that are out have their keys, they make them busy."""
+        self._index(queue)
+        if self.order.is_ordered:
+            self.order.since = dict.fromkeys(self.order.busy, now) | self.order.since
+
+    def _index(self, queue: Queue) -> None:
+        self.order.is_counting = False
+        if queue.settings.key_by and self.order.rekeying in (Rekeying.DONE, Rekeying.AHEAD):
+            self.order.index(queue)
+
+    def keep_keys(self, before: KeyOrder) -> None:
+        order = self.order
+        order.parked, order.rekeying, self.parked = before.parked, before.rekeying, (before.parked,)
+        order.since = before.since if order.is_ordered else {}
 
     # --- checksums and rows ---
 
     def checksum_numbers(self) -> tuple[int, ...]:
-        order = self.order
-        own = (len(order.busy), len(order.since), order.parked.count, order.parked.end, order.is_rekeying)
-        return super().checksum_numbers() + own
+        order, limits = self.order, self.limits
+        own = [len(order.busy), len(order.since), order.parked.count, order.parked.end, order.rekeying]
+        if limits.served_ts:
+            own += (limits.now_ns, limits.state, len(limits.buckets.states))
+        if isinstance(order, FairOrder):
+            own += order.cursors.values()
+        return (*super().checksum_numbers(), *own)
 
     def blocks(self, version: int) -> Blocks:
-        values = rows.values_of(self.order)
+        values = rows.values_of(self.order, self.limits)
         return values | rows.index_of(self.order) if version >= Behaviour.RELEASE_1_0 else values
 
     def restore_blocks(self, queue: Queue) -> None:
-        rows.restore(queue, self.order)
+        rows.restore(queue, self.order, self.limits)
+        self._index(queue)
 
     def count_memory(self, uid: int, sizes: Sizes) -> None:
         super().count_memory(uid, sizes)
-        sizes.add(Holder.MESSAGE_INDEX, self.order.memory_bytes, uid=uid)
+        sizes.add(Holder.MESSAGE_INDEX, self.order.memory_bytes + self.limits.memory_bytes, uid=uid)
 
 
 def order_of(queue: Queue | None) -> KeyOrder | None:
-    """None: it is no keyed queue."""
-    return queue.kind.order if queue is not None and isinstance(queue.kind, KeyedKind) else None
+    """None: the queue has no keys."""
+    if queue is None or not isinstance(queue.kind, KeyedKind):
+        return None
+    return queue.kind.order if queue.settings.key_by else None
 
 
-def rekey(queue: Queue, *, has_messages: bool) -> None:
-    """Follow a changed x-order-by. Parked messages go back to the front, and a backfill gives all their new keys."""
-    before = queue.kind
-    if not isinstance(before, FifoKind):
+def _knows_next_keys(queue: Queue) -> bool:
+    """Whether the backfill has passed the head of each lane, and all messages that were ever delivered."""
+    heads = [run for lane in queue.in_order if (run := lane.next_new())]
+    runs = chain(heads, *[lane.returned for lane in queue.in_order], queue.outstanding_runs())
+    return not any(selection.awaits_backfill(queue, run) for run in runs)
+
+
+def reschedule(queue: Queue, before: Settings, now: int, version: int, *, has_messages: bool) -> None:
+    """Follow a changed `Settings.schedule`.
+
+    Under another key, parked messages go back to the front, and a backfill gives all their new keys.
+    """
+    old, settings = queue.kind, queue.settings
+    if not isinstance(old, FifoKind):
         return
-    if blocks := [block.runs for parked in before.parked for block in parked.all_blocks().values()]:
-        next((lane for lane in queue.in_order if not lane.is_empty), queue.base).prepend(blocks)
-    queue.kind = KeyedKind(before, is_rekeying=has_messages) if queue.settings.order_by else FifoKind(before)
+    has_same_keys = settings.key_by == before.key_by
+    for parked in () if has_same_keys else old.parked:
+        if blocks := [block.runs for block in parked.all_blocks().values()]:
+            next((lane for lane in queue.in_order if not lane.is_empty), queue.base).prepend(blocks)
+    if settings.is_scheduled:
+        queue.kind = new = KeyedKind(settings, old)
+        if isinstance(old, KeyedKind):
+            new.limits.succeed(old.limits, has_same_keys=has_same_keys)
+        if isinstance(old, KeyedKind) and has_same_keys:
+            new.keep_keys(old.order)
+        elif settings.key_by and has_messages:
+            new.order.rekeying = Rekeying.AS_ONE_KEY if version >= Behaviour.RELEASE_1_1 else Rekeying.PAUSED
+        new.count_keys(queue, now)
+    else:
+        queue.kind = FifoKind(old)
     queue.list_fronts()

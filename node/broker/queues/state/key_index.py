@@ -26,10 +26,10 @@ class KeyIndex:
     The messages of a key lie between its `_firsts` and `_lasts`. The first is exact unless it is before `_start`.
     """
 
-    __slots__ = ("_firsts", "_lasts", "_numbers", "_segments", "_start")
+    __slots__ = ("_firsts", "_lasts", "_numbers", "_pruned", "_segments", "_start")
 
     def __init__(self) -> None:
-        self._start = 0
+        self._start = self._pruned = 0
         self._firsts: dict[int, int] = {}
         self._lasts: dict[int, int] = {}  # in the same order
         self._segments: dict[int, bytes | tuple[array[int], array[int]]] = {}  # open if it has changed
@@ -38,6 +38,21 @@ class KeyIndex:
     def __iter__(self) -> Iterator[int]:
         """The keys, in no order. The messages of some may have left by `drop_before`."""
         return iter(list(self._firsts))
+
+    def __len__(self) -> int:
+        """Of those keys. Replicas may differ in it; see `room`."""
+        return len(self._firsts)
+
+    def __contains__(self, key: int) -> bool:
+        return key in self._firsts
+
+    def room(self, keys_max: int, wanted: int) -> int:
+        """How many of `wanted` more keys it can take, if at most `keys_max` may have messages."""
+        if len(self._firsts) + wanted > keys_max and self._pruned < (start := self._start):
+            self._pruned = start
+            for key in [key for key, first in self._firsts.items() if first < start]:
+                self._seek(key, start)
+        return min(keys_max - len(self._firsts), wanted)
 
     @property
     def memory_bytes(self) -> int:

@@ -234,6 +234,15 @@ class Lane:
             self._fit_ready()
         return run
 
+    def find_returned(self, run: Run) -> int:
+        """The index in `returned` of the oldest run that has a message of `run`. -1: none has."""
+        place = _place(self.returned, run[:COUNT])
+        for at in range(min(place, len(self.returned) - 1), max(place - 2, -1), -1):
+            other = self.returned[at]
+            if other[:FIRST] == run[:FIRST] and -other[COUNT] < other[FIRST] - run[FIRST] < run[COUNT]:
+                return at
+        return -1
+
     def take_returned(self, at: int) -> Run:
         """Remove and return the first message of `returned[at]`."""
         run = self.returned[at]

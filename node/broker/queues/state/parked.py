@@ -1,4 +1,4 @@
-"""The parked messages of an ordered queue: ready ones that were passed over, because their key was busy.
+"""The parked messages of a queue with keys: ready ones that others may overtake.
 
 They stay in one sequence, so the oldest is at hand for expiry and length limits, as in a lane. An index finds those of
 a key. Each is a run of its own and has a position, which also names its block. So all replicas have the same blocks.
@@ -54,6 +54,10 @@ class ParkedRuns:
             self.end += 1
             if slot == BLOCK_POSITIONS - 1:
                 self.packed[number], self._tail = self._packed_tail(), {}
+
+    def extend(self, runs: list[Run]) -> None:
+        for run in runs:
+            self.append(run)
 
     def take_at(self, position: int) -> Run:
         number, slot = divmod(position, BLOCK_POSITIONS)

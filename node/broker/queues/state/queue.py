@@ -126,11 +126,13 @@ class Queue(CountedByOwner):
         settings = self.settings = config.settings
         self.is_limited = settings.is_limited
         self.skips_admission = settings.ttl_ms < 0 and not (
-            settings.is_limited or settings.order_by or settings.counts_bytes
+            settings.is_limited or settings.is_scheduled or settings.counts_bytes
         )
         self.is_timed = (
             self.is_timed or settings.ttl_ms >= 0 or settings.expires_ms > 0 or settings.retention_ms > 0
         )
+        if settings.delivery_rate or settings.key_delivery_rate:
+            self.is_timed = True
         self.counts_bytes = settings.counts_bytes
         self.keeps_acked = bool(settings.retain_acked) and not config.exclusive
         self.consumers.is_single_active = settings.single_active
@@ -344,11 +346,12 @@ class Queue(CountedByOwner):
         chunks = [chunk for consumer in self.consumers.by_key.values() for chunk in consumer.chunks.values()]
         return [run for chunk in chunks for _, run in chunk if run[LOG_INDEX] != NO_ENTRY]
 
-    def outstanding_runs(self) -> Iterator[Run]:
+    def outstanding_runs(self, *, with_retries: bool = True) -> Iterator[Run]:
         """Yield the runs that consumers hold or that wait for a retry, in no order."""
         for consumer in self.consumers.by_key.values():
             yield from [run for chunk in consumer.chunks.values() for _, run in chunk]
-        yield from (run for _, run in self.delayed.retries())
+        if with_retries:
+            yield from (run for _, run in self.delayed.retries())
 
     def release(self, consumer: Consumer, first: int, last: int) -> list[Run]:
         """Take the deliveries `first..last` from a consumer. The caller gives them their next place."""
@@ -432,7 +435,7 @@ class Queue(CountedByOwner):
     def mark_undelayed(self, run: Run, due: int) -> None:
         """Record that a run has left `delayed`."""
         if run[RETURNS]:
-            self.kind.on_released([run])
+            self.kind.on_retry_ended(run)
         if not self.is_in_blocks:
             self.dirty_delayed |= {(due, run[LOG_INDEX], run[OFFSET], run[FIRST]): None}
 
@@ -500,7 +503,7 @@ class Queue(CountedByOwner):
             excess_bytes = self.ready_bytes - settings.bytes_max if settings.bytes_max >= 0 else 0
             if (excess <= 0 and excess_bytes <= 0) or not self.ready_count:
                 break
-            if self.kind.parked:
+            if settings.key_by:
                 lane = self._oldest_front()
             while lane.is_empty:
                 lane = next(lanes)

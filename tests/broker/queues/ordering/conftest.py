@@ -3,6 +3,7 @@
 import pytest
 
 from node.broker.queues import engine
+from node.broker.queues.ordering import fair_order, limits
 from node.broker.queues.state import key_index, parked
 
 
@@ -11,3 +12,5 @@ def _small(monkeypatch):
     monkeypatch.setattr(parked, "BLOCK_POSITIONS", 3)
     monkeypatch.setattr(key_index, "SEGMENT_POSITIONS", 4)
     monkeypatch.setattr(engine, "ASSIGN_SLICES_MAX", 9)
+    monkeypatch.setattr(limits, "BLOCK_RECORDS", 2)
+    monkeypatch.setattr(fair_order, "STALE_MIN", 2)

@@ -14,6 +14,10 @@ UID = 7
 GETTER = 99
 
 
+def names(key, count):
+    return " ".join(f"{key}{number}" for number in range(1, count + 1))
+
+
 class Scene(Replicas):
     """Each action returns the names of the messages that it has caused to be delivered.
 

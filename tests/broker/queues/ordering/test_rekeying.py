@@ -7,7 +7,7 @@ from node.broker.effects import Recall
 from node.broker.queues import commands
 from node.broker.queues.handlers import reconfigure
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.ordering import dispatch
+from node.broker.queues.ordering import selection
 from node.broker.version import Behaviour
 from node.control import backfill
 from tests.broker.queues.driver import config
@@ -27,13 +27,13 @@ def test_key_waits_for_all_its_messages_that_were_out_before():
 
 
 def test_nothing_overtakes_returned_messages_beyond_the_look_ahead(monkeypatch):
-    monkeypatch.setattr(dispatch, "LOOK_AHEAD_RUNS", 1)
+    monkeypatch.setattr(selection, "LOOK_AHEAD_RUNS", 1)
     scene = Scene("")
     scene.publish("a1 a2 b1 b2")
     scene.attach(1, 3)
     scene.change(x_order_by="routing-key")
     scene.kill(1)
-    assert [scene.attach(2), scene.read_keys(), scene.ack("a1")] == ["", "a1", "a2 b1"]
+    assert [scene.attach(2), scene.read_keys(), scene.ack("a1")] == ["a1", "", "a2 b1"]
 
 
 def test_unsent_messages_are_recalled():
@@ -66,11 +66,11 @@ def test_leader_reads_a_bounded_number_of_keys_for_one_command(monkeypatch):
     for key in "abcde":
         scene.publish(f"{key}1 {key}2 {key}3")
     scene.change(x_order_by="routing-key")
-    scene.attach(1)
+    assert scene.attach(1) == "a1"
     leader = LoneLeader(
         backfill.BACKFILLS, lambda index: Entry(index=index, term=1, ts=0, kind=0, data=scene._log[index])
     )
-    for expected in ("", "", "a1 b1 c1 d1 e1"):
+    for expected in ("b1", "c1 d1", "e1"):
         (command,) = leader.step(scene.machine)
         assert scene.do(command) == expected
 
