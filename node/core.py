@@ -121,6 +121,7 @@ class NodeCore:
         self.receive, self.persisted = self.host.receive, self.host.persisted
         self.relayed, self.entry_nowait = self.host.replicas.gateways, self.host.directory.entry_nowait
         self.next_id = itertools.count(1).__next__
+        self.next_consumer_id = itertools.count(first_consumer_id(options.boot)).__next__
         self.set_clock = self.host.set_clock
         self._changed: dict[int, object] = {}  # the groups that have had a turn since the last full tick
         self.names: Mapping[int, str] = self.host.membership.names
@@ -660,3 +661,11 @@ class NodeCore:
                 del self._forwarded[group]
             if replies:
                 self.frontend.on_effects(group, replies)
+
+
+def first_consumer_id(boot: int) -> int:
+    """Each process counts from a place of its own, because boot epochs rise by random steps.
+
+    The ids lie above those of release 1.0, which counts from 1, and below 2**53, so that JSON keeps them exact.
+    """
+    return (1 << 52) + (boot << 27) % (1 << 51)

@@ -207,7 +207,13 @@ class NodeInterface(Protocol):
         """The boot epoch of each node whose transient group this node reaches now, directly or through a third."""
 
     def next_id(self) -> int:
-        """Return the next id for a request, a session or a consumer. Ids are unique while the process runs."""
+        """Return the next id for a request or a session. Ids are unique while the process runs."""
+
+    def next_consumer_id(self) -> int:
+        """Return an id for a consumer or getter that no earlier process of this node has used.
+
+        A shard may name a consumer after the end of its process, for example if its queue was moving then.
+        """
 
     def random_bytes(self, size_bytes: int) -> bytes:
         """Return unpredictable bytes, for server-generated names."""

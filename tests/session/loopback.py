@@ -208,6 +208,8 @@ class Loopback:
         self._ids += 1
         return self._ids
 
+    next_consumer_id = next_id
+
     def random_bytes(self, size_bytes: int) -> bytes:
         """Not random, but never the same."""
         return self.next_id().to_bytes(size_bytes, "little")

@@ -13,11 +13,11 @@ from cluster.replication.turn import Turn
 from cluster.replication.version import FIRST
 from cluster.roster import Profile, Roster
 from cluster.types import METADATA_GROUP
-from node.broker.effects import Reply
+from node.broker.effects import Cancelled, Challenged, Followed, Recall, Reply, TurnChanged
 from node.broker.queues.commands.special_ids import UNWARNED
 from node.broker.version import NEWEST
 from node.control.usage_reports import DiskGauges
-from node.core import NodeCore
+from node.core import NodeCore, first_consumer_id
 from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.session.session import AmqpSession
 from node.protocols.mqtt.session.service import MqttService
@@ -129,14 +129,28 @@ class WatchedFrontend(Frontend):
     def on_effects(self, group: int, effects: Iterable[object]) -> None:
         """Effects name requests and consumers by numbers that the process has given out."""
         core: Any = self._node
-        next_id = int(repr(core.next_id.__self__).strip("count()"))  # a call would use the id up
+        next_id = _peek(core.next_id)
         for effect in effects:
             number = getattr(effect, "request_id", getattr(effect, "consumer", 0))
-            if number & ~UNWARNED >= next_id:
+            if number & ~UNWARNED >= next_id and not _names_a_consumer(core, effect, number):
                 raise Violation("effect of an earlier process", f"n{core.node_id} g{group} {effect}")
             if group == METADATA_GROUP and type(effect) is Reply:
                 core.metadata_checks.on_reply(core, effect)
         super().on_effects(group, effects)
+
+
+def _names_a_consumer(core: Any, effect: object, number: int) -> bool:
+    """One of this process. One that has outlasted its process gets no message, and only such notices as these."""
+    if number in core.consumer_ids:
+        return number < _peek(core.next_consumer_id)
+    if type(effect) is Followed:
+        return effect.event not in ("assigned", "read")
+    return type(effect) in (Cancelled, Challenged, Recall, TurnChanged)
+
+
+def _peek(counter: Any) -> int:
+    """A call would use the id up."""
+    return int(repr(counter.__self__).strip("count()"))
 
 
 def divert_effects(core: NodeCore, gid: int, into: list[Any]) -> None:
@@ -273,6 +287,7 @@ class SimCluster:
             disk=DiskGauges(),
         )
         core.frontend.__class__ = WatchedFrontend
+        core.consumer_ids = range(first_consumer_id(sim.boot), first_consumer_id(sim.boot) + (1 << 27))
         core.metadata_checks = self.metadata_checks  # type: ignore[attr-defined]
         self.metadata_checks.watch(core)
         self.cores[sim.id] = core

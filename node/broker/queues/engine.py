@@ -50,7 +50,6 @@ class Engine:
         sealed: queues that are leaving for another shard. They keep their messages until that has them, but neither
             commands nor time change them, and their consumers are in no index.
         departed: uids of queues that have moved to another shard.
-        unclaimed: by the uid of a queue that has arrived, the nodes that have yet to claim their consumers.
         timers: by uid. Between entries, a queue whose `next_due()` is not 0 has `0 < due_ts <= next_due()`. In a busy
             queue the next deadline moves later all the time, and the queue keeps its old timer, which then fires early.
             So replicas may differ in their timers, and a timer alone must change nothing.
@@ -75,7 +74,6 @@ class Engine:
         self.effects = effects
         self.inbox = inbox
         self.departed: set[int] = set()
-        self.unclaimed: dict[int, tuple[int, ...]] = {}
         self.dirty = DirtyQueues()
         self.witness = effects.witness
         self.observers: ExitObservers[Queue] = self.witness.observers

@@ -185,8 +185,6 @@ class QueueMachine:
             yield from self._engine.catch_up()
         for part in reversed(self._parts):
             yield from part.origin_gone(meta.origin, meta.ts)
-        witness = self._engine.witness
-        witness.forget_holders(witness.followed, lambda holder: holder[0] == meta.origin)
         yield from self._engine.rearm_in_steps()
         return self._end()
 

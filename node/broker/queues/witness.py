@@ -341,13 +341,6 @@ class Witness:
                 self._report(message, "returned", {})
                 message.ready_ms = message.at_ms
 
-    def forget_holders(self, uids: Iterable[int], is_gone: Callable[[tuple[int, int]], bool]) -> None:
-        """Their messages may outlast their process, and the next one gives their numbers to other consumers."""
-        for uid in uids:
-            for message in self._all_of(uid):
-                if message.holder is not None and is_gone(message.holder):
-                    message.holder = None
-
     # --- the end of any message ---
 
     def _on_exit(self, queue: _Queue, left: Departure) -> None:

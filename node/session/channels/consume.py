@@ -122,7 +122,7 @@ def _start_consumer(
     no_ack = options.no_ack and not isinstance(channel.limit, ClientCredit)
     consumer = _consumer_class(channel, name, options, reading)(
         session.context.consumers,
-        session.node.next_id(),
+        session.node.next_consumer_id(),
         group,
         channel,
         tag,
@@ -268,12 +268,9 @@ def _attach_in_turn(
                 group, request_id, parts, will_return=True
             )
             channel.attaching = None
-            if value is Rejection.PRECEDED:
-                yield from successions.pause(channel, newcomer)
-            elif channel.session.context.moves.has_namesake(value):
-                yield from channel.wait(channel.session.context.moves.ended, has_deadline=True)
-            else:
+            if value is not Rejection.PRECEDED:
                 return value
+            yield from successions.pause(channel, newcomer)
             record = yield from find_queue(channel, name)  # it may have moved meanwhile
             consumer.group, consumer.uid = record.group, record.uid
 
@@ -314,9 +311,6 @@ def _attach_link(
     channel.attaching = consumer
     value = yield
     channel.attaching = None
-    if channel.session.context.moves.has_namesake(value):
-        yield from channel.wait(channel.session.context.moves.ended, has_deadline=True)
-        return (yield from _attach_link(channel, consumer, link, priority))
     if isinstance(value, bytes):
         consumer.sequences = unpack_sequences(value)
         channel.last_link = (link, consumer)
@@ -384,8 +378,7 @@ def _take(
             getter.request(channel.request(record.group))
             value = yield
             if isinstance(value, Rejection):
-                is_early = session.context.moves.has_namesake(value)
-                raise _GaveWay if is_early else rejection_error(session, value, record.name)
+                raise rejection_error(session, value, record.name)
             if not isinstance(value, GetResult):
                 _found_nothing(channel, getter)
                 return None

@@ -42,7 +42,7 @@ class Getter:
         self.unacked = self.peak = 0
         self.is_dry, self.has_moved = True, False
         self.progress = Progress(consumers.stopwatch)
-        self.id = consumers.node.next_id()
+        self.id = consumers.node.next_consumer_id()
         self.group = group
         self.uid = uid
 

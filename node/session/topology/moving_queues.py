@@ -13,7 +13,6 @@ from enum import IntEnum, auto
 from functools import partial
 from typing import Any
 
-from node.broker.effects import Rejection
 from node.broker.metadata.records import Move, Phase, QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.moves import commands as moving
@@ -103,13 +102,6 @@ class MovingQueues:
             return local.diversion.group
         return (self._node.metadata.topology.queue_by_uid(record.uid) or record).group
 
-    def has_namesake(self, reply: object) -> bool:
-        """Whether a new holder must try again after `ended`.
-
-        An arriving queue may bring a holder with the same id, of this node's previous process. The claim ends that.
-        """
-        return reply is Rejection.DUPLICATE and bool(self._local or self._node.metadata.moves.active)
-
     def retry_soon(self, ticks: int = 1) -> None:
         """Fire `ended` after so many ticks, for a message that waits for no move. Its attempts take long turns."""
         if not self._is_retry_due:
@@ -198,6 +190,8 @@ class MovingQueues:
             return
         if any(uid in uids for uids in self.users.values()):
             return
+        if self.diversions.is_attaching(uid):
+            return  # an effect of the target could overtake the source's reply, and find no consumer
         if local.diversion is None:
             holders = self.diversions.find(uid, move)
             holders.join(move.target)  # the end of this node's epoch there ends them

@@ -331,10 +331,6 @@ class StreamProtocol(Part):
         for queue in self._replicas(sim.id):
             for members in queue.consumers.by_name.values():
                 turns = [each.member.turn for each in members]
-                machine = self.run.cluster.cores[sim.id].shards[self.group]
-                chosen = members[max(members[0].member.partition, 0) % len(members)]
-                if not any(turns) and chosen.key[0] in machine._engine.unclaimed.get(queue.uid, ()):
-                    continue  # it is asked when its node has claimed it
                 require(sum(map(bool, turns)) == 1, "a group needs one turn", f"n{sim.id} has {turns}")
 
     def _replicas(self, *nodes: int) -> Iterator[Queue]:

@@ -6,11 +6,13 @@ import pytest
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
+from node.broker.queues import commands
 from node.broker.queues.moves.marks import MoveMarks
 from node.broker.version import Behaviour
 from node.control.queue_moves import coordinator
 from node.control.queue_moves.copy_sender import CopySender
 from node.protocols.amqp091.wire import methods
+from node.session.delivery.consumer import ClientConsumer
 from node.session.delivery.fanouts import Fanouts
 from node.session.flow_control.output_budget import OutputBudget
 from node.session.topology.moving_queues import MovingQueues
@@ -118,15 +120,17 @@ def test_queue_that_is_deleted_in_its_cutover_cancels_its_consumers(halt):
     assert isinstance(staying.events[-1].method, methods.BasicCancel) and not leaving.is_open
 
 
-@pytest.mark.parametrize("is_get", [False, True])
-def test_restarted_node_uses_the_id_of_an_arriving_consumer(monkeypatch, is_get):
+def restarted_before_import(monkeypatch, *, is_in_target: bool) -> tuple[SimCluster, int, int, SimClient]:
+    """The target has an unclaimed consumer of node 2, whose next process is about to consume from "other"."""
     cluster, uid = filled(3)
     cluster.cores[2].next_id = itertools.count(10_000).__next__
     holding_three(cluster)
-    (number,), source = cluster.cores[2].frontend.context.consumers.by_id, record_of(cluster).group
+    (session,) = cluster.cores[2].frontend.moves.diversions.sessions
+    source = record_of(cluster).group
+    group = 3 - source if is_in_target else source
     flags = {"durable": True, "exclusive": False, "auto_delete": False}
     cluster.cores[1].submit(
-        0, changes.declare_queue(0, "/", "other", arguments={}, group=3 - source, session=0, **flags)
+        0, changes.declare_queue(0, "/", "other", arguments={}, group=group, session=0, **flags)
     )
     monkeypatch.setattr(MovingQueues, "_claim", lambda *_: None)
     with monkeypatch.context() as halting:
@@ -143,13 +147,46 @@ def test_restarted_node_uses_the_id_of_an_arriving_consumer(monkeypatch, is_get)
         core.transfers._jobs.step({})  # the halted job begins anew
     until(cluster, lambda: cluster.cores[2].shards[target].has_queue(uid))
     wait(cluster, 100)
-    cluster.cores[2].next_id = itertools.count(number).__next__
+    cluster.cores[2].next_id = itertools.count(session + 1).__next__  # as before the first consumer
+    return cluster, uid, target, client
+
+
+@pytest.mark.parametrize("is_get", [False, True])
+def test_restarted_node_consumes_beside_an_arriving_consumer(monkeypatch, is_get):
+    cluster, _, _, client = restarted_before_import(monkeypatch, is_in_target=True)
     (client.amqp.get if is_get else client.amqp.consume)(1, "other")
     step(cluster, client, 100)
-    assert received(client) == []
+    assert received(client) == [(7, False)]
     monkeypatch.undo()
     wait(cluster, 500)
     assert (received(client), rest_of(cluster)) == ([(7, False)], [(0, True), (1, True), (2, True)])
+
+
+def pause_and_delete(monkeypatch, client: SimClient, uid: int, group: int) -> tuple[bool, bool]:
+    """Returns whether the client's consumer was recalled, and whether it was cancelled."""
+    cluster, recalls = client.cluster, []
+    monkeypatch.setattr(
+        ClientConsumer, "return_read_ahead", lambda _, **how: recalls.append(how.get("is_all"))
+    )
+    cluster.cores[1].submit(group, commands.pause_queue(0, uid, is_paused=True, by="ann"))
+    cluster.cores[1].submit(group, commands.delete_queue(0, uid, if_unused=False, if_empty=False))
+    step(cluster, client, 200)
+    return any(recalls), isinstance(client.events[-1].method, methods.BasicCancel)
+
+
+def test_effects_for_a_consumer_of_an_earlier_process_reach_no_other(monkeypatch):
+    cluster, uid, target, client = restarted_before_import(monkeypatch, is_in_target=False)
+    client.amqp.consume(1, "other")
+    step(cluster, client, 100)
+    assert cluster.cores[2].shards[target].counts(uid) == (0, 3, 1)
+    assert pause_and_delete(monkeypatch, client, uid, target) == (False, False)
+
+
+def test_effects_reach_a_consumer_before_its_claim(monkeypatch):
+    cluster, uid = filled(3)
+    client = holding_three(cluster)
+    with cutover(cluster, uid, "before the claim"):
+        assert pause_and_delete(monkeypatch, client, uid, record_of(cluster).group) == (True, True)
 
 
 @EACH_HALT

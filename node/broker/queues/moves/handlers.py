@@ -166,7 +166,7 @@ def _serve(marks: MoveMarks, queue: Queue, move: int) -> None:
 
 
 def _adopt_consumers(engine: Engine, queue: Queue) -> None:
-    """One whose key is taken here ends: its node has restarted, and given the id to another."""
+    """One whose key is taken here ends: after a restart, a node of release 1.0 uses its ids again."""
     registry, namesakes = engine.consumers, []
     for key, consumer in sorted(queue.consumers.by_key.items()):
         if key not in registry.by_key:
@@ -180,7 +180,6 @@ def _adopt_consumers(engine: Engine, queue: Queue) -> None:
             registry.add(consumer, queue)
     if namesakes:
         ended = [queue.consumers.by_key[namesake.key] for namesake, _ in namesakes]
-        engine.witness.forget_holders([queue.uid], {each.key for each in ended}.__contains__)
         end_consumers(engine, queue, ended, engine.now, failed=False)
     for namesake in namesakes:
         registry.add(*namesake)
@@ -196,8 +195,6 @@ def claim(marks: MoveMarks, origin: int, uid: int, move: int, rest: bytes) -> No
             marks.engine.effects.add(origin, Cancelled(number))
         elif consumer.attached:
             queue.consumers.resize(consumer, min(window, UNLIMITED_WINDOW))
-            if consumer.member is not None and consumer.name:  # its group may have waited for this claim
-                queue.consumers.changed_names |= {consumer.name: None}
     if queue is not None:
         _changed(marks.engine, queue)
 
@@ -220,7 +217,6 @@ def _end_unclaimed(marks: MoveMarks, node: int, uid: int, move: int, claimed: Co
     if marks.engine.version < Behaviour.RELEASE_1_1:
         ended = [each for each in ended if each.attached and not each.unacked]
     if ended:
-        marks.engine.witness.forget_holders([uid], {each.key for each in ended}.__contains__)
         end_consumers(marks.engine, queue, ended, marks.engine.now, failed=False)
 
 

@@ -61,9 +61,6 @@ class MoveMarks:
 
     def put(self, uid: int, mark: MoveMark) -> None:
         self.by_uid[uid] = mark
-        self.engine.unclaimed.pop(uid, None)
-        if mark.stage is Stage.STAYING and mark.nodes:
-            self.engine.unclaimed[uid] = mark.nodes
         if mark.stage is Stage.SEALED:
             self.engine.departed.add(uid)
         else:
@@ -82,7 +79,6 @@ class MoveMarks:
     def drop(self, uid: int) -> None:
         self.drop_sealed(uid)
         self.engine.departed.discard(uid)
-        self.engine.unclaimed.pop(uid, None)
         if self.by_uid.pop(uid, None) is not None:
             self.dirty.add(uid)
 

@@ -59,7 +59,6 @@ class MovePart(ShardPart):
     def restore(self, _version: int, rows: StoredRows) -> Steps[None]:
         self.state = MoveMarks(self._engine)
         self._engine.departed.clear()
-        self._engine.unclaimed.clear()
         for key, value in sorted(rows):
             yield
             if key.startswith(incoming.PREFIX):

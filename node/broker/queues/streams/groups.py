@@ -19,7 +19,6 @@ from node.broker.queues.state.queue import Queue
 from node.broker.queues.streams import readers
 from node.broker.queues.streams.commands import Seek
 from node.broker.queues.streams.stream import Stream
-from node.broker.version import Behaviour
 
 ANSWER_MS: Final = 60_000
 
@@ -62,11 +61,7 @@ def _balance(queue: Queue, stream: Stream, engine: Engine, name: bytes) -> None:
         return
     chosen = members[max(_member(members[0]).partition, 0) % len(members)]
     holder = next((each for each in members if each.member and each.member.turn), None)
-    # Until its claim, a node may run a later process, which has given the number to another reader.
-    is_unclaimed = (holder or chosen).key[0] in engine.unclaimed.get(queue.uid, ())
-    if is_unclaimed and engine.version >= Behaviour.RELEASE_1_1:
-        holder = holder or chosen
-    elif holder is None:
+    if holder is None:
         _ask(queue, engine, holder := chosen, Turn.STARTING)
     elif holder is not chosen and _member(holder).turn is Turn.ACTIVE:
         queue.consumers.stand_by(holder)

@@ -69,7 +69,7 @@ def test_unsent_messages_are_found_up_to_the_first_that_is_gone(settled, found):
     assert (buffer.next_id, numbers_of(target, buffer.peek(6))) == (3, found)
 
 
-def test_member_gets_its_turn_only_when_its_node_has_claimed_it():
+def test_member_gets_its_turn_once_also_before_its_claim():
     source = Driver()
     source.queue(UID, config(x_queue_type="stream"))
     for node in (2, 1):
@@ -77,7 +77,7 @@ def test_member_gets_its_turn_only_when_its_node_has_claimed_it():
         source.run(streams.attach_reader(attach, FIRST, b"g", partition=-1), origin=node)
     source.run(moving.stop_publishing(0, UID, MOVE), origin=2)
     target = moved(source)
-    assert target.run(moving.drop_unclaimed(0, UID, MOVE, 2)) == []
+    assert target.run(moving.drop_unclaimed(0, UID, MOVE, 2)) == [TurnChanged(1, is_active=True)]
     check_restart(target)
-    assert target.run(moving.claim_consumers(0, UID, MOVE, [(1, 5)])) == [TurnChanged(1, is_active=True)]
+    assert target.run(moving.claim_consumers(0, UID, MOVE, [(1, 5)])) == []
     check_restart(target)

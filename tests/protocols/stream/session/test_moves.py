@@ -2,13 +2,13 @@
 
 import pytest
 
+from node.broker.metadata.records import MoveReason
 from tests.contract.broker import VHOST, Broker
 from tests.protocols.stream import frames as f
 from tests.protocols.stream.session.peer import OK, Peer, message
 from tests.protocols.stream.session.test_subscribing import MEMBER, take_turn
+from tests.sim.cluster import WatchedFrontend, divert_effects
 from tests.sim.cutovers import EACH_HALT, cutover
-
-pytestmark = EACH_HALT
 
 
 @pytest.fixture
@@ -20,6 +20,7 @@ def moving(peer: Peer, halt: str):
     return cutover(peer.broker, peer.broker.cores[1].metadata.topology.queue(VHOST, "s").uid, halt)
 
 
+@EACH_HALT
 @pytest.mark.parametrize("properties", [{}, {"filter.0": "a"}])
 def test_chunks_that_wait_for_credit_stay_the_same(peer: Peer, halt: str, properties: dict[str, str]) -> None:
     peer.fill()
@@ -34,6 +35,7 @@ def test_chunks_that_wait_for_credit_stay_the_same(peer: Peer, halt: str, proper
     assert slow.chunks() == peer.chunks() != []
 
 
+@EACH_HALT
 def test_named_publisher_goes_on_without_duplicates(peer: Peer, halt: str) -> None:
     assert peer.code(f.declare_publisher, 0, "s", "ann") is OK
     peer.publish(1, 2)
@@ -43,6 +45,7 @@ def test_named_publisher_goes_on_without_duplicates(peer: Peer, halt: str) -> No
     assert peer.stored() == list(map(message, range(1, 5)))
 
 
+@EACH_HALT
 def test_next_member_finds_the_offset_that_was_stored_in_the_cutover(peer: Peer, halt: str) -> None:
     peer.fill(range(4))
     second = Peer(peer.broker)
@@ -59,9 +62,40 @@ def test_next_member_finds_the_offset_that_was_stored_in_the_cutover(peer: Peer,
     assert second.ask(f.query_offset, "group", "s").value == 3
 
 
+@EACH_HALT
 def test_member_takes_its_turn_in_the_cutover(peer: Peer, halt: str) -> None:
     peer.fill(range(3))
     peer.code(f.subscribe, 0, "s", properties=MEMBER)
     with moving(peer, halt):
         assert take_turn(peer, (f.OFFSET, 1)) == [True]
     assert peer.offsets() == [1, 2]
+
+
+@pytest.mark.parametrize("is_attached", [True, False])
+def test_member_gets_its_turn_although_its_node_lags_in_the_source(start, is_attached) -> None:
+    broker, late = start(3, shards=2), []
+    first = Peer(broker)
+    first.code(f.create, "s")
+    first.fill(range(2))
+    first.code(f.subscribe, 0, "s", properties=MEMBER)
+    take_turn(first)
+    record = broker.cores[1].metadata.topology.queue(VHOST, "s")
+    uid, source = record.uid, record.group
+    core = next(broker.cores[node] for node in (3, 2) if not broker.cores[node].leads(source))
+    second = Peer(broker, node=core.node_id)
+    if is_attached:
+        second.code(f.subscribe, 0, "s", properties=MEMBER)
+    divert_effects(core, source, late)
+    if not is_attached:
+        second.send(f.subscribe(7, 0, "s", properties=MEMBER))
+    broker.cores[1].mover.begin(uid, source=source, target=3 - source, reason=MoveReason.OPERATOR)
+    broker.wait_until(lambda: core.frontend.moves.is_moving(uid))
+    broker.wait(300)
+    first.link.hang_up()
+    broker.wait(200)
+    core.frontend.__class__ = WatchedFrontend
+    core.frontend.on_effects(source, late)
+    broker.wait_until(lambda: not core.frontend.moves.is_moving(uid))
+    broker.wait()
+    assert core.metadata.topology.queue(VHOST, "s").group != source
+    assert (take_turn(second, (f.OFFSET, 1)), second.offsets()) == ([True], [1])

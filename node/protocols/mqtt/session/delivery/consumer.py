@@ -44,7 +44,7 @@ class QueueConsumer(ClientConsumer, ABC):
     ) -> None:
         self.session = session = outbound.session
         consumers = session.context.consumers
-        number = session.node.next_id()
+        number = session.node.next_consumer_id()
         super().__init__(
             consumers, number, queue.group, self, CONSUMER_TAG, b"", no_ack=False, window=window, prefetch=0
         )

@@ -277,14 +277,10 @@ class KeptSubscriptions(Subscriptions):
         if self._stale_ids is not None:
             consumer.stale_ids = StaleIdRelease(self.outbound, self._stale_ids)
         session.context.queue_creator.ensure(record, is_deferred=True)
-        while True:
-            reply = yield from session.context.cohorts.ask(
-                script, session.home, mqtt_commands.attach_session, session.id, session.uid, record.uid, consumer.id,
-                window=consumer.capped_window,
-            )  # fmt: skip
-            if not session.context.moves.has_namesake(reply):
-                break
-            yield from script.wait(session.context.moves.ended)
+        reply = yield from session.context.cohorts.ask(
+            script, session.home, mqtt_commands.attach_session, session.id, session.uid, record.uid, consumer.id,
+            window=consumer.capped_window,
+        )  # fmt: skip
         if reply is Rejection.EXCLUSIVE_USE:
             raise Refusal(Reason.SERVER_BUSY, f"queue '{record.name}' has an exclusive consumer: cancel it")
         if isinstance(reply, Rejection):

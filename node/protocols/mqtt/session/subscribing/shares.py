@@ -66,8 +66,6 @@ class Shares:
             )  # fmt: skip
             if rejection is not None:
                 self.by_filter.pop(share).end()
-                if session.context.moves.has_namesake(rejection):
-                    continue  # with another id
                 if rejection is not Rejection.NO_QUEUE:
                     raise Refusal(Reason.QUOTA_EXCEEDED, f"queue '{record.name}' has an exclusive consumer")
                 if session.node.metadata.topology.queue_by_uid(record.uid) is not None:
