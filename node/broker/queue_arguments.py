@@ -16,6 +16,7 @@ from node.broker.argument_tables import (
     EMPTY,
     Arguments,
     decode_table,
+    encode_table,
     type_class,
 )
 from node.broker.version import NEWEST, Behaviour
@@ -36,6 +37,7 @@ BY_HEADER = "header:"
 BY_GROUP_ID = "group-id"
 HEADER_NAME_BYTES_MAX = 255
 COLOCATE = "x-colocate"
+UNIQUE = "x-message-deduplication"
 GROUP_NAME_SIZE_MAX = 255
 RATE_COUNT_MAX = 1_000_000_000
 RATE_PERIOD_MS_MAX = 31 * 86_400_000
@@ -119,14 +121,35 @@ def _retention(value: Any, arguments: Arguments) -> str | None:
     return _text(value, arguments) or (None if age_ms(value) else '"expected an age such as 90m or 7D"')
 
 
+def _expecting(check: Check, expected: str) -> Check:
+    """For Warren's own arguments, whose errors need not be RabbitMQ's terms."""
+    return lambda value, arguments: check(value, arguments) and f'"expected {expected}"'
+
+
+def _switch(value: Any, _: Arguments) -> str | None:
+    return '"expected true or false"' if truth_of(value) is None else None
+
+
+def truth_of(value: Any) -> bool | None:
+    """RabbitMQ's deduplication plugin takes a value of any type, so its users also send texts and numbers."""
+    text = str(int(value)) if isinstance(value, int) else value.lower() if isinstance(value, str) else ""
+    return {"true": True, "1": True, "false": False, "0": False}.get(text)
+
+
 def _rate(value: Any, _: Arguments) -> str | None:
-    is_valid = isinstance(value, str) and interval_ns(value)
-    return None if is_valid else '"expected a rate such as 20/s, 600/m, 5000/h or 100/15m"'
+    if isinstance(value, str) and interval_ns(value):
+        return None
+    return (
+        '"expected a rate such as 20/s, 600/m, 5000/h, 10/D or 1/2s: '
+        'a whole number from 1 to a billion, in a period of up to 31D"'
+    )
 
 
 def interval_ns(text: str) -> int:
     """The time between two messages at a rate such as `600/m` or `100/15m`. 0: it is none."""
     count, _, period = text.partition("/")
+    if period.endswith("M"):  # a month in an age, but here more likely meant as a minute
+        return 0
     period_ms = age_ms(f"1{period}" if period in ("s", "m", "h", "D") else period)
     if not (count.isascii() and count.isdigit() and 0 < int(count.lstrip("0")[:20] or 0) <= RATE_COUNT_MAX):
         return 0
@@ -159,6 +182,9 @@ def _filter_size(value: Any, arguments: Arguments) -> str | None:
     return _not_negative(value, arguments) or (None if 16 <= value <= 255 else error)
 
 
+_COUNT = _expecting(_positive, "an integer from 1; for no limit, leave it out")
+_KEY = _expecting(_order_by, f"{BY_ROUTING_KEY}, {BY_GROUP_ID} or {BY_HEADER}NAME")
+_WINDOW = _expecting(_retention, "a time with its unit, such as 30s, 10m, 12h or 7D")
 _STRATEGY = _one_of("at-most-once", "at-least-once", otherwise="invalid_dlx_strategy")
 _OVERFLOW = _one_of("drop-head", "reject-publish", "reject-publish-dlx", otherwise="invalid_overflow")
 _MODE = _one_of("default", "lazy", otherwise="\"unsupported queue mode '{value}'\"")
@@ -237,13 +263,13 @@ QUEUE_ARGUMENTS: dict[str, QueueArgument] = {
         _online("x-stuck-after", _milliseconds, "stuck_after_ms", Behaviour.RELEASE_1_1),
         _online(COLOCATE, _group_name, "colocate", Behaviour.RELEASE_1_1),
         _online("x-delivery-rate", _rate, "delivery_rate", Behaviour.RELEASE_1_1),
-        _online("x-max-unacked", _positive, "unacked_max", Behaviour.RELEASE_1_1),
-        _online("x-fair-by", _order_by, "fair_by", Behaviour.RELEASE_1_1),
-        _online("x-key-max-unacked", _positive, "key_unacked_max", Behaviour.RELEASE_1_1),
+        _online("x-max-unacked", _COUNT, "unacked_max", Behaviour.RELEASE_1_1),
+        _online("x-fair-by", _KEY, "fair_by", Behaviour.RELEASE_1_1),
+        _online("x-key-max-unacked", _COUNT, "key_unacked_max", Behaviour.RELEASE_1_1),
         _online("x-key-delivery-rate", _rate, "key_delivery_rate", Behaviour.RELEASE_1_1),
-        _online("x-dedup-window", _retention, "dedup_window", Behaviour.RELEASE_1_1),
+        _online("x-dedup-window", _WINDOW, "dedup_window", Behaviour.RELEASE_1_1),
         _online("x-dedup-max", _positive, "dedup_ids_max", Behaviour.RELEASE_1_1),
-        _online("x-message-deduplication", _boolean, "is_unique", Behaviour.RELEASE_1_1),
+        _online(UNIQUE, _switch, "is_unique", Behaviour.RELEASE_1_1),
     )
 }
 STREAM_SETTINGS = frozenset(
@@ -261,6 +287,27 @@ REFUSED_BY_STREAMS = frozenset(
         "x-member-placement-tag",
     }
 )
+DORMANT_IN_OLD_QUEUES = frozenset(
+    {name for name, row in QUEUE_ARGUMENTS.items() if row.since == Behaviour.RELEASE_1_1}
+    - {"x-stuck-after", COLOCATE}
+)
+"""These can cost messages. So if a queue was declared with them before release 1.1, they stay without effect."""
+
+
+@lru_cache(CACHED_TABLES_MAX)
+def without_dormant(table: bytes) -> bytes:
+    """The encoded arguments that count, of a queue that was declared before release 1.1."""
+    arguments = decode_table(table)
+    if DORMANT_IN_OLD_QUEUES.isdisjoint(arguments):
+        return table
+    return encode_table(
+        {name: value for name, value in arguments.items() if name not in DORMANT_IN_OLD_QUEUES}
+    )
+
+
+def argument_of(key: str) -> str:
+    """The argument that a policy's key stands for. The key of RabbitMQ's deduplication plugin has the `x-` already."""
+    return key if key == UNIQUE else f"x-{key}"
 
 
 def known_arguments(version: int) -> dict[str, QueueArgument]:
@@ -275,9 +322,9 @@ def known_arguments(version: int) -> dict[str, QueueArgument]:
 
 def version_to_set(arguments: Mapping[str, Any]) -> Behaviour:
     """The version from which a policy or an online change may have these arguments."""
-    if arguments.get("x-order-by") == BY_GROUP_ID:
-        return Behaviour.RELEASE_1_0
     since = [QUEUE_ARGUMENTS[name].since for name in arguments if name in QUEUE_ARGUMENTS]
+    if arguments.get("x-order-by") == BY_GROUP_ID:
+        since.append(Behaviour.RELEASE_1_0)
     return Behaviour(max([Behaviour.RELEASE_0_3, *since]))
 
 
@@ -455,6 +502,8 @@ def read_settings(arguments: Arguments, version: int = NEWEST) -> Settings:
             and (row.name in STREAM_SETTINGS if is_stream else not row.streams_only)
         }
     )
+    if UNIQUE in arguments:
+        settings = replace(settings, is_unique=bool(truth_of(settings.is_unique)))
     return _without_conflicts(settings)
 
 

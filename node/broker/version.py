@@ -55,6 +55,7 @@ class Behaviour(IntEnum):
     Its source keeps the queue until the move is settled, and a twin that a recovery has left is dropped.
     A target that has lost the import refuses the queue's messages. One that no replica can read moves as a placeholder.
     The metadata remembers which queues an operator has placed, and lets one shard at a time balance.
+    The metadata knows which queues are older, and their declared limits, fairness and deduplication stay dormant.
     Queues with the same x-colocate are declared in one shard, and are planned, begun and sealed together.
     Messages that return from a dead node or after a consumer timeout are flagged as possible duplicates."""
 

@@ -43,7 +43,9 @@ def split_definitions(definitions: dict[str, Any]) -> Iterator[dict[str, Any]]:
         if name not in ORDER
     }
     source: dict[str, Any] = {
-        name: definitions[name] for name in ("product_name", "rabbitmq_version") if name in definitions
+        name: definitions[name]
+        for name in ("product_name", "product_version", "rabbitmq_version")
+        if name in definitions
     }
     part_bytes = part_values = 0
     for name in [name for name in ORDER if name not in LOGINS]:

@@ -10,13 +10,14 @@ from enum import StrEnum
 from itertools import chain
 from typing import Any, Final, NamedTuple
 
-from node.broker.argument_tables import Arguments, encode_table
+from node.broker.argument_conflicts import find_conflicts
+from node.broker.argument_tables import Arguments, decode_table, encode_table
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.policies.definition import FEDERATION_KEYS
 from node.broker.metadata.policies.lookup import PolicyLookup, VhostPolicies
 from node.broker.metadata.policies.policy import Policy, first_matching
 from node.broker.metadata.records import ExchangeRecord, QueueRecord
-from node.broker.queue_arguments import NEVER_REACHED_BYTES, Settings
+from node.broker.queue_arguments import NEVER_REACHED_BYTES, Settings, age_ms, interval_ns
 from node.broker.queues.replay.summary import HistorySummary
 from node.broker.regex.compiler import compile_pattern
 from node.broker.version import Behaviour
@@ -28,6 +29,9 @@ from node.management.stats.queue_reader import read_queues
 from node.management.stats.replicas import QueueStats
 from node.system.cooperative import clear_cooperatively, yield_if_due
 
+DORMANT: Final = (
+    "dormant, as it was declared before release 1.1: switch it on with `warren queues change` or a policy"
+)
 _NEW_UID: Final = 1 << 64
 """Above that of every stored policy: among equals, a new one ranks last."""
 
@@ -37,6 +41,9 @@ class Effect(StrEnum):
     ENDS_RETENTION = "ends_retention"
     ENDS_ORDER = "ends_order"
     ENDS_FEDERATION = "ends_federation"
+    ENDS_LIMIT = "ends_limit"
+    ADMITS_DUPLICATES = "admits_duplicates"
+    NO_EFFECT = "no_effect"
     UNLIKE_RABBITMQ = "unlike_rabbitmq"
 
 
@@ -205,7 +212,60 @@ def _of_queue(
     if old.order_by and old.order_by != new.order_by:
         yield Effect.ENDS_ORDER, f"order-by {old.order_by} ends: messages of one key may overtake each other"
     elif old.priority_max and not new.priority_max:
-        yield Effect.ENDS_ORDER, "order-by switches its priorities off"
+        yield Effect.ENDS_ORDER, f"{'order-by' if new.order_by else 'fair-by'} switches its priorities off"
+    yield from _of_conflicts(before, after)
+    yield from _of_delivery_limits(old, new, fate)
+    yield from _of_deduplication(old, new)
+
+
+def _of_conflicts(before: QueueRecord, after: QueueRecord) -> Iterator[_Finding]:
+    old, new = [list(find_conflicts(decode_table(each.effective_arguments))) for each in (before, after)]
+    for conflict in new:
+        if conflict not in old and conflict.loser != "x-max-priority":  # that is `ENDS_ORDER`
+            yield (
+                Effect.NO_EFFECT,
+                f"{conflict.loser.removeprefix('x-')} has no effect, since {conflict.advice}",
+            )
+
+
+def _of_delivery_limits(old: Settings, new: Settings, fate: str) -> Iterator[_Finding]:
+    loses_backlog = new.ttl_ms >= 0 or (has_limit(new) and not new.rejects_publish)
+    for key, was, now in (
+        ("delivery-rate", old.delivery_rate, new.delivery_rate),
+        ("key-delivery-rate", old.key_delivery_rate, new.key_delivery_rate),
+        ("max-unacked", old.unacked_max, new.unacked_max),
+        ("key-max-unacked", old.key_unacked_max, new.key_unacked_max),
+    ):
+        if was and not now:
+            yield Effect.ENDS_LIMIT, f"{key} {was} ends: it no longer holds deliveries back"
+        elif loses_backlog and now and (not was or _is_stricter(was, now)):
+            limit = "time to live" if new.ttl_ms >= 0 else "length limit"
+            yield (
+                Effect.DROPS_MESSAGES,
+                f"{key} {now}: messages that it holds back beyond the {limit} are {fate}",
+            )
+    if old.fair_by and not new.fair_by:
+        yield Effect.ENDS_LIMIT, f"fair-by {old.fair_by} ends: the backlog of one key may hold up the others"
+
+
+def _is_stricter(old: Any, new: Any) -> bool:
+    """Of two rates, or two counts."""
+    return interval_ns(new) > interval_ns(old) if isinstance(new, str) else bool(new < old)
+
+
+def _of_deduplication(old: Settings, new: Settings) -> Iterator[_Finding]:
+    if new.is_unique and not old.is_unique:
+        text = (
+            "message-deduplication: a new message is dropped while its x-deduplication-header is in the queue"
+        )
+        yield Effect.DROPS_MESSAGES, text
+    elif old.is_unique and not new.is_unique:
+        yield Effect.ADMITS_DUPLICATES, "message-deduplication ends: the same job can be queued several times"
+    forgotten = "ids may be forgotten sooner, and a message that is sent again after that is stored twice"
+    if age_ms(new.dedup_window) < age_ms(old.dedup_window):
+        yield Effect.ADMITS_DUPLICATES, f"dedup-window {new.dedup_window or 'ends'}: {forgotten}"
+    if new.dedup_ids_max < old.dedup_ids_max:
+        yield Effect.ADMITS_DUPLICATES, f"dedup-max {new.dedup_ids_max or 'ends'}: {forgotten}"
 
 
 def _of_length(old: Settings, new: Settings, held: QueueStats | None, fate: str) -> Iterator[str]:

@@ -157,6 +157,8 @@ FIELDS: dict[int, str] = {
 }
 """The fields of each kind, one letter for each: Q u64, B bool, s string, x bytes (for tables see `argument_tables`)."""
 
+SESSION_OF_1_0 = (1 << 64) - 1
+"""In place of a session: an import declares the queue by the rules of that release, so arguments stay dormant."""
 PRIORITY_BIAS = 1 << 31
 """Added to the priority of a policy, which may be negative."""
 NO_COUNT = (1 << 64) - 1

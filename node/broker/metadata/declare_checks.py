@@ -6,6 +6,7 @@ yet. These are checked, kept and compared like the others. Unknown arguments are
 
 from functools import lru_cache
 
+from node.broker.argument_conflicts import find_conflicts
 from node.broker.argument_tables import (
     CACHED_BYTES_MAX,
     CACHED_TABLES_MAX,
@@ -18,8 +19,10 @@ from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata.records import ExchangeRecord, Owner, QueueRecord
 from node.broker.queue_arguments import (
     COLOCATE,
+    DORMANT_IN_OLD_QUEUES,
     QUEUE_ARGUMENTS,
     REFUSED_BY_STREAMS,
+    UNIQUE,
     declares_stream,
     known_arguments,
     read_settings,
@@ -39,11 +42,12 @@ _NOT_COMPARED_FROM = {
     "x-quorum-target-group-size": Behaviour.RELEASE_0_4,
     "x-member-placement-tag": Behaviour.RELEASE_0_4,
     COLOCATE: Behaviour.RELEASE_1_1,
+    UNIQUE: Behaviour.RELEASE_1_1,
 }
 """From these versions on, a redeclaration may differ in the argument. The queue keeps its first value."""
 _COMPARED_IN_STREAMS = (
     "x-max-length-bytes", "x-max-age", "x-stream-max-segment-size-bytes", "x-initial-cluster-size",
-    "x-queue-leader-locator",
+    "x-queue-leader-locator", "x-dedup-window", "x-dedup-max",
 )  # fmt: skip
 
 
@@ -103,6 +107,8 @@ def check_queue_arguments(
             error = error or '"x-max-priority would reorder the messages of a key"'
         if error is not None:
             raise PreconditionFailed(f"invalid arg '{row.name}' for {subject}: {error}")
+    if version >= Behaviour.RELEASE_1_1 and not is_change:
+        _refuse_conflicts(subject, arguments, arguments)
     kind = read_settings(arguments).type
     _refuse_for_type(kind, subject, [row.name for row in given if row.streams_only and kind != "stream"])
     if kind != "classic" and exclusive:
@@ -113,7 +119,34 @@ def check_queue_arguments(
 
 def _refuse_for_type(kind: str, subject: str, keys: list[str]) -> None:
     if keys:
-        raise PreconditionFailed(f"invalid arg '{keys[0]}' for {subject} of queue type rabbit_{kind}_queue")
+        advice = ": use a classic or quorum queue" if keys[0] in DORMANT_IN_OLD_QUEUES else ""
+        raise PreconditionFailed(
+            f"invalid arg '{keys[0]}' for {subject} of queue type rabbit_{kind}_queue{advice}"
+        )
+
+
+def _refuse_conflicts(subject: str, arguments: Arguments, given: Arguments) -> None:
+    """Only those in which one of `given` takes part."""
+    for loser, winner, advice in find_conflicts(arguments):
+        pair = (winner, loser) if loser == "x-max-priority" else (loser, winner)
+        if (
+            winner
+            and not DORMANT_IN_OLD_QUEUES.isdisjoint(pair)
+            and (names := [each for each in pair if each in given])
+        ):
+            raise PreconditionFailed(f"invalid arg '{names[0]}' for {subject}: \"{advice}\"")
+
+
+def check_key_limits(record: QueueRecord, given: Arguments) -> None:
+    """Raise 406 if `given` sets a limit for each key, and the queue has no key, not even by a policy.
+
+    `apply` does not check this: the policy can go later, and an export of such a queue must still be imported.
+    """
+    for loser, winner, advice in find_conflicts(decode_table(record.effective_arguments)):
+        has_key = "x-fair-by" in given or "x-order-by" in given  # a wrong one has its own error
+        if not (winner or has_key) and given.get(loser) is not None:
+            subject = describe_queue(record.vhost, record.name)
+            raise PreconditionFailed(f"invalid arg '{loser}' for {subject}: \"{advice}\"")
 
 
 def check_stream_lifetime(
@@ -152,6 +185,8 @@ def changed_online(record: QueueRecord, updates: Arguments, version: int) -> Arg
         version=max(version, Behaviour.RELEASE_0_5),
         is_change=True,
     )
+    if version >= Behaviour.RELEASE_1_1:
+        _refuse_conflicts(subject, {**decode_table(record.active_table), **online}, updates)
     return online
 
 
@@ -198,6 +233,8 @@ def check_same_queue(
     current = record.arguments
     for key in _COMPARED_IN_STREAMS if is_stream else known_arguments(version):
         is_given = key in current or key in arguments
+        if is_given and record.is_before_1_1 and QUEUE_ARGUMENTS[key].since >= Behaviour.RELEASE_1_1:
+            continue  # its programs could send any value
         if is_given and (key not in _NOT_COMPARED_FROM or version < _NOT_COMPARED_FROM[key]):
             _check_same_argument(subject, key, current, arguments)
 

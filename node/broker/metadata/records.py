@@ -13,7 +13,7 @@ from node.broker.argument_tables import CACHED_TABLES_MAX, EMPTY, Arguments, dec
 from node.broker.metadata.policies.definition import ALTERNATE, effective_table
 from node.broker.metadata.policies.lookup import PolicyLookup
 from node.broker.metadata.policies.policy import Policy
-from node.broker.queue_arguments import NEVER_REACHED_BYTES, Settings, settings_of
+from node.broker.queue_arguments import NEVER_REACHED_BYTES, Settings, settings_of, without_dormant
 from node.sizes import CountedByOwner
 
 OUTSIDE_METADATA = 1 << 63
@@ -49,6 +49,7 @@ class QueueRecord(CountedByOwner):
         policy_lookup: None if no policy can apply.
         online: the arguments that were changed while the queue ran, encoded in the same way.
         changed: the revision of the last such change. 0: there was none.
+        is_before_1_1: it was declared before that release; see `DORMANT_IN_OLD_QUEUES`.
     """
 
     uid: int
@@ -62,11 +63,17 @@ class QueueRecord(CountedByOwner):
     policy_lookup: PolicyLookup | None = field(default=None, compare=False, repr=False)
     online: bytes = EMPTY
     changed: int = 0
+    is_before_1_1: bool = False
 
     @property
     def arguments(self) -> Arguments:
         """The declared arguments. A redeclaration must repeat them."""
         return decode_table(self.table)
+
+    @property
+    def active_table(self) -> bytes:
+        """`table` without its dormant arguments."""
+        return without_dormant(self.table) if self.is_before_1_1 else self.table
 
     @property
     def policy(self) -> Policy | None:
@@ -79,7 +86,9 @@ class QueueRecord(CountedByOwner):
     @property
     def effective_arguments(self) -> bytes:
         """The declared arguments merged with online changes and the current policies, encoded."""
-        table = self.table if self.online == EMPTY else _with_online_changes(self.table, self.online)
+        table = without_dormant(self.table) if self.is_before_1_1 and self.table != EMPTY else self.table
+        if self.online != EMPTY:
+            table = _with_online_changes(table, self.online)
         if self.policy_lookup is None:
             return table
         policy, operator_policy = self.policy_lookup.policies

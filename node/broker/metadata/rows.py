@@ -189,6 +189,8 @@ _uid_of = _UID_MASK.__and__
 _COUNTED_ROWS = 8
 EARLY_ROWS = 256
 """So many changed rows are encoded in one step."""
+SINCE_1_1 = 1 << 63
+"""In the owner's node of a queue's row: the opposite of `QueueRecord.is_before_1_1`."""
 
 FIELDS: dict[int, str] = {
     RowKind.HEADER: "QQ",
@@ -246,7 +248,7 @@ def _exchange(record: ExchangeRecord) -> tuple[Any, ...]:
 
 
 def _queue(record: QueueRecord) -> tuple[Any, ...]:
-    owner = record.owner if record.owner is not None else (0, 0)
+    node, session = record.owner if record.owner is not None else (0, 0)
     return (
         record.vhost,
         record.name,
@@ -255,7 +257,8 @@ def _queue(record: QueueRecord) -> tuple[Any, ...]:
         record.auto_delete,
         record.table,
         record.owner is not None,
-        *owner,
+        node if record.is_before_1_1 else node | SINCE_1_1,
+        session,
     )
 
 

@@ -196,11 +196,13 @@ def read_queue(
     definition = row.get("effective_policy_definition")
     if definition in (None, ""):  # the latter while the queue is down
         definition = policies().definition(row["vhost"], row["name"], kind)
+    if definition:  # the deduplication plugin's key has the prefix
+        definition = {key.removeprefix("x-"): value for key, value in definition.items()}
     settings = plain = by_warren(arguments, definition or {}, kind)
     if major is not None:
         settings = by_rabbitmq(arguments, definition or {}, kind, major)
     elif "settings" in row:
-        settings = {key: each["value"] for key, each in row["settings"].items()}
+        settings = {key: each["value"] for key, each in row["settings"].items() if "no_effect" not in each}
     size_bytes = row.get("message_bytes")
     return Queue(
         settings,

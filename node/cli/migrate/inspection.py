@@ -3,12 +3,15 @@
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
+from node.broker.queue_arguments import UNIQUE, truth_of
 from node.cli.migrate.decisions import Survey, starts_counting_nacks
 from node.cli.migrate.definitions import Index
+from node.cli.migrate.settings import UNIQUE_KEY
 from node.cli.migrate.streams import CHANGES
 from node.management.definitions.rabbitmq_policies import NACKS_COUNT
 
 _SETTINGS: Final = "its settings are not imported: set up {} in Warren"
+_DEDUPLICATION: Final = "rabbitmq_message_deduplication"
 _PLUGINS: Final = {
     "rabbitmq_mqtt": "MQTT's sessions and retained messages do not move",
     "rabbitmq_stomp": _SETTINGS.format("the port for STOMP"),
@@ -19,6 +22,7 @@ _PLUGINS: Final = {
     "rabbitmq_auth_backend_oauth2": _SETTINGS.format("OAuth 2"),
     "rabbitmq_auth_mechanism_ssl": _SETTINGS.format("logins by certificate"),
     "rabbitmq_delayed_message_exchange": "its messages move when they are due",
+    _DEDUPLICATION: "its queues work on Warren, but its exchanges do not move: use x-dedup-id and x-dedup-window",
 }
 _SPOKEN: Final = ("AMQP ", "MQTT", "Web MQTT", "STOMP", "Web STOMP", "stream", "Direct")
 """Direct connections are those of RabbitMQ's own shovels and federation links."""
@@ -44,6 +48,14 @@ def inspect_brokers(
     plugins = {plugin for node in old_nodes for plugin in node.get("enabled_plugins", ())}
     for plugin in sorted(plugins & _PLUGINS.keys()):
         yield f"plugin {plugin}: {_PLUGINS[plugin]}"
+    unique = [
+        each for each in survey.old.values() if each.by_warren and truth_of(each.settings.get(UNIQUE_KEY))
+    ]
+    if unique and _DEDUPLICATION not in plugins:
+        yield (
+            f"queues with {UNIQUE} ({len(unique):,}) drop duplicates on Warren, also those of their backlog, "
+            "but the old broker shows no such plugin: to keep them, change the argument to false here and use --force"
+        )
     for client in survey.clients:
         if client.protocol and not client.protocol.startswith(_SPOKEN):
             yield f"clients of the user {client.user!r} cannot move: Warren has no {client.protocol}"

@@ -8,11 +8,12 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from node.broker.metadata.policies.definition import LIMITS
-from node.broker.queue_arguments import age_ms
+from node.broker.queue_arguments import age_ms, truth_of
 from node.management.definitions.rabbitmq_policies import DELIVERY_LIMIT
 
 Settings = Mapping[str, Any]
 
+UNIQUE_KEY: Final = "message-deduplication"
 DEFAULTS: Final[Settings] = {
     "message-ttl": None,
     "expires": None,
@@ -30,6 +31,7 @@ DEFAULTS: Final[Settings] = {
     "delayed-retry-min": 0,
     "delayed-retry-max": 0,
     "max-age": None,
+    UNIQUE_KEY: False,
 }
 """What both brokers can set and must agree in, with Warren's defaults."""
 _OF_STREAMS: Final = ("max-age", "max-length-bytes")
@@ -48,8 +50,12 @@ def by_warren(arguments: Settings, definition: Settings, kind: str) -> dict[str,
 
 
 def by_rabbitmq(arguments: Settings, definition: Settings, kind: str, major: int) -> dict[str, Any]:
-    """As `by_warren`, but for the delivery limit, and for what a quorum queue does when it is full."""
+    """As `by_warren`, but for the delivery limit, deduplication, and what a quorum queue does when it is full."""
     settings = by_warren(arguments, definition, kind)
+    if kind != "classic":
+        settings.pop(UNIQUE_KEY, None)
+    elif UNIQUE_KEY in definition:
+        settings[UNIQUE_KEY] = definition[UNIQUE_KEY]
     if kind == "classic":
         settings.pop("delivery-limit", None)
     elif kind == "quorum":
@@ -82,6 +88,7 @@ def _meaning(settings: Settings) -> dict[str, Any]:
     """Equal for settings that do the same."""
     meaning = {key: settings.get(key, default) for key, default in DEFAULTS.items()}
     meaning |= {name[2:]: None for name in LIMITS if not _is_limit(meaning.get(name[2:]))}
+    meaning[UNIQUE_KEY] = bool(truth_of(meaning[UNIQUE_KEY]))
     meaning["max-age"] = age_ms(str(meaning["max-age"] or ""))
     if meaning["max-length"] is None and meaning["max-length-bytes"] is None:
         meaning["overflow"] = DEFAULTS["overflow"]

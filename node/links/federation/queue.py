@@ -4,6 +4,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
+from node.broker.argument_tables import decode_table
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.consumer_summary import ConsumerSummary
 from node.links.amqp.client import PREFETCH_MAX, AmqpClient, Script
@@ -160,8 +161,9 @@ class QueueLink:
         self._hop = {"uri": str(client.uri), "queue": name}
         declare = None
         if own is not None and (self._may_declare or self._demand.windows):
+            arguments = dict(decode_table(own.active_table))
             declare = QueueDeclare(
-                0, name, durable=own.durable, auto_delete=own.auto_delete, arguments=dict(own.arguments)
+                0, name, durable=own.durable, auto_delete=own.auto_delete, arguments=arguments
             )
         yield from declare_missing(QueueDeclare(queue=name, passive=True), declare)
         self._may_declare = False

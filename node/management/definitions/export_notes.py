@@ -6,10 +6,11 @@ from functools import partial
 from node.broker.metadata.accounts.limits import PUBLISH_RATE, STORED_BYTES
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import QueueRecord, Scope
+from node.broker.queue_arguments import QUEUE_ARGUMENTS, UNIQUE
 from node.links.shovel.settings import NEWER_KEYS, OWN_KEYS
 from node.system.cooperative import filter_cooperatively
 
-_OWN_SETTINGS = ("order-by", "retain-acked", "retain-acked-bytes", "stuck-after", "colocate")
+_OWN_SETTINGS = tuple(name.removeprefix("x-") for name, row in QUEUE_ARGUMENTS.items() if row.since)
 _OWN_KEYS = (
     *_OWN_SETTINGS,
     "ha-",
@@ -28,6 +29,8 @@ def refused_by_rabbitmq(metadata: MetadataMachine, vhost: str | None) -> Iterato
         for policy in metadata.policies.in_vhost(name, is_operator=False):
             if keys := [key for key in policy.definition if key.startswith(_OWN_KEYS)]:
                 yield f"{REFUSED} {', '.join(keys)} from the policy {policy.name!r} in the vhost {name!r}"
+            if UNIQUE in policy.definition:
+                yield f"RabbitMQ needs its deduplication plugin for the policy {policy.name!r} in the vhost {name!r}"
         for policy in metadata.policies.in_vhost(name, is_operator=True):
             if keys := [key for key in policy.definition if key in _OWN_SETTINGS]:
                 yield f"{REFUSED} {', '.join(keys)} from the operator policy {policy.name!r} in the vhost {name!r}"
@@ -46,7 +49,12 @@ async def ignored_by_rabbitmq(metadata: MetadataMachine, vhost: str | None) -> l
     for key in _OWN_SETTINGS:
         if queues := await filter_cooperatively(partial(_has, f"x-{key}"), having):
             more = f" and {len(queues) - 1} more" if queues[1:] else ""
-            notes.append(f"RabbitMQ 4.2 takes x-{key} without effect: see the queue {queues[0].name!r}{more}")
+            unless = (
+                ", except on classic queues with its deduplication plugin" if f"x-{key}" == UNIQUE else ""
+            )
+            notes.append(
+                f"RabbitMQ 4.2 takes x-{key} without effect{unless}: see the queue {queues[0].name!r}{more}"
+            )
     return notes
 
 

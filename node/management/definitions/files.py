@@ -9,6 +9,8 @@ from node.config.textfile import TextError, decode
 from node.limits import JSON_DEPTH_MAX
 from node.message.nesting import is_deeper
 
+BEFORE_1_1 = "warren_declared_before_1_1"
+"""True for a queue with dormant arguments, which stay so in an import."""
 ONLINE_ARGUMENTS = "warren_changed_arguments"
 """The arguments of a queue that were changed while it ran. Clients keep declaring it with `arguments`."""
 

@@ -9,7 +9,7 @@ from collections.abc import Collection
 from typing import Final
 
 from node.broker.metadata.policies.policy import APPLY_TO
-from node.broker.queue_arguments import REFUSED_BY_STREAMS
+from node.broker.queue_arguments import REFUSED_BY_STREAMS, argument_of
 
 DELIVERY_LIMIT: Final = 20
 """Of a quorum queue that sets none, from RabbitMQ 4."""
@@ -61,7 +61,7 @@ def kinds_on_rabbitmq(apply_to: str, keys: Collection[str], major: int) -> list[
 
 
 def kinds_on_warren(apply_to: str, keys: Collection[str]) -> list[str]:
-    skips_streams = any(f"x-{key}" in REFUSED_BY_STREAMS for key in keys)
+    skips_streams = any(argument_of(key) in REFUSED_BY_STREAMS for key in keys)
     return [kind for kind in APPLY_TO.get(apply_to, ()) if not (skips_streams and kind == "stream")]
 
 

@@ -21,12 +21,13 @@ from node.broker.metadata.declare_checks import (
 )
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import RESERVED_PREFIX, BindingRecord, QueueRecord
-from node.broker.queue_arguments import BY_GROUP_ID, QUEUE_ARGUMENTS, version_to_set
+from node.broker.queue_arguments import BY_GROUP_ID, DORMANT_IN_OLD_QUEUES, QUEUE_ARGUMENTS, version_to_set
 from node.broker.version import NEWEST, Behaviour
 from node.errors import PreconditionFailed
 from node.limits import NAME_BYTES_MAX
+from node.management.consequences import DORMANT
 from node.management.definitions.field_tables import exact_table, read_table, write_table
-from node.management.definitions.files import ONLINE_ARGUMENTS
+from node.management.definitions.files import BEFORE_1_1, ONLINE_ARGUMENTS
 from node.management.definitions.section import (
     EXACT_KEYS,
     Entity,
@@ -65,7 +66,7 @@ class QueueSection(Section):
 
     name = "queues"
     title = "queue"
-    fields = _DECLARED | {ONLINE_ARGUMENTS, "exclusive"}
+    fields = _DECLARED | {ONLINE_ARGUMENTS, BEFORE_1_1, "exclusive"}
     is_updatable = False
 
     def __init__(self, place: Callable[[str, str], int]) -> None:
@@ -95,12 +96,18 @@ class QueueSection(Section):
             "auto_delete": get_bool(raw, "auto_delete"),
             **tables,
             **({ONLINE_ARGUMENTS: get_object(raw, ONLINE_ARGUMENTS)} if raw.get(ONLINE_ARGUMENTS) else {}),
+            **({BEFORE_1_1: True} if BEFORE_1_1 in raw and get_bool(raw, BEFORE_1_1) else {}),
         }
 
     def warnings(self, raw: Entity) -> Iterator[str]:
         yield from super().warnings(raw)
         arguments = get_object(raw, "arguments")
         yield from ignored_queue_arguments(arguments)
+        if BEFORE_1_1 in raw and get_bool(raw, BEFORE_1_1):
+            for name in sorted(
+                DORMANT_IN_OLD_QUEUES.intersection(arguments) - set(get_object(raw, ONLINE_ARGUMENTS))
+            ):
+                yield f"the argument {name!r} is {DORMANT}"
         yield from _name_warnings(raw)
         if _OF_MQTT_SESSION.fullmatch(raw["name"]):
             yield "it comes without its MQTT session, so no client gets its messages: delete it"
@@ -112,6 +119,7 @@ class QueueSection(Section):
 
     def is_same(self, before: Entity, entity: Entity) -> bool:
         """RabbitMQ exports a type for every queue, also if it was declared without one."""
+        entity = {key: value for key, value in entity.items() if key != BEFORE_1_1}
         return super().is_same(_without_default_type(before), _without_default_type(entity))
 
     def commands(self, entity: Entity) -> list[Command]:
@@ -121,11 +129,21 @@ class QueueSection(Section):
         _check_name(entity, "name")
         # An export may have `amq.gen-` queues.
         is_generated = changes.strip_name(name).startswith(RESERVED_PREFIX)
+        version = Behaviour.RELEASE_1_0 if BEFORE_1_1 in entity else NEWEST
         properties = repr(
-            (arguments, entity.get(_TABLES[1]), entity["durable"], entity["auto_delete"], is_generated)
+            (
+                arguments,
+                entity.get(_TABLES[1]),
+                entity["durable"],
+                entity["auto_delete"],
+                is_generated,
+                version,
+            )
         )
         if properties != self._valid:
-            check_queue_arguments(vhost, name, arguments, durable=entity["durable"], exclusive=False)
+            check_queue_arguments(
+                vhost, name, arguments, durable=entity["durable"], exclusive=False, version=version
+            )
             check_stream_lifetime(
                 vhost, name, arguments, auto_delete=entity["auto_delete"], server_named=is_generated
             )
@@ -147,6 +165,9 @@ class QueueSection(Section):
         arguments = entity["arguments"]
         if not (arguments or ONLINE_ARGUMENTS in entity):
             return Behaviour.RELEASE_0_3
+        active = [*entity.get(ONLINE_ARGUMENTS, ()), *(() if BEFORE_1_1 in entity else arguments)]
+        if not DORMANT_IN_OLD_QUEUES.isdisjoint(active):
+            return Behaviour.RELEASE_1_1
         if arguments.get("x-order-by") == BY_GROUP_ID:
             return Behaviour.RELEASE_1_0
         if arguments.get(TYPE) == "stream":
@@ -315,6 +336,7 @@ def _queue_entity(metadata: MetadataMachine, record: QueueRecord | None) -> Enti
         "auto_delete": record.auto_delete,
         **write_table("arguments", record.arguments),
         **({ONLINE_ARGUMENTS: dict(changed)} if changed else {}),
+        **({BEFORE_1_1: True} if record.is_before_1_1 and record.active_table != record.table else {}),
     }
 
 
@@ -345,7 +367,7 @@ def _declare_queue(place: Callable[[str, str], int], entity: Entity, request_id:
         auto_delete=entity["auto_delete"],
         arguments=exact_table(entity, "arguments"),
         group=place(vhost, name),
-        session=0,
+        session=changes.SESSION_OF_1_0 if BEFORE_1_1 in entity else 0,
         server_named=changes.strip_name(name).startswith(RESERVED_PREFIX),
     )
 

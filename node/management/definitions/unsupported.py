@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata.policies.definition import ALTERNATE, FEDERATION_KEYS
-from node.broker.queue_arguments import COLOCATE, QUEUE_ARGUMENTS, STREAM_SETTINGS
+from node.broker.queue_arguments import COLOCATE, QUEUE_ARGUMENTS, STREAM_SETTINGS, argument_of
 from node.limits import NAME_BYTES_MAX
 from node.links.federation.upstreams import policy_errors
 from node.management.definitions.section import Entity
@@ -54,9 +54,9 @@ def ignored_policy_keys(apply_to: str, definition: Entity) -> Iterator[str]:
     for error in policy_errors(definition).values():
         yield f"it federates nothing: {error}"
     for key in definition:
-        if key not in (ALTERNATE, *FEDERATION_KEYS) and not has_effect(f"x-{key}"):
+        if key not in (ALTERNATE, *FEDERATION_KEYS) and not has_effect(argument_of(key)):
             yield _no_effect("key", key)
-        elif apply_to == "streams" and f"x-{key}" not in STREAM_SETTINGS:
+        elif apply_to == "streams" and argument_of(key) not in STREAM_SETTINGS:
             yield f"the key {key!r} has no effect on a stream"
 
 

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from node.broker.queue_arguments import UNIQUE, truth_of
 from node.core import NodeCore
 from node.links.federation.upstreams import UPSTREAM_SET
 from node.management.consequences import Consequence, Effect, Proposal, federation_ends, find_consequences
@@ -48,6 +49,11 @@ async def find_warnings(
             found += _lost_upstreams(step)
         elif isinstance(step.section, QueueSection) and entity["arguments"].get("x-queue-type") == "quorum":
             quorum_queues[entity["vhost"]] += 1
+            if product not in (None, "Warren") and truth_of(entity["arguments"].get(UNIQUE)):
+                text = f"{UNIQUE} has no effect on RabbitMQ's quorum queues, but drops duplicates on Warren"
+                found.append(
+                    Consequence("queue", entity["vhost"], entity["name"], Effect.UNLIKE_RABBITMQ, text)
+                )
         if are_nacks_free:
             found += _stricter_limit(step)
         await yield_if_due()

@@ -21,7 +21,7 @@ from node.broker.metadata import changes
 from node.broker.metadata.audit.commands import Detail, delete_ended, detailed, note
 from node.broker.metadata.effects import QueueDeclared
 from node.broker.metadata.records import BindingRecord, QueueRecord
-from node.broker.queue_arguments import read_settings
+from node.broker.queue_arguments import DORMANT_IN_OLD_QUEUES, read_settings
 from node.broker.queues import commands
 from node.errors import AccessRefused, AmqpError, NotFound, ResourceError
 from node.message.field_types import Table
@@ -36,7 +36,7 @@ from node.session.access.remote_checks import decided
 from node.session.clients.sequencer import Sequencer
 from node.session.flow_control import charges
 from node.session.pending_requests import Fields, Script, Task
-from node.session.topology import direct_reply, repeats
+from node.session.topology import direct_reply, new_arguments, repeats
 from node.session.topology.lookup import (
     await_metadata,
     await_move,
@@ -133,6 +133,13 @@ def declare_queue(
     session.may_own = session.may_own or exclusive
     is_stream = arguments.get("x-queue-type") == "stream"
     while True:  # the deadline of the requests limits how long this can go on
+        group = (
+            transient_group_of(node.node_id)
+            if exclusive
+            else node.place(session.vhost, name, is_stream=is_stream)
+        )
+        if arguments and not DORMANT_IN_OLD_QUEUES.isdisjoint(arguments):
+            yield from new_arguments.prepare(script, name, arguments, group)
         declared: QueueDeclared = yield from _change(
             script,
             changes.declare_queue,
@@ -140,9 +147,7 @@ def declare_queue(
             name,
             **flags,
             arguments=arguments,
-            group=transient_group_of(node.node_id)
-            if exclusive
-            else node.place(session.vhost, name, is_stream=is_stream),
+            group=group,
             session=session.id,
             server_named=is_server_named,
         )

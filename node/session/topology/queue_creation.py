@@ -63,12 +63,13 @@ class QueueCreator:
 
 def create_command(metadata: MetadataMachine, record: QueueRecord) -> commands.Parts:
     """The commands that create a queue in its group, with its effective arguments."""
-    config = commands.QueueConfig(record.durable, record.exclusive, record.auto_delete, record.table)
+    table = record.active_table if record.is_before_1_1 else record.table
+    config = commands.QueueConfig(record.durable, record.exclusive, record.auto_delete, table)
     created = commands.create_queue(0, record.uid, config.encode())
     if (move := metadata.moves.unsettled.get(record.uid)) is not None and move.target == record.group:
         created = await_import(0, record.uid, move.id) + created
     current = metadata.topology.queue_by_uid(record.uid)
-    is_changed = current is not None and current.effective_arguments != current.table
+    is_changed = current is not None and current.effective_arguments != table
     return created + arguments_command(metadata, record.uid, 0) if is_changed else created
 
 

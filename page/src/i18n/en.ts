@@ -166,6 +166,10 @@ export const en = {
       priority: ["priority", "It orders messages by their priority"],
       stream: ["stream", "Reading does not remove its messages"],
       ordered: ["ordered", "The messages of one key are processed one at a time"],
+      fair: ["fair", "Its keys share the consumers"],
+      throttled: ["throttled", "A rate or a number of unacked messages limits its deliveries"],
+      unique: ["unique", "It drops a message while its like is in the queue"],
+      dormant: ["dormant argument", "An argument from before release 1.1 has no effect until you switch it on"],
       retains: ["replay", "It retains acknowledged messages"],
       single_active: ["single consumer", "One consumer is active at a time"],
     } as Record<string, readonly [string, string]>,
@@ -199,6 +203,7 @@ export const en = {
     down: (nodes: string) => `No replica of this queue responds. Start the nodes that have them: ${nodes}.`,
     shard: (n: string, nodes: string) => `In shard ${n}, on ${nodes}.`,
     where: (leader: string, nodes: string) => `Leader: ${leader}. Replicas online: ${nodes}.`,
+    noEffect: "No effect:",
     sources: {
       argument: "queue argument",
       change: "changed at runtime",

@@ -56,7 +56,7 @@ def form(*fields: tuple[str, bytes]) -> bytes:
         ({"policies": [POLICY | {"apply_to": "all"}]}, "'apply_to' is not read"),
         (queue(x_queue_mode="lazy", owner="me"), "the argument 'x-queue-mode' has no effect"),
         (queue(x_queue_leader_locator="min-masters"), "the argument 'x-queue-leader-locator' has no effect"),
-        (queue(x_message_deduplication=True), "the argument 'x-message-deduplication' has no effect"),
+        (queue(x_cache_size=128), "the argument 'x-cache-size' has no effect"),
         (queue(message_ttl=5), "write 'x-message-ttl'"),
         ({"queues": [QUEUE | {"Durable": False}]}, "'Durable' is not read"),
         ({"queues": [QUEUE | {"type": "stream"}]}, "'type' is not read"),

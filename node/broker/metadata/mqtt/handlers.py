@@ -116,8 +116,9 @@ class MqttCommands(MetadataPart):
             )
         if old is not None:
             yield from self._topology.drop_queue(old.record.uid, QueueEnd.REPLACED)
+        uid, is_old = self._context.new_uid(meta), version < Behaviour.RELEASE_1_1
         return self._topology.add_queue(
-            self._context.new_uid(meta), host, name, group, True, False, arguments, None
+            uid, host, name, group, True, False, arguments, None, is_before_1_1=is_old
         )
 
     def _check_version(self) -> None:

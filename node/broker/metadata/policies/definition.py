@@ -7,11 +7,14 @@ from collections.abc import Callable
 from functools import lru_cache
 from typing import Any
 
+from node.broker.argument_conflicts import find_conflicts
 from node.broker.argument_tables import CACHED_TABLES_MAX, EMPTY, Arguments, decode_table, encode_table, term
 from node.broker.queue_arguments import (
+    DORMANT_IN_OLD_QUEUES,
     QUEUE_ARGUMENTS,
     QueueArgument,
     age_ms,
+    argument_of,
     declares_stream,
     interval_ns,
     version_to_set,
@@ -112,20 +115,27 @@ def check_definition(definition: Arguments, *, is_operator: bool) -> None:
         error = validation_error(key, value, is_operator=is_operator)
         if error:
             raise PreconditionFailed(f"Validation failed\n\n{term(value)} {error}\n")
+    for conflict in find_conflicts({argument_of(key): value for key, value in definition.items()}):
+        if conflict.winner:
+            raise PreconditionFailed(f"Validation failed\n\n{conflict.advice}\n")
 
 
 def version_of_definition(definition: Arguments, *, is_operator: bool = False) -> Behaviour:
     """The version that all nodes need before a policy with this definition is set."""
     if is_operator and "retain-acked" in definition:
         return Behaviour.RELEASE_1_0
-    return version_to_set({f"x-{key}": value for key, value in definition.items()})
+    return version_to_set({argument_of(key): value for key, value in definition.items()})
 
 
 def validation_error(key: str, value: Any, *, is_operator: bool) -> str:
     """Why a setting is invalid, worded to follow its value in a sentence. Empty if it is valid."""
     if not _is_known(key, is_operator=is_operator):
         return "cannot be set: such a policy has no setting with this name"
-    return "" if _is_valid(key, value) else f"is not a valid {TITLES.get(key, key)}"
+    if _is_valid(key, value):
+        return ""
+    error, name = f"is not a valid {TITLES.get(key, key)}", argument_of(key)
+    advice = QUEUE_ARGUMENTS[name].check(value, {}) if name in DORMANT_IN_OLD_QUEUES else None
+    return f"{error}: " + advice.strip('"') if advice else error
 
 
 def _is_known(key: str, *, is_operator: bool) -> bool:
@@ -135,7 +145,7 @@ def _is_known(key: str, *, is_operator: bool) -> bool:
 
 
 def _policy_argument(key: str) -> QueueArgument | None:
-    row = QUEUE_ARGUMENTS.get(f"x-{key}")
+    row = QUEUE_ARGUMENTS.get(argument_of(key))
     return row if row is not None and row.by_policy else None
 
 
@@ -190,7 +200,7 @@ def explain(
 
 
 def _as_arguments(definition: bytes) -> dict[str, Any]:
-    return {f"x-{key}": value for key, value in decode_table(definition or EMPTY).items()}
+    return {argument_of(key): value for key, value in decode_table(definition or EMPTY).items()}
 
 
 def _settings(definition: bytes, *, is_stream: bool) -> dict[str, Any]:

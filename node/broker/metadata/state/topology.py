@@ -19,7 +19,7 @@ from node.broker.metadata.effects import QueueDeleted, QueueEnd
 from node.broker.metadata.graph import IMPLICIT_UID, Binding, BindingKey, ExchangeNode, QueueNode
 from node.broker.metadata.policies.lookup import PolicyLookup
 from node.broker.metadata.records import BindingRecord, ExchangeRecord, Owner, QueueRecord, RouteTrace
-from node.broker.metadata.rows import OnlineRow, RowKind
+from node.broker.metadata.rows import SINCE_1_1, OnlineRow, RowKind
 from node.broker.metadata.state.context import MetadataContext, MetadataPart
 from node.broker.metadata.state.tombstones import Tombstones
 from node.broker.metadata.vhost import Vhost
@@ -237,6 +237,14 @@ class Topology(MetadataPart):
             return locked_error(record)
         return record
 
+    def proposed_queue(self, vhost: str, name: str, table: bytes) -> QueueRecord | None:
+        """A record with the policies that a new queue would have. None: the name is taken, or the vhost is gone."""
+        host = self._vhosts.get(vhost)
+        if host is None or name in host.queues:
+            return None
+        lookup = PolicyLookup(host.vhost_policies, settings_of(table).type, name)
+        return QueueRecord(0, vhost, name, 0, True, False, table, None, lookup)
+
     def find_exchange(self, vhost: str, name: str) -> ExchangeRecord | SoftError:
         """The exchange, or 404."""
         return self.exchange(vhost, name) or NotFound(f"no {describe_exchange(vhost, name)}")
@@ -254,11 +262,14 @@ class Topology(MetadataPart):
         table: bytes,
         owner: Owner | None,
         place: Callable[[QueueRecord], int] | None = None,
+        *,
+        is_before_1_1: bool,
     ) -> QueueRecord:
         """`place` may choose another group, by the settings that the queue will have."""
         table = intern_table(table)
         lookup = PolicyLookup(host.vhost_policies, settings_of(table).type, name)
         record = QueueRecord(uid, host.name, name, group, durable, auto_delete, table, owner, lookup)
+        record.is_before_1_1 = is_before_1_1
         if place is not None:
             record.group = group = place(record)
         node = self._queues[uid] = host.add_queue(record)
@@ -339,8 +350,11 @@ class Topology(MetadataPart):
         match kind:
             case RowKind.QUEUE:
                 vhost, name, group, durable, auto_delete, arguments, exclusive, node, session = fields
-                owner = Owner(node, session) if exclusive else None
-                self.add_queue(uid, self._vhosts[vhost], name, group, durable, auto_delete, arguments, owner)
+                owner = Owner(node & ~SINCE_1_1, session) if exclusive else None
+                host, is_old = self._vhosts[vhost], not node & SINCE_1_1
+                self.add_queue(
+                    uid, host, name, group, durable, auto_delete, arguments, owner, is_before_1_1=is_old
+                )
             case RowKind.BINDING:
                 vhost, source, to_exchange, destination, key, arguments = fields
                 host = self._vhosts[vhost]

@@ -11,7 +11,7 @@ from node.broker.argument_tables import decode_table, encode_table
 from node.broker.events import EXCHANGES_SINCE, NO_DESTINATION, is_event_exchange
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata.accounts.limits import QUEUES, is_reached, too_many_queues
-from node.broker.metadata.changes import ChangeKind
+from node.broker.metadata.changes import SESSION_OF_1_0, ChangeKind
 from node.broker.metadata.declare_checks import (
     are_plain,
     changed_online,
@@ -199,22 +199,19 @@ class TopologyCommands(MetadataPart):
             _check_not_reserved("queue", name)
         table = decode_table(arguments)
         owner = Owner(meta.origin, session) if exclusive else None
+        version = self._context.version
+        if session == SESSION_OF_1_0:
+            version = min(version, Behaviour.RELEASE_1_0)
         node = host.queues.get(name)
         if node is not None:
             check_same_queue(
-                node.record,
-                table,
-                durable=durable,
-                auto_delete=auto_delete,
-                owner=owner,
-                version=self._context.version,
+                node.record, table, durable=durable, auto_delete=auto_delete, owner=owner, version=version
             )
             self._context.found_uid = node.record.uid
             return QueueDeclared(node.record, created=False)
         limit = self._limits.of(Scope.VHOST, vhost)
         if limit and is_reached(limit, QUEUES, len(host.queues)):
             raise too_many_queues(vhost, name, limit[QUEUES])
-        version = self._context.version
         if not are_plain(arguments, version, durable=durable, exclusive=exclusive):
             check_name_prefix(table)
             if version >= Behaviour.RELEASE_0_5:
@@ -224,9 +221,13 @@ class TopologyCommands(MetadataPart):
                 arguments = encode_table({key: table[key] for key in table if key != "x-name-prefix"})
         if exclusive:
             group, durable = transient_group_of(meta.origin), False
-        uid = self._context.new_uid(meta)
+        uid, place, is_old = (
+            self._context.new_uid(meta),
+            self._moves.shard_for,
+            version < Behaviour.RELEASE_1_1,
+        )
         record = self._topology.add_queue(
-            uid, host, name, group, durable, auto_delete, arguments, owner, self._moves.shard_for
+            uid, host, name, group, durable, auto_delete, arguments, owner, place, is_before_1_1=is_old
         )
         return QueueDeclared(record, created=True)
 

@@ -5,7 +5,7 @@ from functools import lru_cache
 from hashlib import md5
 from typing import Final
 
-from node.broker.queue_arguments import QUEUE_ARGUMENTS
+from node.broker.queue_arguments import QUEUE_ARGUMENTS, UNIQUE
 from node.limits import NAME_BYTES_MAX
 from node.message.field_types import FieldValue, Long, Table, encode_shortstr
 from node.protocols.stomp.wire.errors import FrameRefused, quoted
@@ -96,12 +96,14 @@ def _erlang_string(text: bytes) -> bytes:
 
 
 def _arguments(headers: Headers) -> Table:
-    """Headers have no types. An argument that takes no text gets the number or boolean that its text spells."""
+    """Headers have no types. An argument that is no text gets the number or boolean that its text spells."""
     texts = {
         text_of(name): value.strip() for name, value in headers.items() if text_of(name) in QUEUE_ARGUMENTS
     }
     return {
-        name: typed(text) if QUEUE_ARGUMENTS[name].check(text_of(text), texts) else text_of(text)
+        name: typed(text)
+        if name == UNIQUE or QUEUE_ARGUMENTS[name].check(text_of(text), texts)
+        else text_of(text)
         for name, text in texts.items()
     }
 

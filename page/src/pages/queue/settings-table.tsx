@@ -24,7 +24,10 @@ export function Settings({ queue, onChange }: { queue: Queue; onChange: () => vo
               <tr key={name}>
                 <th scope="row">{name}</th>
                 <td><code>{JSON.stringify(setting.value)}</code> <small class="hint">{humanized(name, setting.value)}</small></td>
-                <td class="hint"><Source vhost={queue.vhost} of={setting} /></td>
+                <td class="hint">
+                  <Source vhost={queue.vhost} of={setting} />
+                  {setting.no_effect && <div><strong>{texts.noEffect}</strong> <span lang="en">{setting.no_effect}</span></div>}
+                </td>
               </tr>
             ))}
           </tbody>

@@ -14,7 +14,8 @@ from typing import Annotated, Any
 
 from pydantic import Field
 
-from node.broker.argument_tables import EMPTY, check_unframed
+from node.broker.argument_conflicts import find_conflicts
+from node.broker.argument_tables import EMPTY, check_unframed, decode_table
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.permissions import check_pattern
 from node.broker.metadata.policies.definition import (
@@ -35,7 +36,7 @@ from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.responses.pagination import Listing
 from node.management.api.warnings import preview, warning_of
-from node.management.consequences import Proposal
+from node.management.consequences import DORMANT, Proposal
 from node.management.interfaces import Command
 from node.management.links import LinkChanges
 from node.session.access.access_control import Writer
@@ -254,14 +255,20 @@ def queue_policy_fields(record: QueueRecord) -> dict[str, Any]:
 
 
 def effective_settings(record: QueueRecord) -> dict[str, Any]:
-    """Each effective setting of a queue, with its source."""
+    """Each setting of a queue, with its source. `no_effect` says why one is dormant, or loses to another."""
     policies = {"operator_policy": record.operator_policy, "policy": record.policy}
     tables = [each.table if each is not None else EMPTY for each in policies.values()]
     names = {source: each.name for source, each in policies.items() if each is not None}
-    return {
+    shown = {
         key: {"value": value, "source": source, "policy": names.get(source)}
-        for key, (value, source) in explain(record.table, record.online, *tables).items()
+        for key, (value, source) in explain(record.active_table, record.online, *tables).items()
     }
+    for conflict in find_conflicts(decode_table(record.effective_arguments)):
+        shown[conflict.loser.removeprefix("x-")]["no_effect"] = conflict.advice
+    for name, value in record.arguments.items():
+        dormant = {"value": value, "source": "argument", "policy": None, "no_effect": DORMANT}
+        shown.setdefault(name.removeprefix("x-"), dormant)
+    return shown
 
 
 def exchange_policy_fields(record: ExchangeRecord) -> dict[str, Any]:

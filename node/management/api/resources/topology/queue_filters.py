@@ -5,6 +5,7 @@ from typing import Any, Final
 
 from pydantic import Field
 
+from node.broker.argument_tables import decode_table
 from node.broker.metadata.records import QueueRecord
 from node.broker.queue_arguments import Settings
 from node.management.api import errors
@@ -15,11 +16,19 @@ from node.management.partial_results import check_shards_reachable
 from node.management.stats.queue_reader import QueueReader, read_queues
 from node.system.cooperative import CHEAP_BATCH_SIZE, filter_cooperatively
 
-FILTERS: Final = ("mqtt", "not_mqtt", "no_consumer", "growing", "stream", "losing")
+FILTERS: Final = ("mqtt", "not_mqtt", "no_consumer", "growing", "stream", "losing", "dormant")
 FEATURES: Final[dict[str, Callable[[Settings], object]]] = {
     "stream": lambda settings: settings.is_stream,
     "retains": lambda settings: settings.retain_acked,
     "ordered": lambda settings: settings.order_by,
+    "fair": lambda settings: settings.fair_by,
+    "throttled": lambda settings: (
+        settings.delivery_rate
+        or settings.unacked_max
+        or settings.key_delivery_rate
+        or settings.key_unacked_max
+    ),
+    "unique": lambda settings: settings.is_unique,
     "ttl": lambda settings: settings.ttl_ms >= 0,
     "expires": lambda settings: settings.expires_ms,
     "limit": has_limit,
@@ -35,7 +44,10 @@ class QueueFilterParams(Model):
 
 
 def show_marks(request: ApiRequest, record: QueueRecord, reader: QueueReader) -> dict[str, Any]:
-    features = [name for name, has in FEATURES.items() if has(record.settings)]
+    settings = record.settings
+    features = [name for name, has in FEATURES.items() if has(settings)]
+    if _has_dormant(record):
+        features.append("dormant")
     return {
         "features": ["mqtt", *features] if is_mqtt(request, record) else features,
         "messages_growth": reader.growth(record),
@@ -52,6 +64,8 @@ async def filter_queues(request: ApiRequest, records: list[QueueRecord]) -> list
         records = await filter_cooperatively(lambda record: is_mqtt(request, record), records)
     if "not_mqtt" in wanted:
         records = await filter_cooperatively(lambda record: not is_mqtt(request, record), records)
+    if "dormant" in wanted:
+        records = await filter_cooperatively(_has_dormant, records)
     if "stream" in wanted:
         records = await filter_cooperatively(lambda record: record.settings.is_stream, records)
     if {"no_consumer", "growing", "losing"}.isdisjoint(wanted):
@@ -80,6 +94,14 @@ def _wanted(request: ApiRequest) -> Sequence[str]:
 def is_mqtt(request: ApiRequest, record: QueueRecord) -> bool:
     """Not by its name: an import brings the queues of RabbitMQ's sessions, which no session here uses."""
     return request.metadata.subscribers.queue(record.uid) is not None
+
+
+def _has_dormant(record: QueueRecord) -> bool:
+    """Whether a declared argument is dormant, and neither a change nor a policy sets it."""
+    return (
+        record.is_before_1_1
+        and not record.arguments.keys() <= decode_table(record.effective_arguments).keys()
+    )
 
 
 def _is_unused(record: QueueRecord, reader: QueueReader) -> bool:

@@ -3,6 +3,7 @@
 import math
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from itertools import chain
 from operator import attrgetter, itemgetter
@@ -11,8 +12,8 @@ from typing import Any, NamedTuple
 from pydantic import Field
 
 from cluster.types import owner_of, transient_group_of
-from node.broker.argument_tables import check_unframed
-from node.broker.metadata.declare_checks import changed_online, describe_queue, locked_error
+from node.broker.argument_tables import check_unframed, encode_table
+from node.broker.metadata.declare_checks import changed_online, check_key_limits, describe_queue, locked_error
 from node.broker.metadata.records import QueueRecord
 from node.broker.version import NEWEST
 from node.errors import AmqpError, NotFound
@@ -160,6 +161,7 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
         proposal = Proposal()
         with suppress(AmqpError):  # the change has the last word: this node may not know the queue yet
             proposal = _propose(request, arguments)
+        _check_key_limits(proposal, arguments)
         async with warning_of(request, proposal):
             await request.node.changes.change_queue(
                 request.caller, request["vhost"], request["queue"], arguments
@@ -174,7 +176,15 @@ class QueueDryRun(
     @takes(QueuePatchBody)
     async def patch(self, request: ApiRequest) -> dict[str, Any]:
         """Preview the change."""
-        return await preview(request, _propose(request, request.body(QueuePatchBody).arguments))
+        arguments = request.body(QueuePatchBody).arguments
+        proposal = _propose(request, arguments)
+        _check_key_limits(proposal, arguments)
+        return await preview(request, proposal)
+
+
+def _check_key_limits(proposal: Proposal, arguments: dict[str, Any]) -> None:
+    for record, online in proposal.online.items():
+        check_key_limits(replace(record, online=encode_table(online)), arguments)
 
 
 def _propose(request: ApiRequest, arguments: dict[str, Any]) -> Proposal:
