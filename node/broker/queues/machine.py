@@ -367,11 +367,11 @@ class QueueMachine:
     def order(self, uid: int) -> OrderSummary | None:
         """None: there is no such ordered queue here."""
         order = order_of(self._queues.get(uid) or self._sealed(uid))
-        return summarize_order(order) if order is not None else None
+        return summarize_order(order) if order is not None and order.is_ordered else None
 
-    def busy_keys(self, uid: int, count: int) -> list[BusyKey]:
+    def busy_keys(self, uid: int, count: int, only: int | None = None) -> list[BusyKey]:
         order = order_of(self._queues.get(uid))
-        return busy_keys(self._queues[uid], order, count) if order is not None else []
+        return busy_keys(self._queues[uid], order, count, only) if order is not None else []
 
     def consumers_above(self, uid: int, priority: int) -> ConsumerSummary | None:
         queue = self._queues.get(uid)

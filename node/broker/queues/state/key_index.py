@@ -8,14 +8,18 @@ Unlike those of other rows, the numbers are little-endian: `bisect` searches the
 
 from array import array
 from bisect import bisect_left, bisect_right
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import compress
 from sys import getsizeof
 from typing import Final
 
+from cluster.replication.steps import Steps
 from node.sizes import NUMBER_BYTES, PAIR_BYTES, shallow_bytes
 
 SEGMENT_POSITIONS = 32_768
 """A change moves up to 320 KiB in memory, and a search may ask each segment."""
+_STEP_RECORDS: Final = 256
 _RECORD_BYTES: Final = 10
 _SPAN_BYTES: Final = 24
 
@@ -71,6 +75,27 @@ class KeyIndex:
     def count_of(self, key: int) -> int:
         first = self.first_of(key)
         return sum([count for _, count in self._find(key, first)]) if first >= 0 else 0
+
+    def count_all(self) -> Steps[Counter[int]]:
+        """The `count_of` each key. The index may change between the steps: a segment counts as it is at its first."""
+        counts = Counter[int]()
+        for number in self._numbers[:]:
+            segment = self._segments.get(number, b"")
+            keys, slots = _columns_of(segment if isinstance(segment, bytes) else b"".join(segment))
+            at, first_slot = 0, self._start - number * SEGMENT_POSITIONS
+            while at < len(keys):
+                end = bisect_right(keys, keys[at], at)
+                if end - at < _STEP_RECORDS // 16:  # among small keys, a look at each message is faster
+                    end = at + _STEP_RECORDS
+                    some = keys[at:end]
+                    counts.update(
+                        compress(some, map(first_slot.__le__, slots[at:end])) if first_slot > 0 else some
+                    )
+                elif count := end - bisect_left(slots, first_slot, at, end):
+                    counts[keys[at]] += count
+                at = end
+                yield
+        return counts
 
     def add(self, key: int, position: int) -> None:
         """The position must be behind all others."""

@@ -59,6 +59,13 @@ class ParkedRuns:
         for run in runs:
             self.append(run)
 
+    def run_at(self, position: int) -> Run:
+        number, slot = divmod(position, BLOCK_POSITIONS)
+        if number not in self.packed:
+            return self._tail[slot]
+        runs, slots = self.packed[number]
+        return packed.run_of(columns.record(runs, slots.index(slot)))
+
     def take_at(self, position: int) -> Run:
         number, slot = divmod(position, BLOCK_POSITIONS)
         if number in self.packed:

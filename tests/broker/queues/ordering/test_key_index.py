@@ -1,9 +1,11 @@
 """The index of parked messages answers like a plain list, and is stored from `Behaviour.RELEASE_1_0` on."""
 
 import random
+from collections import Counter
 
 import pytest
 
+from cluster.replication.steps import finish
 from node.broker.queues.checkpoint.layout import LANE_KEY
 from node.broker.queues.ordering import rows as key_orders
 from node.broker.queues.state.key_index import KeyIndex
@@ -47,6 +49,21 @@ def test_index_finds_what_a_search_of_all_messages_finds(seed: int) -> None:
         positions = [position for position, run in parked.items() if key_of(run) == key]
         assert parked.by_key.count_of(key) == len(positions)
         assert parked.by_key.first_of(key) == min(positions, default=-1)
+        assert all(key_of(parked.run_at(position)) == key for position in positions)
+        assert dict(finish(parked.by_key.count_all())) == Counter([key_of(run) for _, run in parked.items()])
+
+
+def test_large_and_small_keys_are_counted_in_steps_while_the_index_changes() -> None:
+    draw, index = random.Random(1), KeyIndex()
+    keys = [7] * 50 + [draw.choice([500, draw.randrange(1_000)]) for _ in range(5_000)]
+    for position, key in enumerate(keys):
+        index.add(key, position)
+    index.drop_before(256)
+    steps = index.count_all()
+    for position in range(1_000, 1_008):
+        next(steps)
+        index.remove(keys[position], position)
+    assert dict(finish(steps)) == Counter(keys[256:])
 
 
 def test_rows_of_the_last_release_have_no_index_and_give_the_same_one() -> None:
