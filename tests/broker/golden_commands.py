@@ -391,6 +391,15 @@ def _declare_queue(rng: random.Random) -> Parts:
     return changes.declare_queue(1, "/", _name(rng), arguments=arguments, **place, **flags)
 
 
+def _declare_with_limits(rng: random.Random) -> Parts:
+    """Perhaps as a queue of release 1.0, with a wrong value, or with a key that a change then contradicts."""
+    name, session = f"limited{rng.randrange(6)}", rng.choice((1, changes.SESSION_OF_1_0))
+    arguments: Table = {"x-fair-by": "routing-key", "x-delivery-rate": rng.choice(("1/s", "2/s", "3"))}
+    flags = {"durable": True, "exclusive": False, "auto_delete": False}
+    declared = changes.declare_queue(1, "/", name, arguments=arguments, group=1, session=session, **flags)
+    return declared + changes.change_queue(1, "/", name, {"x-order-by": "group-id"})
+
+
 def _declare_as_rabbitmq_4(rng: random.Random) -> Parts:
     arguments: Table = {
         "x-queue-version": 1,
@@ -530,6 +539,7 @@ CHANGES: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (1, lambda rng: changes.bind_exchange(1, "/", "amq.topic", TRACE_EXCHANGE, _name(rng), {})),
     (2, lambda rng: changes.set_tracing(1, rng.choice(("/", _name(rng))), **_flags(rng, "is_on"))),
     (2, _declare_as_rabbitmq_4),
+    (2, _declare_with_limits),
     (1, lambda rng: changes.clear_permissions(1, _name(rng), "/")),
     (2, lambda rng: changes.set_topic_permission(1, _name(rng), "/", _name(rng), "^x", "")),
     (1, lambda rng: changes.clear_topic_permissions(1, _name(rng), "/", rng.choice(("", "a")))),
