@@ -143,7 +143,7 @@ class Transfers:
         self._alarm_ms = {key: self._alarm_ms.get(key, run_ms) for key in keys}
         for uid, plan, node in keys:
             is_overdue = run_ms >= self._alarm_ms[uid, plan, node] + ALARM_MS_MAX
-            if is_overdue and uid in self.running and self.running[uid].burdens(node):
+            if is_overdue and uid in self.running and self.running[uid].holds_memory_on(node):
                 self._alarm_ms |= {(uid, plan, each): run_ms for each in alarmed}
                 self.running[uid].give_up_for(node)
         if alarmed and not any(each.activity in _SENDING for each in self.running.values()):
@@ -193,7 +193,7 @@ class Transfer:
         is_racing = self.activity in (*_SENDING, Activity.AWAITS_GROUP) and not self._is_idle
         return self._convergence.limit(self._host.clock.now_ms) if is_racing else 0
 
-    def burdens(self, node: int) -> bool:
+    def holds_memory_on(self, node: int) -> bool:
         """Whether it keeps memory of a node that has the alarm, and will not soon end."""
         if self._uid in self._moves.active or self._is_sealed():
             return False
