@@ -7,7 +7,7 @@ import pytest
 
 from node.broker.queues import witness
 from node.control.queue_moves import copy_sender
-from node.management.api.resources.messages import moved_names
+from node.management.api.resources.messages import moved_ids
 from node.message.properties import BasicProperties
 from node.session.flow_control.output_budget import OutputBudget
 from tests.management.api.resources.topology.test_queue_moves import COUNT, QUEUE, Site
@@ -30,9 +30,9 @@ KINDS = {
 @pytest.fixture(autouse=True)
 def small_parts(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(copy_sender, "COMMAND_BYTES_MAX", 3_000)
-    monkeypatch.setattr(moved_names, "LISTED_MIN", 2)
+    monkeypatch.setattr(moved_ids, "LISTED_MIN", 2)
     monkeypatch.setattr("node.broker.queues.moves.entry_runs.BLOCK_RUNS", 4)
-    monkeypatch.setattr(moved_names, "PART_NAMES_MAX", 30)
+    monkeypatch.setattr(moved_ids, "PART_IDS_MAX", 30)
     monkeypatch.setattr("node.broker.queues.state.lane.BLOCK_RUNS", 8)
 
 

@@ -23,7 +23,7 @@ from node.management.api.resource import Payload, Resource
 from node.management.api.resources.connections import visible_consumers
 from node.management.api.resources.messages.amqp10 import show_amqp10
 from node.management.api.resources.messages.history_search import local_search
-from node.management.api.resources.messages.moved_names import translate
+from node.management.api.resources.messages.moved_ids import translate
 from node.management.api.resources.messages.remote_search import RemoteSearch
 from node.management.api.resources.messages.search import (
     NUMBER_DIGITS_MAX,

@@ -26,52 +26,52 @@ from node.system.cooperative import yield_if_due
 
 PART_S: Final = 0.5
 """After so long a replica ends its response, well before the timeout of the query."""
-PART_NAMES_MAX = 2_000
+PART_IDS_MAX = 2_000
 LISTED_MIN = 1_024
 """After so many entries, and whenever they have doubled, a search looks whether it needs any later ones."""
 
 
-class TranslateNames(ShardQuery, about="provenances"):
-    """The first row is the generation of the queue. A row follows for each of the first `names`, which ascend."""
+class TranslateIds(ShardQuery, about="provenances"):
+    """The first row is the generation of the queue. A row follows for each of the first `ids`, which ascend."""
 
     uid: int
-    names: list[tuple[int, int, int, int]]
+    ids: list[tuple[int, int, int, int]]
     is_reverse: bool
 
 
 async def translate(
-    stats: ClusterStats, record: QueueRecord, names: Sequence[Provenance], *, is_reverse: bool = False
+    stats: ClusterStats, record: QueueRecord, ids: Sequence[Provenance], *, is_reverse: bool = False
 ) -> tuple[int, dict[Provenance, Provenance]]:
     """The generation of a queue, and the places of these provenances, or the reverse. A place has that generation.
 
-    A message that is gone gets a name between those of its neighbours, which may be that of the next one.
+    A message that is gone gets an id between those of its neighbours, which may be that of the next one.
     """
     metadata = stats.local.core.metadata
     if metadata.version < Behaviour.RELEASE_1_1 or metadata.moves.last(record.uid) is NO_MOVE:
-        return 0, dict(zip(names, names, strict=True))
-    left, found = sorted(set(names)), dict[Provenance, Provenance]()
+        return 0, dict(zip(ids, ids, strict=True))
+    left, found = sorted(set(ids)), dict[Provenance, Provenance]()
     while True:
-        query = TranslateNames([record.group], record.uid, [*left[:PART_NAMES_MAX]], is_reverse)
+        query = TranslateIds([record.group], record.uid, [*left[:PART_IDS_MAX]], is_reverse)
         generation, *rows = await stats.query_shard(query)
         found.update(zip(left, map(Provenance._make, rows), strict=False))
         if not (left := left[len(rows) :]):
             return generation, found
 
 
-async def answer_translation(core: NodeCore, query: TranslateNames) -> AsyncIterator[list[Any]]:
-    (group,), names = query.shards, list(map(Provenance._make, query.names))
+async def answer_translation(core: NodeCore, query: TranslateIds) -> AsyncIterator[list[Any]]:
+    (group,), ids = query.shards, list(map(Provenance._make, query.ids))
     if (machine := core.shards.get(group)) is None:
         yield [[]]
     elif (queue := machine.stored_queues().get(query.uid)) is None:
-        yield [[group], 0, *names]
+        yield [[group], 0, *ids]
     else:
         translator, rows = (
-            _Translator(core, group, EntryRuns(queue), names, is_reverse=query.is_reverse),
+            _Translator(core, group, EntryRuns(queue), ids, is_reverse=query.is_reverse),
             list[Provenance](),
         )
         ends_s = 0.0
-        for name in names:
-            rows.append(await translator.translate(name))
+        for sought in ids:
+            rows.append(await translator.translate(sought))
             if time.monotonic() > (ends_s := ends_s or time.monotonic() + PART_S):
                 break
             await yield_if_due()
@@ -79,7 +79,7 @@ async def answer_translation(core: NodeCore, query: TranslateNames) -> AsyncIter
 
 
 class _Span(NamedTuple):
-    """Consecutive messages: the name of the first as the caller has it, and as it wants it."""
+    """Consecutive messages: the id of the first as the caller has it, and as it wants it."""
 
     given: Provenance
     wanted: Provenance
@@ -90,26 +90,26 @@ class _Translator:
     """For one query. The queue may change meanwhile: its blocks do not, and an entry that dies is left out."""
 
     def __init__(
-        self, core: NodeCore, group: int, runs: EntryRuns, names: list[Provenance], *, is_reverse: bool
+        self, core: NodeCore, group: int, runs: EntryRuns, ids: list[Provenance], *, is_reverse: bool
     ) -> None:
         self._core = core
         self._group = group
         self._runs = runs
         self._is_reverse = is_reverse
-        self._last_name = max(filter(self._needs_search, names), default=NOWHERE)
+        self._last_id = max(filter(self._needs_search, ids), default=NOWHERE)
         self._indexes: list[int] | None = None
         self._firsts: dict[int, _Span] = {}
         self._damaged: list[int] = []
         self._last_read: tuple[int, list[_Span]] = (0, [])
 
-    async def translate(self, name: Provenance) -> Provenance:
-        if not self._needs_search(name):
-            return name
-        if self._is_reverse and (own := await self._read(name.log_index, [name.command_offset])):
-            return own[0].wanted.after(name.record - own[0].given.record)
-        before, behind = await self._neighbours(name)
-        if before and before.given <= name < before.given.after(before.messages):
-            return before.wanted.after(name.record - before.given.record)
+    async def translate(self, sought: Provenance) -> Provenance:
+        if not self._needs_search(sought):
+            return sought
+        if self._is_reverse and (own := await self._read(sought.log_index, [sought.command_offset])):
+            return own[0].wanted.after(sought.record - own[0].given.record)
+        before, behind = await self._neighbours(sought)
+        if before and before.given <= sought < before.given.after(before.messages):
+            return before.wanted.after(sought.record - before.given.record)
         end = before.wanted.after(before.messages) if before else NOWHERE
         for index in () if self._is_reverse else sorted(self._damaged):
             if end.log_index < index and (behind is None or index < behind.wanted.log_index):
@@ -118,15 +118,15 @@ class _Translator:
         # A cursor at the end of a run must stay in its command, by which `browse` finds the run again.
         return (
             end
-            if behind is None or (before and name == before.given.after(before.messages))
+            if behind is None or (before and sought == before.given.after(before.messages))
             else behind.wanted
         )
 
-    def _needs_search(self, name: Provenance) -> bool:
-        return name.log_index > 0 and (self._is_reverse or name.generation < self._runs.generation)
+    def _needs_search(self, sought: Provenance) -> bool:
+        return sought.log_index > 0 and (self._is_reverse or sought.generation < self._runs.generation)
 
-    async def _neighbours(self, name: Provenance) -> tuple[_Span | None, _Span | None]:
-        """The last span that does not begin behind a name, and the next."""
+    async def _neighbours(self, sought: Provenance) -> tuple[_Span | None, _Span | None]:
+        """The last span that does not begin behind an id, and the next."""
         if self._indexes is None:
             self._indexes = await self._list_entries()
         indexes = self._indexes
@@ -136,17 +136,17 @@ class _Translator:
             if indexes[middle] not in self._firsts and not await self._spans_in(indexes[middle]):
                 del indexes[middle]
                 high -= 1
-            elif self._firsts[indexes[middle]].given <= name:
+            elif self._firsts[indexes[middle]].given <= sought:
                 low = middle + 1
             else:
                 high = middle
         spans = (await self._spans_in(indexes[low - 1]) or [self._firsts[indexes[low - 1]]]) if low else []
-        at = bisect_right(spans, name, key=attrgetter("given"))
+        at = bisect_right(spans, sought, key=attrgetter("given"))
         following = self._firsts[indexes[low]] if low < len(indexes) else None
         return spans[at - 1] if at else None, spans[at] if at < len(spans) else following
 
     async def _list_entries(self) -> list[int]:
-        """Ascending, up to one that lies behind all names. So the messages that came since a move cost little."""
+        """Ascending, up to one that lies behind all ids. So the messages that came since a move cost little."""
         bounded, due_count = [], LISTED_MIN
         for each in self._runs.blocks():
             bounded.append(each)
@@ -157,7 +157,7 @@ class _Translator:
                     2 * len(self._runs.by_index),
                     sorted(filter(low.__gt__, self._runs.by_index)),
                 )
-                if whole and (spans := await self._spans_in(whole[-1])) and spans[0].given > self._last_name:
+                if whole and (spans := await self._spans_in(whole[-1])) and spans[0].given > self._last_id:
                     return whole
             self._runs.add(block)
             await yield_if_due()
@@ -180,8 +180,8 @@ class _Translator:
             with suppress(MalformedCommand):  # the caller has made up a cursor
                 for first, found in hollow.kept_parts(data, offset):
                     place = Provenance(self._runs.generation, index, offset, first)
-                    names = (place, found.provenance or place)
-                    spans.append(_Span(*(names if self._is_reverse else names[::-1]), found.messages))
+                    ids = (place, found.provenance or place)
+                    spans.append(_Span(*(ids if self._is_reverse else ids[::-1]), found.messages))
             await yield_if_due()
         return spans
 
