@@ -23,6 +23,8 @@ POLL_MS = 250
 """At 200 MB/s, a fifth of the default minimum of free disk space is written between two polls."""
 RESTING_MS, DEEP_RESTING_MS = 1_000, 5_000
 """A node at rest writes nothing, so it measures its disk only so often."""
+CLEAR_MARGIN_PERCENT, CLEAR_MS = 10, 5_000
+"""The disk alarm ends when so much more than the minimum is free, or when the minimum has been free for so long."""
 
 
 class ResourceAlarms:
@@ -47,7 +49,7 @@ class ResourceAlarms:
         self._holders = holders
         self._store = store
         self._memory_reports = core.memory_reports
-        self._free_bytes_min = config.disk_free_bytes_min
+        self._disk_alarm = DiskAlarm(store.environment, config.disk_free_bytes_min)
         self._host = core.host
         self._environment = store.environment
         self._writer = writer
@@ -63,7 +65,7 @@ class ResourceAlarms:
     def start(self, driver: Driver) -> None:
         """Measure now, and then every `POLL_MS`. A node that sleeps does so whenever it has a tick."""
         self._driver = driver
-        self.disk = disk_alarm(self._environment, self._free_bytes_min)
+        self.disk = self._disk_alarm.poll(self._host.clock.now_ms)
         self._holders.start()
         self._poll()
         driver.repeat(POLL_MS, self._poll)
@@ -76,7 +78,7 @@ class ResourceAlarms:
         if now_ms - self._measured_ms > pause_ms - POLL_MS and self._measuring is None:
             self._measured_ms = now_ms
             self._measuring = asyncio.get_running_loop().run_in_executor(
-                self._thread, disk_alarm, self._environment, self._free_bytes_min
+                self._thread, self._disk_alarm.poll, now_ms
             )
             self._measuring.add_done_callback(self._on_measured)
         shortage = self._memory_alarm.poll()
@@ -123,6 +125,26 @@ class ResourceAlarms:
         blocking = blocking_shortages(self._host.health, self._host.membership).values()
         if self.disk is not None or any(shortage & Health.LOW_ON_DISK for shortage in blocking):
             reclaim_disk_space(self._host.groups.values(), self._environment, self._writer)
+
+
+class DiskAlarm:
+    """Adds hysteresis to `disk_alarm`: freeing space writes too, so the free bytes cross the minimum many times."""
+
+    def __init__(self, environment: Environment, free_bytes_min: int) -> None:
+        self._environment = environment
+        self._free_bytes_min = free_bytes_min
+        self._text: str | None = None
+        self._low_ms = 0  # when too little was last free
+
+    def poll(self, now_ms: int) -> str | None:
+        """Measure. Returns the text of the last shortage, or None if the alarm is off."""
+        text, space = disk_alarm(self._environment, self._free_bytes_min), self._environment.space
+        ample_bytes = max(self._free_bytes_min, space.low_bytes) * (100 + CLEAR_MARGIN_PERCENT) // 100
+        if text is not None:
+            self._text, self._low_ms = text, now_ms
+        elif space.free_bytes >= ample_bytes or now_ms - self._low_ms >= CLEAR_MS:
+            self._text = None
+        return self._text
 
 
 def disk_alarm(environment: Environment, free_bytes_min: int) -> str | None:

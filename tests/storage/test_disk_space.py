@@ -8,7 +8,7 @@ import lmdb
 import pytest
 
 from cluster.interfaces import GroupWrite
-from node.runtime.resource_alarms import disk_alarm
+from node.runtime.resource_alarms import CLEAR_MS, DiskAlarm, disk_alarm
 from node.storage import flusher, writer
 from node.storage.disk_space import RESERVE_SEGMENTS, release_reserve
 from node.storage.errors import DiskFull, described
@@ -49,6 +49,25 @@ def test_store_without_space_waits_and_loses_nothing(harness: Harness) -> None:
     assert harness.failures == []
     assert again.store.view(1).entries(1, last + 1, 1 << 40) == entries(1, last + 1, BODY)
     again.close()
+
+
+@pytest.mark.parametrize(
+    ("pause_ms", "percents", "states"),
+    [
+        (1, [100, 99, 101, 99, 109, 110, 100], "-++++--"),
+        (CLEAR_MS // 2, [99, 100, 99, 100, 100, 100], "++++--"),
+    ],
+    ids=["by a margin", "after a while"],
+)
+def test_disk_alarm_begins_at_once_and_ends_without_flickering(
+    harness: Harness, monkeypatch: pytest.MonkeyPatch, pause_ms: int, percents: list[int], states: str
+) -> None:
+    space, alarm, seen = harness.environment.space, DiskAlarm(harness.environment, 100 << 30), ""
+    monkeypatch.setattr(space, "update", lambda: None)
+    for number, percent in enumerate(percents):
+        space.free_bytes = percent << 30
+        seen += "+" if alarm.poll(number * pause_ms) else "-"
+    assert seen == states
 
 
 def test_trims_make_space_for_the_records_before_them(harness: Harness) -> None:
