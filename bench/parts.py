@@ -10,6 +10,7 @@ from bench import (
     browsers,
     comparison,
     curve,
+    fairness,
     growth,
     key_order,
     large,
@@ -237,6 +238,7 @@ PARTS = {
     "streams": Part(4.0, Plan(5, 1.5, 0.4), measure_streams, streams.table),
     "stream-protocol": Part(5.0, Plan(5, 5.0, 0.4), measure_stream_protocol, streams.table),
     "order": Part(1.2, Plan(5, 1.5, 0.0), lambda run: key_order.measure(run.plan, run.log), key_order.table),
+    "fairness": Part(1.5, Plan(5, 2.0, 0.5), lambda run: fairness.measure(run.plan, run.log), fairness.table),
     "nodes": Part(
         5.0, Plan(5, 5.0, 1.0), lambda run: scaling.measure_nodes(run.plan), scaling.capacity_table
     ),

@@ -68,6 +68,7 @@ typedef struct {
     int own_keys;                /* 1: through a topic exchange, with a new routing key for each message */
     int headers;                 /* 1: each message has an id, a time, a type and tracing headers */
     int ordered;                 /* 1: the queues are ordered by the header `tenant` of those, which has 1,000 values */
+    int fair;                    /* 1: they are fair by that header */
     int job_ms;                  /* of each job, whose workers then use `prefetch`; 0: jobs differ, and the prefetch is 1 */
     int dead;                    /* 1: publish to queues in which everything expires at once, and consume the dead letters */
     int tx;                      /* 1: each window of messages is a transaction */

@@ -71,7 +71,7 @@ static bool set_integer(const char *key, double value) {
         {"scatter", &settings.scatter},       {"own_keys", &settings.own_keys},
         {"headers", &settings.headers},       {"expiration_spread", &settings.expiration_spread},
         {"wildcard", &settings.wildcard},     {"ordered", &settings.ordered},
-        {"job_ms", &settings.job_ms},
+        {"job_ms", &settings.job_ms},         {"fair", &settings.fair},
     };
     for (size_t i = 0; i < sizeof integers / sizeof *integers; i++) {
         if (strcmp(integers[i].key, key) != 0) continue;
