@@ -67,8 +67,10 @@ def _checksum(queue: Queue) -> int:
             queue.delayed.count,
             queue.outbox.run_count,
             taken & _MASK,
-            queue.dedup_window.end_position,
+            queue.dedup_window.log.end,
         )
+    if (limits := queue.dedup_window.limits) is not None:
+        numbers += (queue.dedup_window.start, limits.evicted, queue.dedup_window.next_due() & _MASK)
     if (history := queue.kind.history) is not None:
         numbers += (history.start, history.end, history.count, history.size_bytes, history.last_ts)
         for extent in islice(history.extents(0), 1):

@@ -13,6 +13,7 @@ from node.broker.queues.checkpoint.machine_rows import DirtyQueues
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.commands.consuming import pairs
 from node.broker.queues.effect_buffer import EffectBuffer, new_counts
+from node.broker.queues.id_timers import IdTimers
 from node.broker.queues.kind import Ranges
 from node.broker.queues.state import columns
 from node.broker.queues.state.books import ExitObservers
@@ -101,6 +102,11 @@ class Engine:
         self.timers: TimerHeap[int] = TimerHeap(lambda uid: queues[uid].due_ts if uid in queues else 0)
         self.retimed = {uid: None for uid, queue in queues.items() if queue.is_timed}
         yield from self.rearm_in_steps()
+        self.id_timers = IdTimers(queues)
+        for queue in queues.values():
+            if queue.dedup_window.limits is not None:
+                self.id_timers.rearm(queue)
+                yield
         self.refcounts = EntryRefCounts(stored.values())
         yield
         self.unfinished = {uid: None for uid, queue in queues.items() if queue.kind.is_unfinished(queue)}
@@ -148,7 +154,7 @@ class Engine:
         self.version, self.incarnation, self.has_refused = version, incarnation, False
         self.fanout_offset = -1
         self.slices_left = ASSIGN_SLICES_MAX
-        return self.timers.next_ts <= now or bool(self.unfinished)
+        return self.timers.next_ts <= now or self.id_timers.next_ts <= now or bool(self.unfinished)
 
     def catch_up(self) -> Steps[None]:
         """Resume unfinished assignments, and fire the timers that are due."""
@@ -157,6 +163,8 @@ class Engine:
             yield
         if self.timers.next_ts <= self.now:
             yield from self._fire_timers()
+        if self.id_timers.next_ts <= self.now:
+            yield from self.id_timers.fire(self.now, self.dirty.touch)
         # That may have used up the budget. The new commands get their own.
         self.slices_left = ASSIGN_SLICES_MAX
 
@@ -167,6 +175,9 @@ class Engine:
         self.queue_changes += 1
         self.open_books(queue)
         self.pack_ids(queue)
+        if queue.dedup_window.limits is not None:
+            queue.dedup_window.expire(self.now)
+            self.id_timers.rearm(queue)
 
     def pack_ids(self, queue: Queue) -> None:
         if self.version >= Behaviour.RELEASE_1_1 and queue.dedup_window.pack():
@@ -402,6 +413,9 @@ class Engine:
         for consumer in queue.consumers.by_key.values():
             self.consumers.forget(consumer)
         self._unlist(queue)
+        if (limits := queue.dedup_window.limits) is not None:
+            queue.dedup_window.expire(self.now)
+            limits.is_stopped = True
         queue.seal_count += 1
         queue.is_sealed, self.sealed[queue.uid] = True, queue
         self.dirty.touch(queue.uid)
@@ -418,6 +432,7 @@ class Engine:
             self.backfill_pending,
             self.to_merge,
             self.with_many_names,
+            self.id_timers.evicting,
         ):
             index.pop(queue.uid, None)
         for by_node in (self.published, self.effects.delivered):

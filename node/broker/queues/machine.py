@@ -47,6 +47,7 @@ from node.broker.queues.replay.summary import HistorySummary, summarize_history
 from node.broker.queues.state.books import Departure, Exit
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.dead_letter_outbox import DeadLetter
+from node.broker.queues.state.dedup import NO_IDS, DedupSummary
 from node.broker.queues.state.history import History
 from node.broker.queues.state.queue import TIME_MAX, Queue
 from node.broker.queues.state.refcounts import EntryRefCounts, LiveSnapshot
@@ -373,6 +374,11 @@ class QueueMachine:
         order = order_of(self._queues.get(uid))
         return busy_keys(self._queues[uid], order, count, only) if order is not None else []
 
+    def dedup_ids(self, uid: int) -> DedupSummary | None:
+        """None: no such queue here has ever had an id."""
+        queue = self._readable(uid)
+        return None if queue is None or queue.dedup_window is NO_IDS else queue.dedup_window.summary()
+
     def consumers_above(self, uid: int, priority: int) -> ConsumerSummary | None:
         queue = self._queues.get(uid)
         return summarize(queue, priority) if queue is not None else None
@@ -523,6 +529,8 @@ class QueueMachine:
     def due_ts(self) -> int:
         """When the leader should propose `commands.tick()`. It may be too early. 0: no timer is set."""
         due_ts = self._engine.timers.next_ts
+        if self._engine.id_timers.next_ts < due_ts:  # noqa: PLR1730 - as below
+            due_ts = self._engine.id_timers.next_ts
         for part in self._parts:
             if part.due_ts < due_ts:  # noqa: PLR1730 - each tick asks each busy shard, and `min` is a call
                 due_ts = part.due_ts

@@ -1,19 +1,29 @@
 """The rows by which a queue detects duplicates: its x-dedup-ids, and the numbered messages that it has accepted."""
 
 import struct
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from dataclasses import astuple
 
-from node.broker.queues.checkpoint.layout import DEDUP, NUMBER_KEY, SOURCE, Rows
-from node.broker.queues.state.dedup import CHUNK_SHIFT
+from node.broker.queues.checkpoint.layout import (
+    DEDUP,
+    DEDUP_LIMITS,
+    DEDUP_STAMPS,
+    NUMBER_KEY,
+    QUEUE_KEY,
+    SOURCE,
+    Rows,
+)
+from node.broker.queues.state.dedup import IdLimits
+from node.broker.queues.state.digest_log import CHUNK_SHIFT
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.sequence_window import SequenceWindow
 
 RANGE = struct.Struct(">QQ")
+_LIMITS = struct.Struct(">10q")  # `DedupWindow.start`, and `IdLimits`
 
 
 def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
-    for number, value in queue.dedup_window.chunks():
-        yield NUMBER_KEY.pack(b"Q", queue.uid, DEDUP, number), value
+    yield from _id_rows(queue, queue.dedup_window.chunks())
     for source_uid, source in queue.sources.items():
         yield NUMBER_KEY.pack(b"Q", queue.uid, SOURCE, source_uid), _source_value(source)
 
@@ -23,25 +33,51 @@ def add_changes(queue: Queue, rows: Rows) -> None:
         source = queue.sources.get(source_uid)
         rows[NUMBER_KEY.pack(b"Q", queue.uid, SOURCE, source_uid)] = _source_value(source) if source else None
     window = queue.dedup_window
-    if window.end_position == window.saved_tail:
+    if window.log.end == window.saved_tail and window.limits is None:
         return
-    low, high = window.chunk_range()
-    for number in range(window.saved_low, window.saved_high):
-        if not low <= number < high:
-            rows[NUMBER_KEY.pack(b"Q", queue.uid, DEDUP, number)] = None
-    for number, value in window.chunks(window.saved_tail >> CHUNK_SHIFT):
-        rows[NUMBER_KEY.pack(b"Q", queue.uid, DEDUP, number)] = value
+    kept = window.saved_high if window.saved_tail < 0 else min(window.log.first, window.saved_high)
+    rows.update(dict.fromkeys(_chunk_keys(queue, range(window.saved_low, kept))))
+    is_saved = window.log.end == window.saved_tail
+    rows.update(_id_rows(queue, () if is_saved else window.chunks(window.saved_tail >> CHUNK_SHIFT)))
+
+
+def _id_rows(queue: Queue, chunks: Iterable[tuple[int, bytes]]) -> Iterator[tuple[bytes, bytes]]:
+    window = queue.dedup_window
+    for number, value in chunks:
+        yield NUMBER_KEY.pack(b"Q", queue.uid, DEDUP, number), value
+        if number in window.stamps:
+            yield NUMBER_KEY.pack(b"Q", queue.uid, DEDUP_STAMPS, number), window.stamps[number]
+    if window.limits is not None:
+        yield (
+            QUEUE_KEY.pack(b"Q", queue.uid, DEDUP_LIMITS),
+            _LIMITS.pack(window.start, *astuple(window.limits)),
+        )
+
+
+def _chunk_keys(queue: Queue, numbers: range) -> list[bytes]:
+    sections = (DEDUP,) if queue.dedup_window.limits is None else (DEDUP, DEDUP_STAMPS)
+    return [NUMBER_KEY.pack(b"Q", queue.uid, section, number) for section in sections for number in numbers]
 
 
 def saved_keys(queue: Queue) -> Iterator[bytes]:
     for source_uid in {**queue.sources, **queue.dirty_sources}:
         yield NUMBER_KEY.pack(b"Q", queue.uid, SOURCE, source_uid)
-    for number in range(queue.dedup_window.saved_low, queue.dedup_window.saved_high):
-        yield NUMBER_KEY.pack(b"Q", queue.uid, DEDUP, number)
+    window = queue.dedup_window
+    if window.saved_high:
+        yield from _chunk_keys(queue, range(window.saved_low, window.saved_high))
+    if window.limits is not None:
+        yield QUEUE_KEY.pack(b"Q", queue.uid, DEDUP_LIMITS)
 
 
 def read_dedup(queue: Queue, key: bytes, value: bytes) -> None:
-    queue.own_dedup_window().read_chunk(NUMBER_KEY.unpack(key)[3], value)
+    window, section = queue.own_dedup_window(), QUEUE_KEY.unpack_from(key)[2]
+    if section == DEDUP:
+        window.read_chunk(NUMBER_KEY.unpack(key)[3], value)
+    elif section == DEDUP_STAMPS:
+        window.add_stamps(NUMBER_KEY.unpack(key)[3], value)
+    else:
+        window.start, *limits = _LIMITS.unpack(value)
+        window.limits = IdLimits(*limits)
 
 
 def _source_value(source: SequenceWindow) -> bytes:

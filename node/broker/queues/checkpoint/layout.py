@@ -26,6 +26,8 @@ Keys, all big-endian:
                                              and since version 20 their index: spans of keys, segments
     Q uid 30                                 it has ended, and only its outbox is left
     Q uid 31                                 it is sealed, on its way to another shard
+    Q uid 32                                 the limits of its deduplication ids, and the position of the oldest
+    Q uid 33 chunk u64                       when the deduplication ids of that chunk have come
     Z origin u16                             the next reply to this node must report rejected messages
 
 Version 18 has sections 10 to 13 in place of 1, 5 and 6 (legacy/unpacked.py). A queue converts at its first
@@ -63,6 +65,7 @@ READY_BLOCK, DELAYED_BLOCK, DELAYED_TAKEN, DEAD_LETTER_BLOCK = range(10, 14)
 HISTORY, HISTORY_BLOCK, STORED_OFFSET, PUBLISHER = range(14, 18)
 ORDER = 20
 ENDED, SEALED = 30, 31
+DEDUP_LIMITS, DEDUP_STAMPS = 32, 33
 EXPIRED_KEY = struct.Struct(">cQ")
 OVERFLOW_KEY = struct.Struct(">cH")
 QUEUE_KEY = struct.Struct(">cQB")

@@ -117,7 +117,7 @@ def read(queue: Queue, section: int, key: bytes, value: bytes, decoder: RunDecod
             queue.has_ended = True
         case layout.SEALED:
             queue.is_sealed = True
-        case layout.DEDUP:
+        case layout.DEDUP | layout.DEDUP_LIMITS | layout.DEDUP_STAMPS:
             duplicates.read_dedup(queue, key, value)
         case layout.SOURCE:
             duplicates.read_source(queue, key, value)

@@ -17,6 +17,7 @@ from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import message_ops, numbered, reconfigure
 from node.broker.queues.kinds import kind_for
 from node.broker.queues.state.consumer_set import Pause
+from node.broker.queues.state.dedup import NO_IDS
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.streams import forgetting
 from node.broker.queues.streams.kind import stream_of
@@ -79,6 +80,9 @@ def _change(engine: Engine, queue: Queue, revision: int, arguments: bytes, meta:
     )
     if engine.version >= Behaviour.RELEASE_1_0:
         queue.kind.follow_settings(queue, before)
+    if queue.dedup_window is not NO_IDS:
+        queue.dedup_window.follow(queue.settings, engine.now)
+        engine.id_timers.rearm(queue)
     # What was not sent must follow the new rules.
     if queue.settings.is_scheduled and queue.settings.schedule != before.schedule:
         engine.effects.recall(queue.consumers.by_key, needs_reply=False, is_all=True)
@@ -148,6 +152,7 @@ def forget(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None
     scan = Scan()
     if what is Remembered.DEDUP_IDS:
         scan = Scan(queue.dedup_window.clear() + numbered.forget_sequences(engine, queue))
+        engine.id_timers.rearm(queue)
     elif (stream := stream_of(queue)) is not None:
         scan = forgetting.forget_unused(queue, stream, what, before_ms, begun)
         forgetting.note_names(engine, queue, stream)

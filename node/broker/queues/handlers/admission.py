@@ -46,7 +46,7 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
     options, settings, now = options or _NO_OPTIONS, queue.settings, engine.now
     ids = options.dedup_ids and options.dedup_ids[run[FIRST] : run[FIRST] + run[COUNT]]
     digests = digests_of(ids) if ids else []
-    runs = without_duplicates(queue, run, digests) if ids else [run]
+    runs = without_duplicates(queue, run, digests, now) if ids else [run]
     are_new = runs == [run] if ids else False
     if queue.counts_bytes:
         runs = [part for one in runs for part in by_size(one, sizes)]
@@ -135,8 +135,12 @@ def _put_within_limits(queue: Queue, run: Run, follow_up: Callable[[Queue], None
         run = last_part(run, capacity)
 
 
-def without_duplicates(queue: Queue, run: Run, digests: list[bytes]) -> list[Run]:
+def without_duplicates(queue: Queue, run: Run, digests: list[bytes], now: int) -> list[Run]:
     """The parts of a run whose x-dedup-ids are new to the queue. The other parts are dropped."""
+    if queue.dedup_window.limits is not None:
+        queue.dedup_window.expire(now)
+    elif queue.settings.dedup_window or queue.settings.dedup_ids_max:
+        queue.own_dedup_window().follow(queue.settings, now)
     is_new = queue.dedup_window.are_new(digests)
     if False not in is_new:
         return [run]
@@ -158,6 +162,8 @@ def remember_ids(
     queue.own_dedup_window().add(
         digests, ids if engine.version < Behaviour.RELEASE_1_1 else (), are_new=are_new
     )
+    if queue.dedup_window.limits is not None:
+        engine.id_timers.rearm(queue)
 
 
 def _reject_repeats(run: Run, digests: list[bytes], rejected: list[Range]) -> list[Range]:

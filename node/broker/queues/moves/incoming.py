@@ -21,6 +21,7 @@ from node.broker.queues.moves import places, rows
 from node.broker.queues.moves.places import PlaceTable
 from node.broker.queues.moves.remains import Remains
 from node.broker.queues.state import packed
+from node.broker.queues.state.digest_log import DigestLog
 from node.broker.queues.state.runs import COUNT, Run
 from node.broker.queues.streams.kind import STREAM_BYTES, StreamKind, stream_of
 
@@ -53,12 +54,14 @@ class IncomingCopy:
     Args:
         rows: all but the names of a stream, which are in the tables of `names`.
         loose: by key, the decoded rows of held and returned runs.
+        ids: the rows of deduplication ids, indexed ahead. That is local to a replica.
     """
 
     head: Head = field(default_factory=Head)
     places: PlaceTable = field(default_factory=PlaceTable)
     rows: dict[bytes, bytes] = field(default_factory=dict)
     loose: dict[bytes, list[Any]] = field(default_factory=dict)
+    ids: DigestLog = field(default_factory=DigestLog)
     names: StreamKind = field(default_factory=StreamKind)
 
 
@@ -94,6 +97,8 @@ class IncomingCopies:
         self._changed[_KEY.pack(PREFIX, uid, _ROW) + key] = value
         self._engine.dirty.is_save_due |= len(self._changed) >= UNSAVED_ROWS_MAX
         copy = self.by_uid[uid]
+        if rows.has_ids(key):
+            copy.ids.put_row(int.from_bytes(key[QUEUE_KEY.size :]), value)
         if rows.is_name(key):
             table = copy.names.tables(uid)[key[: QUEUE_KEY.size]]
             if table.forget(key[QUEUE_KEY.size :]):

@@ -12,6 +12,7 @@ from node.broker.queues.checkpoint.layout import QUEUE_KEY, RUN, RunDecoder
 from node.broker.queues.kinds import kind_for
 from node.broker.queues.ordering.rows import PARKED_RUNS
 from node.broker.queues.state import columns, packed
+from node.broker.queues.state.digest_log import DigestLog
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import LOG_INDEX, NO_ENTRY, RUN_BYTES, Run
 from node.sizes import PAIR_BYTES, TEXT_BYTES
@@ -62,6 +63,10 @@ def is_name(key: bytes) -> bool:
     return key[_SECTION] in (layout.STORED_OFFSET, layout.PUBLISHER)
 
 
+def has_ids(key: bytes) -> bool:
+    return key[_SECTION] == layout.DEDUP
+
+
 def is_loose(key: bytes) -> bool:
     """Whether it has runs that are not packed."""
     return key[_SECTION] in (layout.RETURNED, layout.HELD)
@@ -95,16 +100,30 @@ def translated(key: bytes, value: bytes, translate: Callable[[Run], Run]) -> byt
 
 
 def import_rows(
-    uid: int, rows: Mapping[bytes, bytes], loose: Mapping[bytes, list[Any]]
+    uid: int, rows: Mapping[bytes, bytes], loose: Mapping[bytes, list[Any]], ids: DigestLog
 ) -> Steps[Queue | None]:
-    """None: the rows are of no such queue, or it has a message that was not copied. `loose` are `decoded`."""
+    """None: the rows are of no such queue, or it has a message that was not copied. See `IncomingCopy`."""
     version = (layout.VERSION_KEY, bytes([layout.ROW_VERSION]))
     if QUEUE_KEY.pack(b"Q", uid, layout.HEADER) not in rows:
         return None
+    indexed = {
+        layout.NUMBER_KEY.pack(b"Q", uid, layout.DEDUP, at): row
+        for at, row in enumerate(ids.chunks, ids.first)
+    }
+    yield
+    others = {key: value for key, value in rows.items() if not has_ids(key)}
+    is_indexed = QUEUE_KEY.pack(b"Q", uid, layout.DEDUP_LIMITS) in rows and others | indexed == rows
+    yield
     queues, _ = yield from machine_rows.restore(
-        [version, *rows.items()], kind_for, in_blocks=True, decoder=RunDecoder(loose)
+        [version, *(others if is_indexed else rows).items()],
+        kind_for,
+        in_blocks=True,
+        decoder=RunDecoder(loose),
     )
     queue = queues[uid]
+    if is_indexed and indexed:
+        queue.dedup_window.log = ids
+        queue.dedup_window.mark_saved()
     for key, chunk in loose.items():
         if key[_SECTION] == layout.RETURNED:
             indexes = [run[LOG_INDEX] for run in chunk]

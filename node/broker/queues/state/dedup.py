@@ -1,30 +1,36 @@
 """Deduplication: a queue remembers the last x-dedup-ids. So it stores a message once that is published twice.
 
-A queue knows an id until `IDS_MAX` newer ones have come, and some ids a little longer: it evicts them chunk by chunk.
-It keeps only a digest of each id, without an object of its own (ADR 82).
+By default a queue knows an id until `IDS_MAX` newer ones have come, and some ids a little longer: it evicts them chunk
+by chunk. x-dedup-window and x-dedup-max are exact. It keeps only a digest of each id (ADR 82).
 """
 
 import struct
+from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from hashlib import blake2s
-from typing import Final
+from itertools import compress
+from typing import Final, NamedTuple
+
+from node.broker.queue_arguments import Settings, age_ms
+from node.broker.queues.state.digest_log import (
+    CHUNK_IDS,
+    CHUNK_SHIFT,
+    DIGEST_BYTES,
+    OBJECT_BYTES,
+    PACKED,
+    PREFIX_BYTES,
+    DigestLog,
+)
 
 IDS_MAX = 8192
-CHUNK_SHIFT: Final = 8
-"""A row holds 2 ** CHUNK_SHIFT ids."""
-DIGEST_BYTES: Final = 12
-"""A new id matches one of a full window with a chance of 1 in 10 ** 25."""
+TIMED_IDS_MAX = 1_000_000
+"""The default of x-dedup-max, if there is an x-dedup-window."""
+TIMER_STEP_MS: Final = 1000
+"""The timers of all queues fire together. They only free memory: a publish does not wait for them."""
 
-_CHUNK_IDS: Final = 1 << CHUNK_SHIFT
-_DIGEST: Final = struct.Struct(f"{DIGEST_BYTES}s")
-_PACKED: Final = b"\0"
-"""Begins a row of digests. A row of whole ids begins with the length of the first, which is never 0."""
-_BUCKET_IDS_MAX: Final = 48
-"""On average. Each lookup searches one bucket, and each change copies it."""
-_BUCKETS_MAX: Final = 256
-"""One byte of a digest chooses its bucket."""
-_OBJECT_BYTES: Final = 64
-"""What a bucket or a chunk takes beside its content."""
+_STAMP: Final = struct.Struct(">QB")
+"""A time, and the place in its chunk of the first id that has come then."""
 
 
 def digests_of(ids: Iterable[bytes]) -> list[bytes]:
@@ -32,64 +38,107 @@ def digests_of(ids: Iterable[bytes]) -> list[bytes]:
     return [each and blake2s(each).digest()[:DIGEST_BYTES] for each in ids]
 
 
-class DedupWindow:
-    """The ids that a queue remembers. The position of an id says how many ids came before it.
+@dataclass(slots=True)
+class IdLimits:
+    """Of a queue that has or had x-dedup-window or x-dedup-max. Ids have their own clock, as those of shards differ.
 
-    A bucket is the digests that begin alike, joined in the order of their arrival. `_firsts` has the first byte of each
-    digest in that order, and so tells whose turn it is to give up its oldest.
+    Args:
+        window_ms, ids_max: both 0: it has neither any more.
+        since_ms: when it got a window. Older ids count as having come then.
+        clock_ms, ahead_ms: the last reading of the clock, and how far it is ahead of the shard's.
+        is_stopped: the clock stands still from the seal of the queue to its import.
+        evicted: the ids that `ids_max` has evicted before their window ended.
+        evicted_ms, lasted_ms: when that last happened under the present limits, or 0, and the age of that id.
+    """
+
+    window_ms: int = 0
+    ids_max: int = 0
+    since_ms: int = 0
+    clock_ms: int = 0
+    ahead_ms: int = 0
+    is_stopped: int = False
+    evicted: int = 0
+    evicted_ms: int = 0
+    lasted_ms: int = 0
+
+
+class DedupSummary(NamedTuple):
+    """See `IdLimits`. The times are those of the shard, and only a queue with a window has any."""
+
+    ids: int = 0
+    max_ids: int = 0
+    oldest_at_ms: int | None = None
+    evicted_early: int = 0
+    evicted_early_at_ms: int | None = None
+    lasted_ms: int | None = None
+
+
+class DedupWindow:
+    """The ids that a queue remembers: those of `log` from the position `start` on.
+
+    Any number of ids is forgotten at once, by moving `start`. Their chunks are freed later, a few at a time.
 
     Before `Behaviour.RELEASE_1_1` the rows have the whole ids, so such a window keeps its rows too, until `pack`.
 
     Attributes:
-        head: the position of the oldest id, always the first of a chunk.
+        stamps: by the number of a chunk, when its ids have come; see `_STAMP`.
+        due_ts: see `IdTimers`.
         saved_low, saved_high: the chunks [saved_low, saved_high) are in the store.
         saved_tail: the position after the last id that is saved. -1: no saved chunk is true any more.
     """
 
     __slots__ = (
-        "_buckets",
-        "_firsts",
-        "_mask",
-        "_room",
+        "_stamps_bytes",
         "_whole",
-        "head",
+        "due_ts",
+        "limits",
+        "log",
         "saved_high",
         "saved_low",
         "saved_tail",
+        "stamps",
+        "start",
     )
 
     def __init__(self) -> None:
-        self.saved_low = self.saved_high = self.saved_tail = 0
+        self.saved_low = self.saved_high = self.saved_tail = self.due_ts = 0
+        self.limits: IdLimits | None = None
         self._begin()
 
     def _begin(self) -> None:
-        self.head = 0
-        self._buckets, self._mask = [b""], 0
-        self._room = _BUCKET_IDS_MAX  # after so many more ids, it evicts some or needs more buckets
-        self._firsts = bytearray()
+        self.log, self.start, self._stamps_bytes = DigestLog(), 0, 0
+        self.stamps: dict[int, bytes] = {}
         self._whole: list[bytearray] = []
 
     def __len__(self) -> int:
-        return len(self._firsts)
-
-    @property
-    def end_position(self) -> int:
-        """The position after the last id."""
-        return self.head + len(self._firsts)
+        return self.log.end - self.start
 
     @property
     def size_bytes(self) -> int:
         """The memory that its ids take."""
-        if not self._firsts:
+        if not self.log.chunks:
             return 0
-        objects_bytes = _OBJECT_BYTES * (len(self._buckets) + len(self._whole))
-        arrays_bytes = sum([each.__alloc__() for each in (self._firsts, *self._whole)])
-        return DIGEST_BYTES * len(self._firsts) + objects_bytes + arrays_bytes
+        whole_bytes = sum([OBJECT_BYTES + each.__alloc__() for each in self._whole])
+        stamps_bytes = self._stamps_bytes + OBJECT_BYTES * len(self.stamps) + self.stamps.__sizeof__()
+        return self.log.size_bytes + whole_bytes + stamps_bytes
+
+    def summary(self) -> DedupSummary:
+        limits = self.limits or IdLimits()
+        oldest_ms = self._arrival_ms(self.start) - limits.ahead_ms if limits.window_ms and self else None
+        last = (limits.evicted_ms - limits.ahead_ms, limits.lasted_ms) if limits.evicted_ms else (None, None)
+        return DedupSummary(len(self), limits.ids_max or IDS_MAX, oldest_ms, limits.evicted, *last)
+
+    # --- new ids. With `limits`, `expire` comes first ---
 
     def are_new(self, digests: list[bytes]) -> list[bool]:
         """For each: whether it is neither in the window nor earlier in the list. An empty one is always new."""
-        buckets, mask = self._buckets, self._mask
-        are_new = [not each or buckets[each[0] & mask].find(each) < 0 for each in digests]
+        buckets, mask = self.log.buckets, self.log.mask
+        are_new = [
+            not each
+            or buckets[(each[0] | each[1] << 8) & mask].find(each[:PREFIX_BYTES]) < 0  # saves most a call
+            or self.log.position_of(each) < self.start
+            for each in digests
+        ]
         if digests[1:] and len(set(digests)) < len(digests):
             first_at = {each: at for at, each in reversed(list(enumerate(digests)))}
             return [are_new[at] and (not each or first_at[each] == at) for at, each in enumerate(digests)]
@@ -98,39 +147,117 @@ class DedupWindow:
     def add(self, digests: list[bytes], whole_ids: Sequence[bytes] = (), *, are_new: bool = False) -> None:
         """Remember those that are neither empty nor known. A group at an old version gives their `whole_ids` too."""
         assert self is not NO_IDS
-        buckets, firsts = self._buckets, self._firsts
-        keeps_whole = whole_ids and (self._whole or not firsts)
-        for at, digest in enumerate(digests):
-            if digest and (are_new or buckets[digest[0] & self._mask].find(digest) < 0):
-                if keeps_whole:
-                    self._keep_whole(whole_ids[at])
-                buckets[digest[0] & self._mask] += digest
-                firsts.append(digest[0])
-                self._room -= 1
-                if not self._room:
-                    self._make_room()
+        log, limits, begin = self.log, self.limits, self.log.end
+        is_default = limits is None or not limits.ids_max
+        if not are_new:
+            if is_default and digests[1:] and len(self) + len(digests) > IDS_MAX + CHUNK_IDS:
+                half = len(digests) // 2  # a duplicate is remembered anew if an id before it evicts its like
+                self.add(digests[:half], whole_ids[:half])
+                self.add(digests[half:], whole_ids[half:])
+                return
+            digests = [
+                each if is_new else b"" for each, is_new in zip(digests, self.are_new(digests), strict=True)
+            ]
+        if whole_ids and limits is None and (self._whole or not log.chunks):
+            self._keep_whole(compress(whole_ids, digests))
+        log.extend(digests)
+        if limits is not None and limits.window_ms and log.end > begin:
+            self._stamp(begin, limits.clock_ms)
+        if not is_default or log.end - self.start >= IDS_MAX + CHUNK_IDS:
+            self._evict_excess()
+            self.free_chunks(1 + (log.end - begin >> CHUNK_SHIFT))
 
-    def _keep_whole(self, dedup_id: bytes) -> None:
-        if not len(self._firsts) % _CHUNK_IDS:
-            self._whole.append(bytearray())
-        self._whole[-1] += bytes((len(dedup_id),)) + dedup_id
+    def _keep_whole(self, ids: Iterable[bytes]) -> None:
+        for position, each in enumerate(ids, self.log.end):
+            if not position % CHUNK_IDS:
+                self._whole.append(bytearray())
+            self._whole[-1] += bytes((len(each),)) + each
 
-    def _make_room(self) -> None:
-        buckets, mask, count_max = self._buckets, self._mask, IDS_MAX + _CHUNK_IDS
-        if len(self._firsts) >= count_max:
-            for first in self._firsts[:_CHUNK_IDS]:
-                buckets[first & mask] = buckets[first & mask][DIGEST_BYTES:]
-            del self._firsts[:_CHUNK_IDS], self._whole[:1]
-            self.head += _CHUNK_IDS
-        else:
-            joined = b"".join(buckets)
-            buckets[:] = [b""] * (4 * len(buckets))
-            mask = self._mask = len(buckets) - 1
-            for (digest,) in _DIGEST.iter_unpack(joined):
-                buckets[digest[0] & mask] += digest
-        if len(buckets) < _BUCKETS_MAX:
-            count_max = min(count_max, len(buckets) * _BUCKET_IDS_MAX)
-        self._room = count_max - len(self._firsts)
+    def _stamp(self, begin: int, at_ms: int) -> None:
+        for position in (begin, *range((begin | CHUNK_IDS - 1) + 1, self.log.end, CHUNK_IDS)):
+            stamp, number = _STAMP.pack(at_ms, position % CHUNK_IDS), position >> CHUNK_SHIFT
+            if self.stamps.get(number, b"")[-_STAMP.size : -1] != stamp[:-1]:
+                self.add_stamps(number, stamp)
+
+    def add_stamps(self, number: int, stamps: bytes) -> None:
+        self.stamps[number] = self.stamps.get(number, b"") + stamps
+        self._stamps_bytes += len(stamps)
+
+    def _arrival_ms(self, position: int) -> int:
+        """It never falls from one id to the next."""
+        assert self.limits is not None
+        stamps = self.stamps.get(position >> CHUNK_SHIFT, b"")
+        count = bisect_right(stamps[_STAMP.size - 1 :: _STAMP.size], position % CHUNK_IDS)
+        return max(
+            _STAMP.unpack_from(stamps, (count - 1) * _STAMP.size)[0] if count else 0, self.limits.since_ms
+        )
+
+    # --- forgetting ---
+
+    def follow(self, settings: Settings, now: int) -> None:
+        """Put the queue's arguments into effect. No id comes back that the former ones have ended."""
+        window_ms, limits = age_ms(settings.dedup_window), self.limits or IdLimits()
+        ids_max = settings.dedup_ids_max or (TIMED_IDS_MAX if window_ms else 0)
+        if (window_ms, ids_max) == (limits.window_ms, limits.ids_max):
+            return
+        self.pack()
+        self.limits = limits
+        self.expire(now)
+        if not limits.window_ms:
+            limits.since_ms = limits.clock_ms
+        limits.window_ms, limits.ids_max, limits.evicted_ms = window_ms, ids_max, 0
+        self.expire(now)
+        self._evict_excess()
+
+    def expire(self, now: int) -> None:
+        """Forget the ids whose window has ended."""
+        limits, end = self.limits, self.log.end
+        assert limits is not None
+        if limits.is_stopped or now + limits.ahead_ms < limits.clock_ms:
+            limits.ahead_ms, limits.is_stopped = limits.clock_ms - now, False
+        limits.clock_ms = now + limits.ahead_ms
+        ended_ms = limits.clock_ms - limits.window_ms
+        if limits.window_ms and self.start < end and self._arrival_ms(self.start) <= ended_ms:
+            self.start = bisect_right(range(end), ended_ms, self.start, key=self._arrival_ms)
+            if self.start == end:
+                self.clear()
+
+    def _evict_excess(self) -> None:
+        limits = self.limits
+        if limits is None or not limits.ids_max:
+            self.start = max(self.start, self.log.end - IDS_MAX & -CHUNK_IDS)
+        elif (excess := len(self) - limits.ids_max) > 0:
+            self.start += excess
+            if limits.window_ms:
+                limits.evicted += excess
+                limits.evicted_ms = limits.clock_ms
+                limits.lasted_ms = limits.clock_ms - self._arrival_ms(self.start - 1)
+
+    def free_chunks(self, count_max: int) -> None:
+        for _ in range(min(count_max, (self.start >> CHUNK_SHIFT) - self.log.first)):
+            self._stamps_bytes -= len(self.stamps.pop(self.log.first, b""))
+            self.log.drop_chunk()
+            del self._whole[:1]
+
+    def next_due(self) -> int:
+        """When there is more to forget or to free, by the shard's clock. 0: never."""
+        limits = self.limits
+        if limits is not None and self.start >> CHUNK_SHIFT > self.log.first:
+            return limits.clock_ms - limits.ahead_ms
+        if limits is None or not (limits.window_ms and self.log.chunks):
+            return 0
+        ends_ts = self._arrival_ms(self.start) + limits.window_ms - limits.ahead_ms
+        return ends_ts + -ends_ts % TIMER_STEP_MS
+
+    def clear(self) -> int:
+        """Forget all ids, and return their number."""
+        count = len(self)
+        if self.log.chunks:
+            self._begin()
+            self.saved_tail = -1
+        return count
+
+    # --- rows ---
 
     def pack(self) -> bool:
         """Keep only the digests from now on. Returns whether that changes the rows."""
@@ -139,49 +266,24 @@ class DedupWindow:
         self._whole, self.saved_tail = [], -1
         return True
 
-    def clear(self) -> int:
-        """Forget all ids, and return their number."""
-        count = len(self._firsts)
-        if count:
-            self._begin()
-            self.saved_tail = -1
-        return count
-
-    def chunk_range(self) -> tuple[int, int]:
-        """Return the numbers of the first chunk and of the one after the last."""
-        if not self._firsts:
-            return 0, 0
-        return self.head >> CHUNK_SHIFT, ((self.end_position - 1) >> CHUNK_SHIFT) + 1
-
     def chunks(self, start: int = 0) -> Iterator[tuple[int, bytes]]:
-        """The number and the row of each chunk from the number `start` on, the newest first."""
-        low, high = self.chunk_range()
-        buckets, mask = self._buckets, self._mask
-        ends = list(map(len, buckets))
-        for number in reversed(range(max(start, low), high)):
-            if self._whole:
-                yield number, bytes(self._whole[number - low])
-                continue
-            at, digests = (number - low) << CHUNK_SHIFT, []
-            for first in reversed(self._firsts[at : at + _CHUNK_IDS]):
-                begin = ends[first & mask] = ends[first & mask] - DIGEST_BYTES
-                digests.append(buckets[first & mask][begin : begin + DIGEST_BYTES])
-            yield number, _PACKED + b"".join(reversed(digests))
+        """The number and the row of each chunk from the number `start` on."""
+        skipped = max(start - self.log.first, 0)
+        rows = map(bytes, self._whole[skipped:]) if self._whole else self.log.chunks[skipped:]
+        return enumerate(rows, self.log.first + skipped)
 
     def read_chunk(self, number: int, value: bytes) -> None:
         """Restore a chunk from its row. Chunks must come in the order of their numbers."""
-        if not self._firsts:
-            self.head = number << CHUNK_SHIFT
-        if value.startswith(_PACKED):
-            self.add([digest for (digest,) in _DIGEST.iter_unpack(value[len(_PACKED) :])], are_new=True)
-        else:
-            ids = _split_ids(value)
-            self.add(digests_of(ids), ids, are_new=True)
+        if not value.startswith(PACKED):
+            self._whole.append(bytearray(value))
+            value = PACKED + b"".join(digests_of(_split_ids(value)))
+        self.log.put_row(number, value)
+        self.start = self.log.first << CHUNK_SHIFT
 
     def mark_saved(self) -> None:
         """Record that the store has all chunks."""
-        self.saved_low, self.saved_high = self.chunk_range()
-        self.saved_tail = self.end_position
+        log = self.log
+        self.saved_low, self.saved_high, self.saved_tail = log.first, log.first + len(log.chunks), log.end
 
 
 NO_IDS: Final = DedupWindow()

@@ -46,7 +46,7 @@ def admit(  # noqa: PLR0917 - as `Kind.admit`
         _begin_incarnation(queue, stream, engine)
     if options is not None and options.dedup_ids:
         ids = options.dedup_ids[run[FIRST] : run[FIRST] + run[COUNT]]
-        runs = without_duplicates(queue, run, digests := digests_of(ids))
+        runs = without_duplicates(queue, run, digests := digests_of(ids), now)
         remember_ids(queue, engine, ids, digests, are_new=runs == [run])
     dues = options.times(run[FIRST] + run[COUNT], now)[0] if options is not None else ()
     if not dues or max(dues) <= now:
