@@ -14,6 +14,9 @@ one group is one round. Groups commit apart, so any other takes up to four:
 3. the messages and the settlements of the pivot, which is a group that has both, and so stays atomic;
 4. the other settlements.
 
+A transaction may publish the unique id of a message that it settles. So each round that has messages for a unique queue
+names those deliveries.
+
 A commit begins when none of its queues is in a cutover, and a cutover waits for the last round.
 """
 
@@ -48,9 +51,12 @@ class TakenBack(PreconditionFailed):
 
 
 class _Settlements(NamedTuple):
-    """The commands for one group. `required` has, by consumer, a delivery that must not have been taken back."""
+    """The commands for one group. `required` are deliveries that must not have been taken back.
 
-    required: dict[int, Delivery]
+    Their keys are the consumer and 0, or the consumer and the delivery id if the queue must know each.
+    """
+
+    required: dict[tuple[int, int], Delivery]
     parts: list[bytes]
     holders: set[int]
 
@@ -92,7 +98,7 @@ def commit(channel: ClientChannel, transaction: Transaction) -> Script:
         transaction.settled = dict(settled)
         yield from _await_moves(channel, replies, queues)
         transaction.settled = {}
-    if settled and (settlements := _by_group(settled)):
+    if settled and (settlements := _by_group(settled, bundles)):
         transaction.settled = dict(
             settled
         )  # until they are committed, so that the end of a channel finds them
@@ -125,9 +131,13 @@ def _await_moves(channel: ClientChannel, replies: "_Replies", queues: _Queues) -
         del moves.transactions[replies]
 
 
-def _by_group(settled: Settled) -> dict[int, _Settlements]:
+def _by_group(settled: Settled, bundles: list[Bundle]) -> dict[int, _Settlements]:
     """A delivery that the transaction returns is not required: if it was taken back, that is done already."""
     groups: dict[int, _Settlements] = {}
+    unique: set[int] = set()
+    for bundle in bundles:
+        if bundle.plan.has_unique:
+            unique.update([record.uid for record in bundle.plan.records if record.settings.is_unique])
     for channel, events in settled.items():
         for event in events:
             for consumer, ranges in by_consumer(event.deliveries).items():
@@ -135,8 +145,13 @@ def _by_group(settled: Settled) -> dict[int, _Settlements]:
                     required, parts, holders = groups.setdefault(holder.group, _Settlements({}, [], set()))
                     holders.add(consumer)
                     parts += command(event.outcome, consumer, ranges)
-                    if event.outcome not in RETURNS:
-                        required[consumer] = Delivery(holder.uid, consumer, ranges[0][0])
+                    if event.outcome in RETURNS:
+                        continue
+                    if holder.uid in unique:
+                        ids = [each for first, last in ranges for each in range(first, last + 1)]
+                        required |= {(consumer, each): Delivery(holder.uid, consumer, each) for each in ids}
+                    else:
+                        required[consumer, 0] = Delivery(holder.uid, consumer, ranges[0][0])
     return groups
 
 
@@ -147,13 +162,19 @@ def _commit_in_rounds(
     groups = {group for bundle in bundles for group in bundle.plan.groups}
     pivot = next((each for each in settlements if each in groups and _can_pivot(node, each, bundles)), None)
     replies.is_last = False
+    named: dict[int, _Settlements] = {}
     if len(groups.union(settlements)) > 1:
         checks = {group: each._replace(parts=[]) for group, each in settlements.items() if each.required}
         if submit(replies, [], checks):
             yield
         replies.is_prepared = not replies.has_failed
+        for bundle in bundles:
+            if bundle.plan.has_unique:
+                named |= {
+                    each: checks[each] for each in bundle.plan.groups if each in checks and each != pivot
+                }
     replies.is_last = pivot is None
-    if not replies.has_failed and submit(replies, bundles, {}, groups - {pivot}):
+    if not replies.has_failed and submit(replies, bundles, named, groups - {pivot}):
         yield
     replies.is_last = True
     of_pivot = {} if pivot is None else {pivot: settlements.pop(pivot)}
@@ -276,6 +297,8 @@ def submit(
     for bundle in bundles:
         for position, group in enumerate(bundle.plan.groups):
             if groups is None or group in groups:
+                if bundle.plan.has_unique:
+                    session.context.consumers.submit_settlements(group)
                 # A pivot without conditions must not refuse by a policy that is newer than the routes.
                 is_unchecked = group in settlements and not node.has_version(group, Behaviour.RELEASE_1_1)
                 request_id = replies.request(group, bundle.plan.mark if is_unchecked else 0)

@@ -40,6 +40,8 @@ def ack(channel: Settler, deliveries: Deliveries) -> None:
             holder.progress.settled(first_id, last_id)
             if holder.getter is not None:
                 holder.getter.unacked -= count
+                if holder.getter.is_urgent:
+                    urgent[holder.group] = None
         elif consumer.batch_ack(first_id, last_id):
             urgent[consumer.group] = None
         if limit is not None:

@@ -23,12 +23,13 @@ class Getter:
         unacked: number of messages that were sent to the client and that it has not settled.
         peak: so many were charged.
         is_dry: the last get has found nothing, or there was none yet.
+        is_urgent: its acks free unique ids, so they wait for no batch.
         has_moved: it takes nothing more. The next shard may have given it up, and would use its delivery ids again.
     """
 
     __slots__ = (
         "_ack_rate", "_buffer", "_consumers", "_remaining", "_sent_id", "_session", "_taken_at_tick", "_taken_count",
-        "group", "has_moved", "id", "is_dry", "peak", "progress", "uid", "unacked",
+        "group", "has_moved", "id", "is_dry", "is_urgent", "peak", "progress", "uid", "unacked",
     )  # fmt: skip
 
     def __init__(self, consumers: Consumers, group: int, uid: int, session: int) -> None:
@@ -40,7 +41,7 @@ class Getter:
         self._taken_count = self._taken_at_tick = 0  # messages that the client has taken since the beginning
         self._sent_id = 0  # the delivery id of the last message that was sent to the client
         self.unacked = self.peak = 0
-        self.is_dry, self.has_moved = True, False
+        self.is_dry, self.has_moved, self.is_urgent = True, False, False
         self.progress = Progress(consumers.stopwatch)
         self.id = consumers.node.next_consumer_id()
         self.group = group
@@ -85,6 +86,8 @@ class Getter:
         self.progress.sent(self.uid, got.slice, 0 if no_ack else 1, due_ms, now_ms)
         if no_ack:
             self._consumers.ack_batcher.add(self.group, self.id, *got.slice.ids)
+            if self.is_urgent:
+                self._consumers.submit_settlements(self.group, is_deferred=False)
         else:
             self.unacked += 1
 

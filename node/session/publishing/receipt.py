@@ -64,6 +64,8 @@ class Receipt:
             parts: list[bytes] = []
             parts_bytes = 0
             for bundle in bundles:
+                if bundle.plan.has_unique:
+                    session.context.consumers.submit_settlements(group)
                 if parts and parts_bytes + bundle.packed_bytes > RUN_BYTES_MAX_DEFAULT:
                     submit(group, tuple(parts), is_deferred=is_deferred)
                     parts, parts_bytes = [], 0

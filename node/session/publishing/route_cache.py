@@ -50,6 +50,7 @@ class RoutePlan:
         records: of those that the metadata has.
         only: the uid of the queue, if there is just one and the messages have no options. Otherwise 0.
         may_refuse: one of them refuses messages when it is full.
+        has_unique: one of them has x-message-deduplication, so the messages must not overtake acks.
         mark: for the request ids of its commands: `UNWARNED` unless `may_refuse`, else 0.
         priority_max: the highest priority that one of them distinguishes.
         is_by_priority: all of them distinguish the same priorities, so no order need be kept between those.
@@ -57,8 +58,8 @@ class RoutePlan:
     """
 
     __slots__ = (
-        "_if_consumed", "_variants", "groups", "is_by_priority", "mark", "may_refuse", "only", "options",
-        "priority_max", "records", "targets", "uids",
+        "_if_consumed", "_variants", "groups", "has_unique", "is_by_priority", "mark", "may_refuse", "only",
+        "options", "priority_max", "records", "targets", "uids",
     )  # fmt: skip
 
     def __init__(self, route: Route, records: Sequence[QueueRecord] = ()) -> None:
@@ -69,6 +70,9 @@ class RoutePlan:
         settings = [record.settings for record in (records if len(records) < WIDE_MIN else _unlike(records))]
         self.may_refuse = any(queue.can_refuse for queue in settings)
         self.mark = 0 if self.may_refuse else UNWARNED
+        self.has_unique = False
+        for queue in settings:
+            self.has_unique |= queue.is_unique
         priorities = [queue.priority_max for queue in settings]
         self.priority_max = max(priorities, default=0)
         self.is_by_priority = 0 < min(priorities, default=0) == self.priority_max
@@ -83,6 +87,7 @@ class RoutePlan:
         plan.groups, plan.targets = _by_command(targets)
         plan.uids, plan.records = self.uids | other.uids, [*self.records, *other.records]
         plan.may_refuse, plan.mark = self.may_refuse or other.may_refuse, self.mark & other.mark
+        plan.has_unique = self.has_unique or other.has_unique
         plan.priority_max = max(self.priority_max, other.priority_max)
         plan.is_by_priority = self.is_by_priority and (
             not other.records or (other.is_by_priority and self.priority_max == other.priority_max)
