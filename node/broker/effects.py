@@ -160,7 +160,7 @@ class Deliver(NamedTuple):
 
     Args:
         is_late: the messages were ready earlier, but had to wait until the group applied the acks of this consumer.
-        is_ordered: each keeps the next message of its key waiting, so acks must not be batched.
+        is_ordered: each holds a key, a unique id or a part of a limit, so acks must not be batched.
     """
 
     consumer: int

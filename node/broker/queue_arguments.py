@@ -436,10 +436,11 @@ class Settings:
 
     @cached_property
     def is_plain_fifo(self) -> bool:
-        """Whether new messages never affect the ready ones: the queue has no priorities, keys or limits."""
+        """Whether new messages and ready ones never affect each other, as by priorities, keys, ids or limits."""
         return not (
             self.priority_max
             or self.is_scheduled
+            or self.is_unique
             or self.length_max >= 0
             or 0 <= self.bytes_max < NEVER_REACHED_BYTES
         )

@@ -52,10 +52,13 @@ def _share_of(run_count: int) -> float:
 
 
 def _part_count(traits: EntryTraits) -> int:
-    """Each key or time may make a run of its own, and so does each size that differs from the one before."""
+    """Each key or time may make a run of its own, and so does each size that differs from the one before.
+
+    A unique id is about as much work.
+    """
     sizes = traits.sizes
     by_size: int = max(sum(map(ne, sizes, sizes[1:])), len(sizes) // _SIZES_PER_COST)
-    return max(len(traits.keys), len(traits.times[0]) if traits.times else 0, by_size)
+    return max(len(traits.keys), len(traits.unique_ids), len(traits.times[0]) if traits.times else 0, by_size)
 
 
 BACKFILLS = JobKind(lambda machine: machine.backfill_pending.items(), backfill_range)

@@ -42,6 +42,8 @@ def count_queue(queue: Queue, sizes: Sizes) -> None:
     if queue.dedup_window is not NO_IDS:
         own_bytes += PART_BYTES
         sizes.add(Holder.DEDUP_IDS, queue.dedup_window.size_bytes, uid=uid)
+    if queue.unique_ids is not None:
+        sizes.add(Holder.MESSAGE_INDEX, queue.unique_ids.index_bytes, uid=uid)
     if not queue.is_bare:
         own_bytes += KIND_BYTES * ((queue.kind.history is not None) + len(queue.kind.parked))
         queue.kind.count_memory(uid, sizes)
@@ -69,6 +71,8 @@ def _index_bytes(queue: Queue) -> int:
     if history is not None:
         size_bytes += history.loose_bytes
         blocks += chain(history.blocks(), history.saved.values())
+    if queue.unique_ids is not None:
+        blocks += queue.unique_ids.pages.values()
     for saved in queue.saved_blocks.values():
         size_bytes += PAIR_BYTES + getsizeof(saved)
         blocks += saved.values()

@@ -8,7 +8,14 @@ from typing import NamedTuple
 
 from node.broker.argument_tables import CACHED_BYTES_MAX, CACHED_TABLES_MAX
 from node.broker.queue_arguments import Settings, settings_of
-from node.broker.queues.commands.fields import FieldReader, pack_flags, pack_numbers, unpack_flags
+from node.broker.queues.commands.fields import (
+    U32,
+    FieldReader,
+    pack_blob,
+    pack_flags,
+    pack_numbers,
+    unpack_flags,
+)
 from node.broker.queues.commands.framing import (
     U64_PAIR,
     CommandKind,
@@ -41,7 +48,8 @@ ENTRY_TRAITS = struct.Struct(">QIQqI")
 HAS_TIMES = 1 << 31
 """In the number of sizes: `EntryTraits.times` follows them. Only an `ENQUEUE_COLUMNS` in the log leads to that."""
 HAS_KEYS = 1 << 30
-"""Likewise for `EntryTraits.keys`, which come last."""
+HAS_UNIQUE_IDS = 1 << 29
+"""Likewise for `EntryTraits.keys`, and then for `EntryTraits.unique_ids`."""
 MESSAGE_OP = struct.Struct(">QQBQ")
 MESSAGE_RANGE = struct.Struct(">QIIIQ")
 PAUSE = struct.Struct(">QQB")
@@ -166,12 +174,15 @@ def backfill(uid: int, revision: int, last: int, entry_traits: Sequence[EntryTra
     parts = [BACKFILL.pack(uid, revision, last)]
     for one in entry_traits:
         flags = (HAS_TIMES if one.times else 0) | (HAS_KEYS if one.keys else 0)
+        flags |= HAS_UNIQUE_IDS if one.unique_ids else 0
         parts.append(ENTRY_TRAITS.pack(*one[:4], len(one.sizes) | flags))
         parts.append(struct.pack(f">{len(one.sizes)}I", *one.sizes))
         if one.times:
             parts += [pack_numbers("Q", one.times[0]), pack_numbers("q", one.times[1])]
         if one.keys:
             parts.append(pack_numbers("I", one.keys))
+        if one.unique_ids:
+            parts += [U32.pack(len(one.unique_ids)), *map(pack_blob, one.unique_ids)]
     return frame(CommandKind.BACKFILL, b"".join(parts))
 
 
@@ -180,12 +191,13 @@ def decode_backfill(data: bytes, body: int, end: int) -> tuple[int, int, int, li
     uid, revision, last = reader.fixed(BACKFILL)
     while reader.has_more:
         *fixed, count = reader.fixed(ENTRY_TRAITS)
-        sizes = reader.array("I", count % HAS_KEYS)
+        sizes = reader.array("I", count % HAS_UNIQUE_IDS)
         times = (reader.numbers("Q"), reader.numbers("q")) if count & HAS_TIMES else None
         if times and len(times[0]) != len(times[1]):
             raise MalformedCommand
         keys = reader.numbers("I") if count & HAS_KEYS else ()
-        entry_traits.append(EntryTraits._make((*fixed, sizes, times, keys)))
+        ids = [reader.blob() for _ in range(*reader.fixed(U32))] if count & HAS_UNIQUE_IDS else ()
+        entry_traits.append(EntryTraits._make((*fixed, sizes, times, keys, ids)))
     return uid, revision, last, entry_traits
 
 

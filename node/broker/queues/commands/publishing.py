@@ -121,6 +121,7 @@ class EntryTraits(NamedTuple):
         sizes: bytes of each body. Empty if the queue does not count them.
         times: `begins_ms` and `ttl_ms` of each message, as two columns, instead of those fields. None: they are equal.
         keys: the hash of each message's ordering key. Empty unless the queue's order has changed.
+        unique_ids: the digest of each message's x-deduplication-header. Empty unless the queue deduplicates by it.
     """
 
     index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
@@ -130,6 +131,7 @@ class EntryTraits(NamedTuple):
     sizes: tuple[int, ...]
     times: tuple[Sequence[int], Sequence[int]] | None = None
     keys: Sequence[int] = ()
+    unique_ids: Sequence[bytes] = ()
 
 
 def targets(uids: Sequence[int]) -> bytes:

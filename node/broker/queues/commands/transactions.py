@@ -21,7 +21,10 @@ _DELIVERY = struct.Struct(">QQQ")
 
 
 class Delivery(NamedTuple):
-    """It stands for all deliveries of its consumer, because a queue takes back all of them or none."""
+    """It stands for all deliveries of its consumer, because a queue takes back all of them or none.
+
+    But a transaction may publish the unique id of a message only if it lists that very delivery.
+    """
 
     uid: int
     consumer: int

@@ -57,6 +57,7 @@ cdef Slot UID = slot(Queue, "uid"), KIND = slot(Queue, "kind"), SETTINGS = slot(
 cdef Slot BASE = slot(Queue, "base"), BOOKS = slot(Queue, "books"), CONSUMERS = slot(Queue, "consumers")
 cdef Slot READY_COUNT = slot(Queue, "ready_count"), READY_BYTES = slot(Queue, "ready_bytes")
 cdef Slot UNACKED_COUNT = slot(Queue, "unacked_count"), STORED_BYTES = slot(Queue, "stored_bytes")
+cdef Slot UNIQUE_IDS = slot(Queue, "unique_ids")
 cdef Slot COUNTS_BYTES = slot(Queue, "counts_bytes"), KEEPS_ACKED = slot(Queue, "keeps_acked")
 cdef Slot IS_TIMED = slot(Queue, "is_timed"), GONE = slot(Queue, "gone")
 cdef Slot HISTORY = slot(FifoKind, "history"), REPLAY = slot(FifoKind, "replay"), REMAINING = slot(Replay, "remaining")
@@ -134,6 +135,7 @@ cdef inline bint is_plain(queue, consumers) except -1:
     kind = get(queue, KIND)
     return <void *>(<PyObject *>kind).ob_type == REPLAY.owner and not (
         number(get(kind, REPLAY), REMAINING)
+        or get(queue, UNIQUE_IDS) is not None
         or has_items(consumers, READING_AHEAD)
         or has_items(consumers, PENDING_GETS)
     )

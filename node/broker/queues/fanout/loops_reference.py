@@ -85,10 +85,10 @@ def _fits(queue: Queue, share: Share) -> bool:
 
 
 def _is_plain(queue: Queue) -> bool:
-    """Whether it is a FIFO queue whose follow-up would only assign and expire ready messages."""
+    """Whether it is a FIFO queue whose follow-up would only assign and expire ready messages, without ids."""
     kind, consumers = queue.kind, queue.consumers
     return type(kind) is FifoKind and not (
-        kind.replay.remaining or consumers.reading_ahead or consumers.pending_gets
+        kind.replay.remaining or queue.unique_ids or consumers.reading_ahead or consumers.pending_gets
     )
 
 

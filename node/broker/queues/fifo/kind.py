@@ -1,5 +1,6 @@
 """The kind of most queues: the oldest message of the highest priority goes to the next consumer with credit."""
 
+from functools import partial
 from itertools import chain
 from typing import Final
 
@@ -85,11 +86,12 @@ class FifoKind(ReplayableKind):
         if queue.ready_count and (consumers.with_credit or consumers.with_read_ahead_credit):
             engine.dirty.touched[queue.uid] = None
             if engine.slices_left > 0 and not replay.remaining:
+                deliver = engine.effects.deliver
                 engine.slices_left -= assign(
                     queue,
                     engine.slices_left,
                     engine.now,
-                    engine.effects.deliver,
+                    deliver if queue.unique_ids is None else partial(deliver, is_ordered=True),
                     allow_read_ahead=allow_read_ahead and read_ahead.is_worthwhile(queue, queue.ready_count),
                     by_stretch=engine.version >= Behaviour.RELEASE_0_5,
                 )

@@ -47,6 +47,8 @@ def apply_action(
             due = max(value, now)
             for was_due, run in items:
                 later = _later(run, due - was_due)
+                if queue.unique_ids is not None and later != run:
+                    queue.unique_ids.retime(later)
                 if due > now:
                     queue.delay(later, due)
                 else:

@@ -37,7 +37,11 @@ def prepare(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
         elif uid in engine.queues or uid in engine.departed:
             engine.effects.reply(meta, request_id, Rejection.TAKEN_BACK)
             raise ConditionFailed(size_bytes)
+    settled: set[tuple[int, ...]] = set()
+    engine.settling = (end + size_bytes, settled)
     for consumer, queue, delivery_id in held:
+        if queue.unique_ids is not None:
+            settled.add((queue.uid, *consumer.place_of(delivery_id)))
         if consumer.timeout_ms:
             consumer.prepared_id = delivery_id
             queue.consumers.dirty[consumer.key] = None

@@ -160,12 +160,14 @@ class ExitObservers(Generic[Q]):
     Attributes:
         now: the time of the present entry.
         by_reason: a reason that nobody watches is missing, and costs no call.
+        unswept: the uids of the queues that await `Engine.sweep`.
     """
 
-    __slots__ = ("_reasons", "by_reason", "now")
+    __slots__ = ("_reasons", "by_reason", "now", "unswept")
 
     def __init__(self) -> None:
         self.now = 0
+        self.unswept: dict[int, None] = {}
         self.by_reason: dict[Exit, list[Callable[[Q, Departure], None]]] = {}
         self._reasons: dict[Callable[[Q, Departure], None], Collection[Exit]] = {}
 

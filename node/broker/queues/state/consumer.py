@@ -164,6 +164,13 @@ class Consumer(CountedByOwner):
                         return max(first_id, first)
         return 0
 
+    def place_of(self, delivery_id: int) -> tuple[int, int, int]:
+        """The log index, the command offset and the record of a delivery that it holds."""
+        chunk = self.chunks[delivery_id >> HELD_SHIFT]
+        first_id, run = chunk[bisect_left(chunk, (delivery_id + 1, _NO_RUN)) - 1]
+        index, offset, first = run[:COUNT]
+        return index, offset, first + delivery_id - first_id
+
     def set_back(self, next_id: int) -> None:
         """Use the ids from `next_id` on again. It must hold none of them."""
         self.next_id = next_id

@@ -8,11 +8,12 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from cluster.replication.steps import Steps
 from node.broker.queue_arguments import Settings
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.kind import Blocks, EndedKind, Kind
 from node.broker.queues.state import packed
-from node.broker.queues.state.books import ACKED, LOSSES, SENT, Books, Departure, Exit
+from node.broker.queues.state.books import ACKED, FROM_OUTBOX, LOSSES, SENT, Books, Departure, Exit
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.consumer_set import ConsumerSet, Pause
 from node.broker.queues.state.dead_letter_outbox import NO_OUTBOX, DeadLetter, DeadLetterOutbox, DeathReason
@@ -42,6 +43,7 @@ from node.broker.queues.state.runs import (
     size_of,
 )
 from node.broker.queues.state.sequence_window import SequenceWindow
+from node.broker.queues.state.unique_ids import UniqueIds
 from node.broker.queues.state.unused import EMPTY_DICT, EMPTY_LIST
 from node.broker.queues.witness import Witness
 from node.sizes import CountedByOwner
@@ -53,6 +55,7 @@ DelayedKey = tuple[int, int, int, int]
 """When a delayed run is due, its log index, command offset and first record."""
 
 _EXITS = {reason: Exit(reason) for reason in DeathReason}
+_WITHOUT_IDS: Final = FROM_OUTBOX | {Exit.DUPLICATE}
 _NO_WITNESS: Final = Witness()
 """Of a queue that is in no engine."""
 
@@ -93,6 +96,7 @@ class Queue(CountedByOwner):
     outbox: DeadLetterOutbox = NO_OUTBOX
     sources: dict[int, SequenceWindow] = EMPTY_DICT  # by the uid of the sending queue
     dedup_window: DedupWindow = NO_IDS
+    unique_ids: UniqueIds | None = None  # only with x-message-deduplication
     has_ended: bool = False  # only its outbox is left; see `Engine.ended`
     is_sealed: bool = False  # see `Engine.sealed`
     seal_count: int = 0  # in all shards that have had it
@@ -126,8 +130,9 @@ class Queue(CountedByOwner):
         settings = self.settings = config.settings
         self.is_limited = settings.is_limited
         self.skips_admission = settings.ttl_ms < 0 and not (
-            settings.is_limited or settings.is_scheduled or settings.counts_bytes
+            settings.is_limited or settings.is_scheduled or settings.counts_bytes or settings.is_unique
         )
+        self.unique_ids = (self.unique_ids or UniqueIds()) if settings.is_unique else None
         self.is_timed = (
             self.is_timed or settings.ttl_ms >= 0 or settings.expires_ms > 0 or settings.retention_ms > 0
         )
@@ -207,12 +212,26 @@ class Queue(CountedByOwner):
             self.books.others[account] += count
         else:
             self.books.others |= {account: count}
+        ids = self.unique_ids
+        if ids is not None and reason not in _WITHOUT_IDS and ids.free(count, runs, blocks):
+            observers.unswept[self.uid] = None
         if account in LOSSES:
             self.books.note_loss(count, observers.now)
         if reason in observers.by_reason:
             departure = Departure(reason, is_sent, observers.now, count, runs, blocks)
             for observer in observers.by_reason[reason]:
                 observer(self, departure)
+
+    def sweep_unique_ids(self) -> Steps[None]:
+        """Free the ids of many messages that have left. It passes over these or over the others, if they are few."""
+        if (ids := self.unique_ids) is None:
+            return
+        if 3 * self.held_count < ids.count:
+            yield from ids.keep_only(
+                self._queued_runs() + self._delivered_runs(), list(self._queued_blocks())
+            )
+        else:
+            yield from ids.sweep()
 
     def drop(self, runs: list[Run], reason: Exit) -> None:
         """Dispose of runs that were taken from their place."""

@@ -1,0 +1,99 @@
+"""x-message-deduplication: a message is dropped while another with its x-deduplication-header is in the queue.
+
+A message takes its id when it is admitted or backfilled, and `Queue.book` frees it. A replayed message has none.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from cluster.replication.steps import finish
+from node.broker.queue_arguments import BY_HEADER
+from node.broker.queues.commands.hollow import kept_parts
+from node.broker.queues.engine import Engine
+from node.broker.queues.ordering.keys import read_keys
+from node.broker.queues.state.books import Exit
+from node.broker.queues.state.dedup import digests_of
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import (
+    COUNT,
+    EXPIRES_AT,
+    FIRST,
+    OFFSET,
+    RANKED,
+    RETURNS,
+    TRAITS,
+    Run,
+    expiry_of,
+    joined,
+)
+from node.broker.queues.state.unique_ids import UniqueIds
+
+_ID_BY: Final = BY_HEADER + "x-deduplication-header"
+
+
+def unique_parts(queue: Queue, whole: Run, runs: list[Run], engine: Engine, data: bytes) -> Iterator[Run]:
+    """Yield the parts of `runs` whose ids are free, and drop the others. The runs are cut from `whole`.
+
+    The caller places each part before it takes the next. So no message is dropped for one that was refused, or that the
+    messages before it have pushed out.
+    """
+    ids = queue.unique_ids
+    assert ids is not None
+    digests = digests_of(read_keys(_ID_BY, data, *whole[OFFSET:RETURNS]))
+    duplicates: list[Run] = []
+    for run in runs:
+        start, end = run[FIRST], run[FIRST] + run[COUNT]
+        for at in range(start, end):
+            if not (digest := digests[at - whole[FIRST]]):
+                continue
+            is_taken = _is_taken(queue.uid, ids, digest, engine, run[OFFSET])
+            if is_taken and start < at:
+                yield _part(run, start, at)
+                start = at
+            if is_taken and (queue.is_limited or ids.left_runs or ids.left_blocks):
+                engine.follow_up(queue)
+                finish(queue.sweep_unique_ids())
+                is_taken = _is_taken(queue.uid, ids, digest, engine, run[OFFSET])
+            if is_taken:
+                duplicates.append(_part(run, at, start := at + 1))
+            else:
+                ids.put(run, at, digest)
+        if start < end:
+            yield _part(run, start, end)
+    if duplicates:
+        queue.drop(joined(duplicates), Exit.DUPLICATE)
+
+
+def _is_taken(uid: int, ids: UniqueIds, digest: bytes, engine: Engine, command_offset: int) -> bool:
+    """An expired message may stay for long behind others. It loses its id here, so that no search passes it again."""
+    settled = engine.settling[1] if engine.settling and command_offset < engine.settling[0] else ()
+    expired = []
+    for holder in ids.holders(digest):
+        if 0 < expiry_of(holder) <= engine.now:
+            expired.append(holder)
+        elif (uid, *holder[:COUNT]) not in settled:
+            return True
+    for holder in expired:
+        ids.remove(holder)
+    return False
+
+
+def _part(run: Run, start: int, stop: int) -> Run:
+    return (*run[:FIRST], start, stop - start, *run[RETURNS:])
+
+
+def read_all_digests(data: bytes, command_offset: int) -> list[bytes]:
+    """Of a stored command, by record. A message without an id has an empty one. The list is never empty."""
+    digests: list[bytes] = []
+    for first, found in kept_parts(data, command_offset):
+        digests += [b""] * (first - len(digests)) + digests_of(read_keys(_ID_BY, *found))
+    return digests or [b""]
+
+
+def backfill_ids(ids: UniqueIds, run: Run, digests: Sequence[bytes]) -> None:
+    """Give the messages of a run their ids and its time of expiry, also if others have the same ids."""
+    if run[TRAITS][EXPIRES_AT] not in RANKED:
+        ids.remove(run)
+        for at, digest in enumerate(digests[run[FIRST] : run[FIRST] + run[COUNT]], run[FIRST]):
+            if digest:
+                ids.put(run, at, digest)
