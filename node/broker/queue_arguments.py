@@ -411,6 +411,15 @@ class Settings:
         return (self.order_by, self.fair_by, *limits)
 
     @cached_property
+    def is_fair(self) -> bool:
+        """Whether its keys take turns."""
+        return bool(self.fair_by or self.key_delivery_rate)
+
+    @cached_property
+    def limits_deliveries(self) -> bool:
+        return bool(self.delivery_rate or self.unacked_max or self.key_delivery_rate or self.key_unacked_max)
+
+    @cached_property
     def is_scheduled(self) -> bool:
         """Whether keys or limits decide which message goes next, and when."""
         return bool(self.key_by or self.delivery_rate or self.unacked_max)
