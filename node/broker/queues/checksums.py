@@ -79,6 +79,8 @@ def _checksum(queue: Queue) -> int:
     if (books := queue.books).since_ms and (books.received or books.left):
         left = books.left
         numbers += (books.received, sum(map(mul, left, left.values())) & _MASK)
+    if queue.unique_ids is not None:
+        numbers.append(queue.unique_ids.count)
     if queue.revision:
         numbers += (queue.revision & _MASK, queue.backfill_pending[0] & _MASK)
     if queue.consumers.pause is not None:

@@ -45,6 +45,8 @@ class Engine:
         slices_left: of its `ASSIGN_SLICES_MAX`.
         fanout_offset: its enqueue commands up to this offset are applied, some with an earlier one; see `Fanout`.
         has_refused: messages were refused in it, since its last command `prepare`.
+        settling: where the commands of that `prepare` end, and by uid and place the messages of unique queues that its
+            transaction settles. It may publish their ids again.
         expired: uids of queues that ended by themselves, and are still in the metadata. The values are not
             replicated: see `QueueMachine.messages_at_expiry`.
         ended: the outboxes of queues that have ended, each in an otherwise empty `Queue`. No client reaches them.
@@ -84,6 +86,7 @@ class Engine:
         self.slices_left = 0
         self.fanout_offset = -1
         self.has_refused = False
+        self.settling: tuple[int, set[tuple[int, ...]]] | None = None
         finish(self.load({}, ()))
 
     def load(self, stored: Mapping[int, Queue], expired: Iterable[int]) -> Steps[None]:
@@ -152,7 +155,7 @@ class Engine:
         effects.items, effects.deliveries, effects.dates, self.witness.marked = [], {}, {}, None
         self.now = effects.now = self.observers.now = now
         self.version, self.incarnation, self.has_refused = version, incarnation, False
-        self.fanout_offset = -1
+        self.fanout_offset, self.settling = -1, None
         self.slices_left = ASSIGN_SLICES_MAX
         return self.timers.next_ts <= now or self.id_timers.next_ts <= now or bool(self.unfinished)
 
@@ -167,6 +170,15 @@ class Engine:
             yield from self.id_timers.fire(self.now, self.dirty.touch)
         # That may have used up the budget. The new commands get their own.
         self.slices_left = ASSIGN_SLICES_MAX
+
+    def sweep(self) -> Steps[None]:
+        """Free the unique ids of messages that have left in bulk. No command may run before that."""
+        while self.observers.unswept:
+            queue = self.stored.get(self.observers.unswept.popitem()[0])
+            if queue is not None and (ids := queue.unique_ids) is not None:
+                before = ids.count
+                yield from queue.sweep_unique_ids()
+                self.unsaved_runs += before - ids.count
 
     def add(self, queue: Queue) -> None:
         """Take a queue that is new to this machine."""

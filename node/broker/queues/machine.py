@@ -164,6 +164,8 @@ class QueueMachine:
         for kind, start, body, end in batch:
             if start > offset:
                 yield
+            if engine.observers.unswept:
+                yield from engine.sweep()
             since, handler = self._handlers[kind]
             try:
                 if since <= self.version and (steps := handler(meta, data, body, end)):
@@ -172,6 +174,8 @@ class QueueMachine:
                 continue
             except ConditionFailed as failed:
                 failed.skip(batch)
+        if engine.observers.unswept:
+            yield from engine.sweep()
         if engine.retimed and len(engine.retimed) > STEP_TIMERS_MAX:
             yield from engine.rearm_in_steps()
         return self._end()
@@ -186,6 +190,7 @@ class QueueMachine:
             yield from self._engine.catch_up()
         for part in reversed(self._parts):
             yield from part.origin_gone(meta.origin, meta.ts)
+        yield from self._engine.sweep()
         yield from self._engine.rearm_in_steps()
         return self._end()
 

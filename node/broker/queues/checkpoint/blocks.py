@@ -14,6 +14,7 @@ from node.broker.queues.checkpoint.layout import (
     DELAYED_TAKEN,
     LANE_KEY,
     READY_BLOCK,
+    UNIQUE_IDS,
     Rows,
 )
 from node.broker.queues.kind import Blocks
@@ -63,6 +64,8 @@ def pack(queue: Queue, version: int) -> Blocks:
     if queue.outbox.run_count:
         queue.outbox.pack()
         values[DEAD_LETTER_BLOCK, 0] = dict(queue.outbox.blocks)
+    if queue.unique_ids is not None:
+        values[UNIQUE_IDS, 0] = dict(queue.unique_ids.pages)
     return _shared({section: by_number for section, by_number in values.items() if by_number})
 
 
@@ -109,6 +112,8 @@ def restore(queue: Queue) -> Steps[None]:
                 queue.own_outbox().add_block(number, block, size_bytes)
                 queue.stored_bytes += size_bytes
             yield
+    if queue.unique_ids is not None:
+        yield from queue.unique_ids.restore(saved.get((UNIQUE_IDS, 0), {}))
     queue.kind.restore_blocks(queue)
 
 

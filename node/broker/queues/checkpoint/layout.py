@@ -24,6 +24,7 @@ Keys, all big-endian:
     Q uid 17 name                            the high-water mark of a stream's publisher
     Q uid 20 part u8 number u64              its order by key: the head, times of keys, parked runs, their slots,
                                              and since version 20 their index: spans of keys, segments
+    Q uid 25 0 number u64                    a page of unique ids
     Q uid 30                                 it has ended, and only its outbox is left
     Q uid 31                                 it is sealed, on its way to another shard
     Q uid 32                                 the limits of its deduplication ids, and the position of the oldest
@@ -64,6 +65,7 @@ HEADER, READY, RETURNED, CONSUMER, HELD, DELAYED, DEAD_LETTER, DEDUP, SOURCE, PA
 READY_BLOCK, DELAYED_BLOCK, DELAYED_TAKEN, DEAD_LETTER_BLOCK = range(10, 14)
 HISTORY, HISTORY_BLOCK, STORED_OFFSET, PUBLISHER = range(14, 18)
 ORDER = 20
+UNIQUE_IDS = 25
 ENDED, SEALED = 30, 31
 DEDUP_LIMITS, DEDUP_STAMPS = 32, 33
 EXPIRED_KEY = struct.Struct(">cQ")

@@ -26,6 +26,8 @@ def all_rows(queue: Queue, packed: Blocks | None) -> list[tuple[bytes, bytes]]:
     if not queue.is_bare:
         rows += [(key, layout.encode_runs(runs)) for key, runs in returned.chunks(queue)]
         rows += queue.kind.all_rows(queue.uid).items()
+    if packed is None and queue.unique_ids is not None and queue.unique_ids.count:
+        rows += blocks.all_rows(queue, {(layout.UNIQUE_IDS, 0): {0: queue.unique_ids.all_records()}})
     return rows
 
 
@@ -81,7 +83,13 @@ def add_changes(queue: Queue, rows: Rows, version: int) -> None:
 
 
 def _has_blocks(queue: Queue) -> bool:
-    return bool(queue.ready_count or queue.delayed.count or queue.outbox.run_count or queue.kind.parked)
+    return bool(
+        queue.ready_count
+        or queue.delayed.count
+        or queue.outbox.run_count
+        or queue.kind.parked
+        or queue.unique_ids
+    )
 
 
 def saved_keys(queue: Queue) -> Iterator[bytes]:
@@ -101,6 +109,7 @@ def read(queue: Queue, section: int, key: bytes, value: bytes, decoder: RunDecod
             | layout.DELAYED_TAKEN
             | layout.DEAD_LETTER_BLOCK
             | layout.ORDER
+            | layout.UNIQUE_IDS
         ):
             blocks.read_block(queue, key, value)
         case layout.READY | layout.DELAYED | layout.DEAD_LETTER:

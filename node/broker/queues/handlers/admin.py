@@ -86,6 +86,8 @@ def _change(engine: Engine, queue: Queue, revision: int, arguments: bytes, meta:
     # What was not sent must follow the new rules.
     if queue.settings.is_scheduled and queue.settings.schedule != before.schedule:
         engine.effects.recall(queue.consumers.by_key, needs_reply=False, is_all=True)
+    elif queue.settings.is_unique:  # a purge could not free the ids of read-ahead at once
+        engine.effects.recall(queue.consumers.reading_ahead, needs_reply=False)
     _reconfigured(engine, queue)
 
 

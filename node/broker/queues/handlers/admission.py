@@ -3,13 +3,14 @@
 Plain messages for a queue without such rules bypass this module. A stream uses only some of its steps.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import compress, repeat
 from operator import add, ne, sub
 
 from node.broker.queues.commands import MessageOptions, Range
 from node.broker.queues.commands.special_ids import LINKED, NUMBERED
 from node.broker.queues.engine import Engine
+from node.broker.queues.handlers.uniqueness import unique_parts
 from node.broker.queues.ordering.keys import by_key, read_hashes
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.dedup import digests_of
@@ -75,8 +76,9 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
         )
     rejected: list[Range] = []
     can_refuse = settings.can_refuse and is_warned
-    if last_due > now or can_refuse:
-        rejected = _place_each(queue, runs, dues, last_due, options, engine, can_refuse=can_refuse)
+    if last_due > now or can_refuse or settings.is_unique:
+        parts = unique_parts(queue, run, runs, engine, data) if settings.is_unique else runs
+        rejected = _place_each(queue, parts, dues, last_due, options, engine, can_refuse=can_refuse)
     elif runs[1:] or (runs and not queue.kind.try_hand_over(queue, engine, runs[0])):
         queue.put_all(runs)
     if ids:
@@ -91,7 +93,7 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
 
 def _place_each(  # noqa: PLR0917 - as `admit`
     queue: Queue,
-    runs: list[Run],
+    runs: Iterable[Run],
     dues: Sequence[int],
     last_due: int,
     options: MessageOptions,

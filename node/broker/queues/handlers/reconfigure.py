@@ -14,6 +14,7 @@ from typing import NamedTuple
 from cluster.replication.state_machine import Meta
 from node.broker.queues.commands import EntryTraits, QueueConfig, read_traits
 from node.broker.queues.handlers.admission import by_size, by_times, expiries_of
+from node.broker.queues.handlers.uniqueness import backfill_ids, read_all_digests
 from node.broker.queues.ordering.keys import by_key, read_all_hashes
 from node.broker.queues.ordering.kind import reschedule
 from node.broker.queues.state import columns, packed
@@ -56,6 +57,7 @@ class Backfill(NamedTuple):
         last: log index. After this backfill, all messages up to this entry are done.
         run_count: the runs that the queue has of these commands, and as many more as their blocks cost.
         order_by: where the keys are, if the queue needs them.
+        has_unique_ids: the queue needs these too.
     """
 
     revision: int
@@ -64,12 +66,14 @@ class Backfill(NamedTuple):
     last: int
     run_count: int
     order_by: str = ""
+    has_unique_ids: bool = False
 
     def read(self, data: bytes, index: int, command_offset: int, ts: int) -> EntryTraits:
         """Read one of the commands from its entry."""
         traits = read_traits(data, index, command_offset, ts, has_sizes=self.has_sizes)
         keys = read_all_hashes(self.order_by, data, command_offset) if self.order_by else ()
-        return traits._replace(keys=keys)
+        ids = read_all_digests(data, command_offset) if self.has_unique_ids else ()
+        return traits._replace(keys=keys, unique_ids=ids)
 
 
 def change(queue: Queue, revision: int, config: QueueConfig, meta: Meta, version: int) -> None:
@@ -88,7 +92,10 @@ def change(queue: Queue, revision: int, config: QueueConfig, meta: Meta, version
     if settings.schedule != before.schedule:
         reschedule(queue, before, meta.ts, version, has_messages=bool(has_messages))
     has_new_keys = settings.key_by not in ("", before.key_by)
-    if has_messages and (settings.ttl_ms != before.ttl_ms or counts_bytes_now or has_new_keys):
+    is_unique_now = settings.is_unique and not before.is_unique
+    if has_messages and (
+        is_unique_now or settings.ttl_ms != before.ttl_ms or counts_bytes_now or has_new_keys
+    ):
         queue.backfill_pending = (1, meta.index)
     elif queue.backfill_pending[1]:
         # The leader may be reading for the settings before these. A new range makes it begin again.
@@ -142,7 +149,15 @@ def to_backfill(queue: Queue, entries_max: int) -> Backfill:
         last = entries[entries_max - 1]
         commands = [command for command in commands if command[0] <= last]
     order_by = queue.settings.key_by if queue.kind.is_rekeying else ""
-    return Backfill(queue.revision, queue.counts_bytes, commands, last, max(len(named), len(work)), order_by)
+    return Backfill(
+        queue.revision,
+        queue.counts_bytes,
+        commands,
+        last,
+        max(len(named), len(work)),
+        order_by,
+        queue.settings.is_unique,
+    )
 
 
 def _trim(work: list[int], last: int) -> int:
@@ -164,6 +179,8 @@ def backfill(queue: Queue, last: int, entry_traits: Sequence[EntryTraits]) -> No
     is_rekeying = queue.kind.is_rekeying
     if any(bool(one.keys) != is_rekeying for one in entry_traits):
         return  # it was read before an upgrade gave the queue its order, or another leader has done the work
+    if any(bool(one.unique_ids) != queue.settings.is_unique for one in entry_traits):
+        return  # likewise
     if is_rekeying and last < queue.backfill_pending[0]:
         return  # a former leader's. The present one would not submit the same range twice
     if last >= queue.backfill_pending[1]:
@@ -179,6 +196,8 @@ def backfill(queue: Queue, last: int, entry_traits: Sequence[EntryTraits]) -> No
 def _rewrite(queue: Queue, entry_traits: Sequence[EntryTraits], *, is_rekeying: bool) -> None:
     by_command = {(one.index, one.command_offset): one for one in entry_traits}
 
+    with_ids: list[Run] = []
+
     def recompute(run: Run) -> list[Run]:
         entry = by_command.get(run[:2])
         if entry is None:
@@ -188,6 +207,8 @@ def _rewrite(queue: Queue, entry_traits: Sequence[EntryTraits], *, is_rekeying: 
             parts = by_key(parts, entry.keys, 0)
         if entry.sizes or run[TRAITS][SIZE]:
             queue.stored_bytes += size_of(parts) - run[COUNT] * run[TRAITS][SIZE]
+        if entry.unique_ids:
+            with_ids.extend(parts)
         return parts
 
     indexes = sorted({index for index, _ in by_command})
@@ -201,6 +222,9 @@ def _rewrite(queue: Queue, entry_traits: Sequence[EntryTraits], *, is_rekeying: 
         for part in recompute(run):
             queue.delay(part, due)
     _backfill_held(queue, recompute, first, last)
+    if queue.unique_ids is not None:  # before the history, whose messages have left
+        for run in sorted(with_ids):
+            backfill_ids(queue.unique_ids, run, by_command[run[:2]].unique_ids)
     queue.kind.rewrite(step)
 
 

@@ -15,6 +15,7 @@ from node.broker.queues.state import columns, packed
 from node.broker.queues.state.digest_log import DigestLog
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import LOG_INDEX, NO_ENTRY, RUN_BYTES, Run
+from node.broker.queues.state.unique_ids import translated_page
 from node.sizes import PAIR_BYTES, TEXT_BYTES
 
 _SECTION: Final = QUEUE_KEY.size - 1
@@ -86,6 +87,8 @@ def runs_of(key: bytes, value: bytes) -> list[Run]:
 
 
 def translated(key: bytes, value: bytes, translate: Callable[[Run], Run]) -> bytes:
+    if key[_SECTION] == layout.UNIQUE_IDS:
+        return translated_page(value, translate)
     if not has_runs(key):
         return value
     if key[_SECTION] == layout.HELD:

@@ -201,7 +201,9 @@ def _assign(queue: Queue, consumer: Consumer, runs: list[Run], effects: EffectBu
     queue.unacked_count += consumer.next_id - first_id
     if consumer.timeout_ms:
         consumer.mark(first_id, effects.now)
-    awaits_acks = bool(settings.order_by or settings.unacked_max or settings.key_unacked_max)
+    awaits_acks = bool(
+        settings.order_by or settings.unacked_max or settings.key_unacked_max or settings.is_unique
+    )
     for run in stretches(runs) if runs[1:] else runs:
         effects.deliver(
             consumer, run, first_id, run[FAILURES] if settings.counts_attempts else 0, awaits_acks

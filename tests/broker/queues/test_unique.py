@@ -1,0 +1,323 @@
+"""x-message-deduplication: an id is taken exactly while its message is in the queue."""
+
+import random
+from collections.abc import Callable, Iterable
+from typing import Any
+
+import pytest
+
+from cluster.replication.state_machine import Meta
+from node.broker.effects import Overflowed
+from node.broker.queues import commands
+from node.broker.queues.commands import MessageAction, MessageRange, Parts, QueueConfig
+from node.broker.queues.commands.transactions import Delivery, prepare
+from node.broker.queues.ordering.keys import read_keys
+from node.broker.queues.replay.commands import Period, start_replay
+from node.broker.queues.state import packed, unique_ids
+from node.broker.queues.state.books import SENT, Exit
+from node.broker.queues.state.dedup import digests_of
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import EXPIRES_AT, RANKED, TRAITS, expiry_of
+from node.message.properties import BasicProperties
+from node.message.records import pack_record
+from tests.broker.queues.copying import copy_of
+from tests.broker.queues.driver import HEADER_BYTES, Driver, config, enqueue, enqueue_with, replies
+from tests.broker.queues.whole_state import state_bytes, unbalanced
+
+UID = 7
+HEADER = "x-deduplication-header"
+FIRST = [(1, 1)]
+ONE_FITS = {"x_max_length": 1, "x_overflow": "reject-publish"}
+
+
+def jobs(ids: Iterable[Any], uids: Iterable[int] = (UID,), **options: Any) -> Parts:
+    """ "-" is a message without an id."""
+    records = [
+        pack_record("", f"k{at % 3}", BasicProperties(headers={} if each == "-" else {HEADER: each}), b"x")
+        for at, each in enumerate(ids)
+    ]
+    return (enqueue_with if options else enqueue)([*uids], len(records), b"".join(records), **options)
+
+
+class Shard(Driver):
+    def __init__(self, **arguments: Any) -> None:
+        super().__init__()
+        self.queue(UID, config(**{"x_message_deduplication": True} | arguments))
+
+    @property
+    def state(self) -> Queue:
+        return self.machine.stored_queues()[UID]
+
+    @property
+    def dropped(self) -> int:
+        return self.state.books.left.get(Exit.DUPLICATE, 0)
+
+    def change(self, **arguments: Any) -> None:
+        table = QueueConfig.decode(config(**arguments)).arguments
+        self.run(commands.change_queue(1, UID, self.state.revision + 1, table))
+
+    def backfill(self, entries_max: int) -> None:
+        asked = self.machine.to_backfill(UID, entries_max)
+        read = [
+            asked.read(self.log[at - 1][1], at, offset, self.log[at - 1][0].ts)
+            for at, offset in asked.commands
+        ]
+        self.run(commands.backfill(UID, asked.revision, asked.last, read))
+
+    def messages(self) -> list[tuple[int, int, int, bytes, int]]:
+        """Place, id and expiry of all that have an id, read from the queue's runs and the log."""
+        queue = self.state
+        runs = queue._queued_runs() + queue._delivered_runs()
+        runs += [run for block in queue._queued_blocks() for run in packed.unpack(block)]
+        return sorted(
+            (*run[:2], at, key, expiry_of(run))
+            for run in runs
+            for at, key in enumerate(
+                read_keys(f"header:{HEADER}", self.log[run[0] - 1][1], *run[1:4]), run[2]
+            )
+            if key and run[TRAITS][EXPIRES_AT] not in RANKED
+        )
+
+    def ids(self) -> str:
+        return b"".join(each[3] for each in self.messages()).decode()
+
+    def operate(self, action: MessageAction, value: int = 8, at: int = 0) -> Parts:
+        return commands.message_op(1, UID, action, value, [MessageRange(*self.messages()[at][:3], 1)])
+
+    def held(self, command: Parts, **options: Any) -> Parts:
+        self.attach(1, prefetch=1, **options)
+        return command
+
+    def later(self, ms: int) -> Parts:
+        self.ts += ms
+        return commands.tick()
+
+
+EXITS: dict[Exit, tuple[dict[str, Any], Callable[[Shard], Parts]]] = {
+    Exit.ACKED: ({"x_retain_acked": "1h"}, lambda shard: shard.held(commands.settle(1, FIRST))),
+    Exit.AUTO_ACKED: ({}, lambda shard: shard.held(commands.settle(1, FIRST), no_ack=True)),
+    Exit.REJECTED: ({}, lambda shard: shard.held(commands.discard(1, FIRST))),
+    Exit.DELIVERY_LIMIT: (
+        {"x_delivery_limit": 0},
+        lambda shard: shard.held(commands.requeue(1, FIRST, failed=True)),
+    ),
+    Exit.EXPIRED: ({"x_message_ttl": 50}, lambda shard: shard.later(50)),
+    Exit.MAXLEN: ({"x_max_length": 1}, lambda _: jobs("-")),
+    Exit.PURGED: ({}, lambda _: commands.purge(1, UID)),
+    Exit.REMOVED: ({}, lambda shard: shard.operate(MessageAction.DELETE)),
+    Exit.MOVED: ({}, lambda shard: shard.operate(MessageAction.MOVE)),
+    Exit.REDRIVEN: ({}, lambda shard: shard.operate(MessageAction.REDRIVE)),
+}
+
+
+@pytest.mark.parametrize("more", [{}, {"x_dead_letter_exchange": ""}], ids=["dropped", "dead-lettered"])
+@pytest.mark.parametrize("reason", EXITS, ids=lambda each: each.name)
+def test_the_id_is_free_for_the_command_after_an_exit(reason, more):
+    arguments, leave = EXITS[reason]
+    shard = Shard(**arguments, **more)
+    assert replies(shard.run(jobs("aa"), jobs("a"))) == [0, 0]
+    shard.run(leave(shard), jobs("a"))
+    assert {reason, reason + SENT} & shard.state.books.left.keys()
+    assert (shard.ids(), shard.dropped, shard.state.unique_ids.count) == ("a", 2, 1)
+    shard.run(commands.dead_letters_done(UID, 9), jobs("a"))
+    assert shard.dropped == 3
+
+
+@pytest.mark.parametrize("reason", Exit, ids=lambda each: each.name)
+def test_the_books_free_an_id_for_every_reason_to_leave_the_queue(reason):
+    shard = Shard()
+    shard.run(jobs("a"))
+    shard.state.book(reason, 1, shard.state.loose_runs())
+    assert shard.state.unique_ids.count == (reason >= Exit.FORWARDED or reason is Exit.DUPLICATE)
+
+
+@pytest.mark.parametrize(
+    "options", [{}, {"source_uid": 9, "source_low": 1, "source_seq": 1}], ids=["client", "outbox"]
+)
+def test_the_like_of_a_refused_message_is_refused_too(options):
+    shard = Shard(**ONE_FITS)
+    assert replies(shard.run(jobs("abbab", **options))) == [Overflowed(((1, 2), (4, 4)))]
+    shard.run(commands.purge(1, UID), jobs("b"))
+    assert shard.ids() == "b"
+
+
+def test_no_message_is_dropped_for_one_that_its_own_run_has_pushed_out():
+    shard = Shard(x_max_length=1)
+    shard.run(jobs("a"), jobs("baba"))
+    assert (shard.ids(), shard.dropped) == ("a", 0)
+
+
+def test_the_id_stays_taken_while_delayed_unacked_and_requeued():
+    shard = Shard()
+    shard.run(jobs("a", delay_ms=50), commands.purge(1, UID), jobs("a"))
+    shard.wait(50)
+    shard.run(
+        shard.held(commands.purge(1, UID)), jobs("a"), commands.requeue(1, FIRST, failed=True), jobs("a")
+    )
+    shard.origin_gone(1)
+    shard.run(jobs("a"))
+    assert (shard.ids(), shard.dropped) == ("a", 4)
+
+
+def test_an_expired_message_behind_the_head_has_no_id_and_frees_no_other():
+    shard = Shard()
+    shard.run(jobs("b"), jobs("a", ttl_ms=50))
+    shard.run(shard.later(50), jobs("a"))
+    assert shard.ids() == "baa"
+    shard.run(shard.held(jobs("a")))
+    assert (shard.ids(), shard.dropped) == ("ba", 1)
+
+
+def test_only_the_transaction_that_settles_a_message_may_repeat_its_id():
+    shard = Shard()
+    shard.run(jobs("abc"))
+    shard.attach(1)
+    shard.run(prepare(1, [Delivery(UID, 1, 2), Delivery(UID, 1, 3)], jobs("abb")), jobs("c"))
+    shard.run(jobs("c"))
+    assert shard.ids() == "abcb"
+
+
+def test_the_shortcuts_for_many_queues_and_acks_take_and_free_ids():
+    shard, uids = Shard(), range(UID, UID + 9)
+    for uid in uids:
+        shard.queue(uid)
+    shard.attach(1)
+    shard.run(jobs("a", uids), jobs("a", uids))
+    shard.run(commands.settle_many([1, 1, 1]), jobs("a", uids))
+    assert (shard.ids(), shard.dropped, shard.machine.counts(UID + 1)[0]) == ("a", 1, 3)
+
+
+def test_a_number_is_its_digits_and_an_empty_value_is_no_id():
+    shard = Shard()
+    shard.run(jobs([12, "12", "", "", None, None, "-", "-"]))
+    assert shard.dropped == 1
+
+
+def test_ids_that_collide_in_the_index_are_told_apart(monkeypatch):
+    monkeypatch.setattr(unique_ids, "_TAG_BYTES", 2)
+    shard = Shard()
+    shard.run(jobs(range(1500)))
+    shard.attach(1)
+    shard.run(commands.settle(1, [(1, 700)]), jobs(range(1500)))
+    assert shard.dropped == 800
+
+
+def test_a_checkpoint_writes_the_changed_pages_and_a_deleted_queue_leaves_none():
+    shard = Shard()
+    shard.run(jobs(range(2000)))
+    shard.checkpoint()
+    before = set(shard.store.items())
+    shard.run(shard.held(commands.settle(1, FIRST)), jobs("a"))
+    shard.checkpoint()
+    assert sum(len(value) for _, value in shard.store.items() - before) < 10_000
+    shard.run(commands.delete_queue(1, UID, if_unused=False, if_empty=False))
+    shard.checkpoint()
+    assert not [key for key in shard.store if key[:1] == b"Q"]
+
+
+def test_many_ids_are_freed_in_short_steps():
+    shard = Shard()
+    shard.run(jobs(range(1000)), jobs(range(1000, 2000), delay_ms=50))
+    ids, data = shard.state.unique_ids, bytes(HEADER_BYTES) + b"".join(commands.purge(1, UID))
+    counts = [ids.count for _ in shard.machine.apply_in_steps(Meta(3, shard.ts, 1), data, HEADER_BYTES)]
+    assert counts == [1744, 1488, 1232, 1000]
+
+
+# --- at random ---
+
+ONLINE = (
+    {"x_message_ttl": 40},
+    {"x_max_length": 6},
+    {"x_overflow": "reject-publish-dlx"},
+    {"x_dead_letter_exchange": ""},
+    {"x_delivery_limit": 1},
+    {"x_retain_acked": "1h"},
+    {"x_order_by": "routing-key"},
+    {"x_fair_by": "routing-key"},
+)
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_the_ids_are_those_of_the_messages_through_changes_restores_and_moves(seed, monkeypatch):
+    rng = random.Random(seed)
+    monkeypatch.setattr(unique_ids, "PAGE_RECORDS", rng.choice((2, 5)))
+    monkeypatch.setattr(unique_ids, "FREED_AT_ONCE_MAX", rng.choice((1, 4)))
+    fixed = {"x_max_priority": 2} if seed % 3 == 0 else {}
+    shard = Shard(**fixed)
+    for step in range(250):
+        if rng.random() < 0.05:
+            arguments = {name: value for each in ONLINE if rng.random() < 0.3 for name, value in each.items()}
+            shard.change(x_message_deduplication=rng.random() < 0.75, **arguments, **fixed)
+        elif shard.state.backfill_pending[1] and rng.random() < 0.5:
+            shard.backfill(3)
+        elif rng.random() < 0.45:
+            publish_and_predict(shard, rng)
+        else:
+            act(shard, rng)
+        if rng.random() < 0.2:
+            shard.checkpoint()
+            shard.machines[1] = shard.restored() if rng.random() < 0.5 else shard.machine
+        if step % 50 == 49 and not shard.state.backfill_pending[1]:
+            shard = moved(shard)
+        assert state_bytes(shard.machine) == state_bytes(shard.machines[2])
+        assert not unbalanced(shard.machine)
+        check_records(shard)
+
+
+def publish_and_predict(shard: Shard, rng: random.Random) -> None:
+    ids = rng.choices("abcdefghijklmnopqrst-", k=rng.choice((1, 1, 3, 9)))
+    options = {name: rng.choice((1, 30)) for name in ("ttl_ms", "delay_ms", "priority") if rng.random() < 0.2}
+    if rng.random() < 0.2:
+        options["dedup_ids"] = tuple(rng.randbytes(8) for _ in ids)
+    shard.wait(1)
+    shard.ts -= 1
+    present = {key.decode() for *_, key, expiry in shard.messages() if not 0 < expiry <= shard.ts + 1}
+    before, queue = shard.dropped, shard.state
+    shard.run(jobs(ids, **options))
+    repeats = sum(each != "-" and (each in present or each in ids[:at]) for at, each in enumerate(ids))
+    if queue.backfill_pending[1] or (queue.is_limited and ids[1:]):
+        assert shard.dropped - before <= repeats
+    else:
+        assert shard.dropped - before == repeats * queue.settings.is_unique
+
+
+def act(shard: Shard, rng: random.Random) -> None:
+    consumer = shard.state.consumers.by_key.get((1, 1))
+    if consumer is None:
+        shard.attach(1, prefetch=rng.choice((1, 6)))
+        return
+    first = consumer.first_held(1) + rng.randrange(2)
+    some = [(first, first + rng.randrange(6))]
+    choices = [
+        *[commands.settle(1, some)] * 3,
+        commands.discard(1, some),
+        commands.requeue(1, some, failed=True),
+        commands.close_session(1, 1),
+        commands.dead_letters_done(UID, 1000),
+        rng.choice((commands.purge(1, UID), start_replay(1, UID, Period()))),
+    ]
+    if count := len(shard.messages()):
+        choices += [shard.operate(each, shard.ts + 20, rng.randrange(count)) for each in MessageAction]
+    shard.run(rng.choice(choices))
+
+
+def moved(source: Shard) -> Shard:
+    source.run(commands.close_session(1, 1))
+    target = Shard()
+    target.ts = source.ts
+    for command in copy_of(source, UID, 1):
+        target.run(command)
+    assert target.state.books.received == source.state.books.received
+    return target
+
+
+def check_records(shard: Shard) -> None:
+    ids = shard.state.unique_ids
+    assert (ids is not None) == shard.state.settings.is_unique
+    if ids is not None:
+        records = list(unique_ids._RECORD.iter_unpack(ids.all_records()))
+        expected = {(*place, *digests_of([key]), expiry) for *place, key, expiry in shard.messages()}
+        assert records == sorted(expected.intersection(records))
+        assert ids.count == len(records)
+        if not shard.state.backfill_pending[1]:
+            assert all(0 < expiry <= shard.ts for *_, expiry in expected.difference(records))
