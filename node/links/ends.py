@@ -60,6 +60,10 @@ class Source(End, Protocol):
         """Messages that were ready a moment ago. None: unknown."""
 
     @property
+    def is_limited(self) -> bool:
+        """Whether it is known to hold its backlog back on purpose."""
+
+    @property
     def is_consuming(self) -> bool:
         """Whether messages may still come: from `consume` until `cancel` has taken effect."""
 

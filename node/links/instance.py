@@ -188,12 +188,17 @@ class Instance:
             message_bytes_max=node.message_bytes_max,
             budget=node.budget,
             has_lease=lambda: core.lease.is_valid and not core.metadata.standbys.is_fenced,
+            is_limited=self._is_limited,
             on_stopped=node.link_stopped.fire,
         )
         progress = partial(core.metadata.links.progress, link[:3], link.within_parameter)
         self._link = spec.build(
             LinkStart(context, core, progress(), is_cleanup, lambda: progress().checkpoint)
         )
+
+    def _is_limited(self, vhost: str, name: str) -> bool:
+        record = self._core.metadata.topology.queue(vhost, name)
+        return record is not None and record.settings.limits_deliveries
 
     def _local_login(self) -> tuple[str, str]:
         answer = rights.identity(self._core.metadata, self._record)

@@ -45,6 +45,7 @@ class LinkContext:
         local_login: a user and a password for one login at a local end, with the rights of the link's creator.
         message_bytes_max: the largest body that a source may deliver.
         has_lease: whether the node has its metadata lease. Without it, the link may have been paused or deleted.
+        is_limited: whether a local queue, given by vhost and name, has a limit on deliveries.
         on_stopped: called when the link has closed its ends. It must not call the link.
     """
 
@@ -58,6 +59,7 @@ class LinkContext:
     message_bytes_max: int = 128 << 20
     budget: Budget = field(default_factory=Budget)
     has_lease: Callable[[], bool] = lambda: True
+    is_limited: Callable[[str, str], bool] = lambda _vhost, _name: False
     on_stopped: Callable[[], None] = lambda: None
 
 

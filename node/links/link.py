@@ -154,7 +154,10 @@ class Link:
         has_work = (
             self._held or source is None or not source.is_open or (source.backlog and self._wants_more())
         )
-        if has_work or self._suspended is not None:
+        awaits_limit = (
+            has_work and not self._held and source is not None and source.is_consuming and source.is_limited
+        )
+        if (has_work and not awaits_limit) or self._suspended is not None:
             self._waited_ms = now_ms
         else:
             self._content_ms = now_ms

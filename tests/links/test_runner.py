@@ -38,6 +38,16 @@ class Scene(Network):
         self.a.turn()
 
 
+def test_link_that_waits_for_the_rate_of_its_source_has_not_stalled(monkeypatch):
+    scene = Scene(monkeypatch)
+    scene.b.is_down = False
+    scene.a.queue("in", b"1", b"2", delivery_rate="1/h")
+    value = {"src-uri": "amqp://", "src-queue": "in", "dest-uri": "amqp://b", "dest-queue": "out"}
+    scene.submit(scene.changes.set(("/", "shovel", "orders"), value))
+    scene.wait(STALLED_S_MAX + 20)
+    assert (scene.a.counts("in"), scene.runner.alarm) == ((1, 0, 1), None)
+
+
 @pytest.mark.parametrize("remedy", ["repair", "pause"])
 def test_alarm_comes_when_messages_have_waited_for_a_minute(monkeypatch, remedy):
     scene = Scene(monkeypatch, "orders")

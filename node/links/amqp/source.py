@@ -93,6 +93,10 @@ class AmqpSource(AmqpClient):
             return self._cursor.backlog
         return 1 if self._count == 0 and self.intake.expected_bytes else self._count
 
+    @property
+    def is_limited(self) -> bool:
+        return self.uri.is_local and self.context.is_limited(self.uri.vhost or "/", self._options.queue)
+
     def _open(self) -> Script:
         yield from self._options.setup(self)
         yield from self._poll()

@@ -38,6 +38,7 @@ class MqttSource:
     is_open = True
     is_numbered = False
     backlog = None
+    is_limited = False
 
     def __init__(self, budget: Budget, notices: Notices) -> None:
         self.is_consuming = False
