@@ -48,7 +48,7 @@ _CONSUMERS = {
     "WAIT P50": "shown.p50_ms",
     "WAIT P99": "shown.p99_ms",
 }
-_QUEUE_FIELDS = "vhost,name,state,messages_ready,head_message_timestamp,time_in_queue"
+_QUEUE_FIELDS = "vhost,name,state,messages_ready,head_message_timestamp,time_in_queue,held_by"
 _REASONS = {
     "no_acks": "has acknowledged nothing for {}",
     "requeues_all": "has requeued every message for {}",
@@ -111,6 +111,8 @@ def _derived(consumer: Item, queue: Item) -> Item:
         state = "paused"
     elif state == "idle" and consumer.get("activity_status") == "waiting":
         state = "waiting"
+    elif state == "idle" and queue.get("held_by", "").endswith(("-rate", "-max-unacked")):
+        state = "limited"
     shown = {name: _duration(wait.get(name)) for name in ("p50_ms", "p99_ms")}
     shown["oldest"] = _duration(consumer.get("oldest_unacked_ms"))
     return {"shown": shown | {"state": "STUCK" if state == "stuck" else state}}
@@ -132,6 +134,8 @@ def _stuck_text(consumer: Item, queue: Item) -> str:
     if oldest_s := queue.get("head_message_timestamp"):
         waited = format_span(max(int(time.time()) - oldest_s, 0))
         text += f"; ready in the queue: {queue['messages_ready']:,}, the oldest for {waited}"
+    if queue.get("held_by", "").endswith("-max-unacked"):
+        text += f"; {queue['held_by']} holds them back"
     return text
 
 

@@ -2,14 +2,14 @@
 
 import argparse
 
-from node.cli.api_client import ApiClient
+from node.cli.api_client import ApiClient, given
 from node.cli.arguments import Commands, add_command, add_group, add_json, add_pairs, count
 from node.cli.changes import add_dry_run, change, plain_change
 from node.cli.commands.forgetting import add_forget_ids
 from node.cli.commands.queue_moves import add_move
 from node.cli.listing import show
-from node.cli.output import print_line, show_item, show_json
-from node.cli.times import format_moment
+from node.cli.output import Item, print_line, print_note, show_item, show_json
+from node.cli.times import format_moment, format_span
 
 _COLUMNS = {
     "QUEUE": "name",
@@ -24,6 +24,7 @@ _COLUMNS = {
     "LEADER": "leader",
     "TYPE": "type",
     "LOST": "messages_lost",
+    "HELD BY": "held_by",
 }
 _KEY_COLUMNS = {
     "KEY": "key",
@@ -34,6 +35,13 @@ _KEY_COLUMNS = {
     "CONSUMER": "holder.consumer_tag",
     "CONNECTION": "holder.connection",
     "MESSAGE": "message_id",
+}
+_BACKLOG_COLUMNS = {
+    "KEY": "key",
+    "WAITING": "messages_waiting",
+    "UNACKED": "messages_unacknowledged",
+    "OLDEST": "oldest",
+    "HELD BY": "held_by",
 }
 _PAUSE = plain_change("PUT", "queues/{scope}/{queue}/pause", "queue {queue} paused")
 _RESUME = plain_change("DELETE", "queues/{scope}/{queue}/pause", "queue {queue} resumed")
@@ -72,10 +80,7 @@ def add_queues(commands: Commands) -> None:
         of="queue",
     )
     add_json(show_)
-    text = "list the busy keys of an ordered queue, the longest stuck first"
-    keys = add_command(group, "keys", _keys, text, "warren queues keys orders", has_vhost=True, of="queue")
-    keys.add_argument("--count", type=count, default=50, help="how many, up to 500 (default: 50)")
-    add_json(keys)
+    _add_keys(group)
     delete = add_command(
         group, "delete", _delete, "delete a queue with its messages", "warren queues delete orders --if-empty",
         has_vhost=True, of="queue",
@@ -91,6 +96,17 @@ def add_queues(commands: Commands) -> None:
     for parent, example in ((group, "warren queues purge orders"), (commands, "warren purge orders")):
         text = "remove all ready messages of a queue"
         add_command(parent, "purge", _PURGE, text, example, has_vhost=True, of="queue")
+
+
+def _add_keys(group: Commands) -> None:
+    text = "list the largest keys of a fair queue, or the longest busy ones of an ordered queue"
+    keys = add_command(group, "keys", _keys, text, "warren queues keys orders", has_vhost=True, of="queue")
+    keys.add_argument("--count", type=count, default=50, help="how many, up to 500 (default: 50)")
+    keys.add_argument("--key", help="only this key")
+    keys.add_argument(
+        "--backlog", action="store_true", help="the largest keys, if a fair queue is also ordered"
+    )
+    add_json(keys)
 
 
 def _declare(api: ApiClient, options: argparse.Namespace) -> None:
@@ -109,14 +125,29 @@ def _change(api: ApiClient, options: argparse.Namespace) -> None:
 
 
 def _keys(api: ApiClient, options: argparse.Namespace) -> None:
-    keys = api.get("queues", options.vhost or "/", options.queue, "keys", count=str(options.count))
-    show(
-        options,
-        keys,
-        _KEY_COLUMNS,
-        of="busy keys",
-        derived=lambda key: {"since": format_moment(key["since_ms"])},
-    )
+    path = ("queues", options.vhost or "/", options.queue)
+    query = given({"key": options.key, "view": "backlog" if options.backlog else None})
+    keys = api.get(*path, "keys", count=str(options.count), **query)
+    queue = {} if options.json or (keys and "since_ms" in keys[0]) else api.get(*path)
+    if "fairness" not in queue or ("order" in queue and not options.backlog):
+        show(options, keys, _KEY_COLUMNS, of="busy keys", derived=_since_of)
+        return
+    show(options, keys, _BACKLOG_COLUMNS, of="keys with messages", derived=_oldest_of)
+    if left := queue["fairness"]["messages_unindexed"]:
+        why = (
+            "their keys are being read"
+            if queue["fairness"]["rekeying"]
+            else "they are not yet indexed by key"
+        )
+        print_note(f"{left:,} of {queue['messages_ready']:,} ready messages are not listed: {why}")
+
+
+def _since_of(key: Item) -> Item:
+    return {"since": format_moment(key["since_ms"])}
+
+
+def _oldest_of(key: Item) -> Item:
+    return {} if key["oldest_age_ms"] is None else {"oldest": format_span(key["oldest_age_ms"] // 1000)}
 
 
 def _show(api: ApiClient, options: argparse.Namespace) -> None:

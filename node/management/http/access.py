@@ -2,7 +2,8 @@
 
 The page, the probes and the metrics are public, because probes and scrapers send no credentials. Through a proxy,
 which may bring callers from outside the network, the metrics that name queues require a login. Everything else
-requires loopback or a login with the tag `monitoring`; such a user sees the queues that `/api` would show.
+requires loopback or a login with the tag `monitoring`; such a user sees the queues that `/api` would show. The metrics
+of keys always require that login, because a key is part of a message.
 """
 
 from collections.abc import Awaitable, Callable, Set
@@ -18,7 +19,8 @@ from node.auth.http_login import address_of, has_own_host_name, is_loopback_with
 from node.management.api.errors import UNDECIDED, ApiError
 from node.management.api.request import ApiRequest, ManagedNode, Tag
 from node.management.interfaces import StatusSource
-from node.management.metrics.endpoints import PATHS, QUEUE_PATHS, VISIBLE_VHOSTS
+from node.management.metrics.endpoints import KEYS_PATH, PATHS, QUEUE_PATHS, READABLE_UIDS, VISIBLE_VHOSTS
+from node.management.metrics.fairness import readable_uids
 from node.session.access.token_scopes import TryLater
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
@@ -64,7 +66,7 @@ class AccessGuard:
         path = request.path
         if path in self.public_paths or (self.has_api and path.startswith("/api/")):
             return True
-        if self.trusts_loopback and is_loopback(address_of(request)):
+        if self.trusts_loopback and is_loopback(address_of(request)) and path != KEYS_PATH:
             return True
         is_proxied = is_forwarded(request) or (not self.trusts_loopback and is_loopback(request.remote))
         return path in PATHS and not _may_be_rebinding(request) and not (path in QUEUE_PATHS and is_proxied)
@@ -86,11 +88,13 @@ class AccessGuard:
         )
         if not api_request.has_tag(Tag.MONITORING):
             return web.Response(status=401, text="the user needs the tag monitoring or administrator\n")
-        if not api_request.has_tag(Tag.ADMINISTRATOR):
-            try:
+        try:
+            if request.path == KEYS_PATH:
+                READABLE_UIDS.set(await readable_uids(api_request))
+            elif not api_request.has_tag(Tag.ADMINISTRATOR):
                 VISIBLE_VHOSTS.set(frozenset(await api_request.decided(api_request.open_vhosts)))
-            except ApiError:
-                return _undecided()
+        except ApiError:
+            return _undecided()
         return None
 
 

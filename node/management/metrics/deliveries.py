@@ -57,7 +57,7 @@ _CAPACITY: Final = [
 
 
 async def totals(core: NodeCore) -> list[Metric | HistogramMetric]:
-    """They name no queue, because /metrics needs no login. The histograms leave out streams."""
+    """They name no queue, because /metrics needs no login. The histograms leave out streams and limited queues."""
     held = (await _held_by_queue(core)).values()
     total = _Held(sum([each.stuck for each in held]), max([each.oldest_ms for each in held], default=0))
     metrics: list[Metric | HistogramMetric] = [

@@ -1,9 +1,9 @@
-"""The Prometheus endpoints: `/metrics`, `/metrics/per-object`, `/metrics/detailed` and `/metrics/queues`.
+"""Prometheus endpoints: `/metrics`, `/metrics/per-object`, `/metrics/detailed`, `/metrics/queues`, `/metrics/keys`.
 
-The first three are RabbitMQ's. All are served on the HTTP port and on the metrics port (the setting `metrics`).
+The first three are RabbitMQ's. All are served on the HTTP port, and all but the last on the metrics port too.
 """
 
-from collections.abc import AsyncIterator, Collection, Iterable
+from collections.abc import AsyncIterator, Collection, Iterable, Sequence
 from contextlib import suppress
 from contextvars import ContextVar
 from typing import Final
@@ -15,7 +15,7 @@ from node.broker.queues.machine import QueueMachine
 from node.management.api.request import ManagedNode
 from node.management.health import own_processes
 from node.management.interfaces import StatusSource
-from node.management.metrics import books, deliveries, links, queues, rabbitmq, streams
+from node.management.metrics import books, deliveries, fairness, links, queues, rabbitmq, streams
 from node.management.metrics.core import of_status
 from node.management.metrics.exposition import Parts, render
 from node.management.metrics.processes import merge
@@ -29,6 +29,9 @@ QUEUE_PATHS: Final = frozenset({"/metrics/per-object", "/metrics/detailed", "/me
 PATHS: Final = QUEUE_PATHS | {"/metrics"}
 VISIBLE_VHOSTS: Final = ContextVar[frozenset[str] | None]("visible_vhosts", default=None)
 """The vhosts whose queues the caller may see; None: all. Each request runs in a task of its own, and so has its own."""
+KEYS_PATH: Final = "/metrics/keys"
+READABLE_UIDS: Final = ContextVar[Sequence[int] | None]("readable_uids", default=None)
+"""The queues whose keys the caller may see. None: nobody has logged in."""
 
 Vhosts = frozenset[str] | None
 """The vhosts whose queues are exported; None: all."""
@@ -40,6 +43,7 @@ class Scrape(Query, about="scrape"):
     endpoint: str
     vhosts: list[str] | None
     families: list[str]
+    uids: Sequence[int] | None = None
 
 
 class Scrapes:
@@ -55,6 +59,7 @@ class Scrapes:
         app.router.add_get("/metrics/per-object", self._per_object)
         app.router.add_get("/metrics/detailed", self._detailed)
         app.router.add_get("/metrics/queues", self._queues)
+        app.router.add_get(KEYS_PATH, self._keys)
 
     async def _node(self, request: web.Request) -> web.StreamResponse:
         """All metrics, with queues aggregated."""
@@ -73,11 +78,19 @@ class Scrapes:
         """Warren's own metrics of each queue, stream and link."""
         return await self._serve(request, "queues", _vhosts())
 
+    async def _keys(self, request: web.Request) -> web.StreamResponse:
+        """The largest keys of each fair queue."""
+        if self._managed is not None and READABLE_UIDS.get() is None:
+            return web.Response(status=403, text="keys need a login: ask the HTTP port\n")
+        return await self._serve(request, "keys", None)
+
     async def _serve(
         self, request: web.Request, endpoint: str, vhosts: Vhosts, families: Collection[str] = ()
     ) -> web.StreamResponse:
         managed = self._managed
-        wanted = Scrape(endpoint, None if vhosts is None else list(vhosts), list(families))
+        wanted = Scrape(
+            endpoint, None if vhosts is None else list(vhosts), list(families), READABLE_UIDS.get()
+        )
         if managed is None or len(own_processes(managed.core.host.membership)) < 2:
             return await _stream(request, self._of_process(wanted))
         own = b"".join([part async for part in self._of_process(wanted)]).decode()
@@ -95,6 +108,8 @@ class Scrapes:
             sections = self._of_families(wanted.families, vhosts)
         elif wanted.endpoint == "queues":
             sections = self._of_queues_and_links(vhosts)
+        elif wanted.endpoint == "keys":
+            sections = self._of_keys(wanted.uids or ())
         else:
             sections = self._of_node(wanted.endpoint, vhosts)
         async for section in sections:
@@ -114,6 +129,7 @@ class Scrapes:
         yield render("warren_", books.totals(core.exit_counts))
         led = await managed.stats.local.levels.of_led()
         yield render("warren_", await streams.totals(core, led))
+        yield render("warren_", await fairness.totals(core, led))
         yield render("warren_", await deliveries.totals(core))
         await yield_if_due()  # the next step reads /proc, which takes a while
         yield render(PREFIX, rabbitmq.of_node(core, managed.stats.local.describe()))
@@ -148,6 +164,10 @@ class Scrapes:
             if deliveries.FAMILY in families:
                 yield deliveries.histograms(core, vhosts)
 
+    async def _of_keys(self, uids: Sequence[int]) -> AsyncIterator[Parts]:
+        if self._managed is not None:
+            yield fairness.of_keys(self._managed.core, uids)
+
     async def _of_queues_and_links(self, vhosts: Vhosts) -> AsyncIterator[Parts]:
         if self._managed is None:
             return
@@ -158,6 +178,7 @@ class Scrapes:
             yield section
         yield queues.lines(core, "warren_", queues.HISTORY, vhosts, QueueMachine.history_summary)
         yield queues.lines(core, "warren_", queues.ORDERED, vhosts, QueueMachine.order)
+        yield fairness.of_queues(core, vhosts)
         yield deliveries.of_queues(core, vhosts)
         for section in [] if manager is None else links.sections(manager, vhosts):
             yield section

@@ -20,7 +20,7 @@ _SUMMED: Final = (
     "warren_streams_messages", "warren_streams_bytes", "warren_queues_consumers_stuck", "warren_queue_consumers_stuck",
     "warren_mqtt_connections", "warren_mqtt_sessions", "warren_mqtt_subscriptions", "warren_mqtt_backlog_bytes",
     "warren_mqtt_retained_messages", "warren_mqtt_retained_bytes",
-    "warren_store_reclaimable_bytes",
+    "warren_store_reclaimable_bytes", "warren_queues_messages_limited",
     "warren_shards_led", "rabbitmq_connections", "rabbitmq_channels", "rabbitmq_consumers",
     "rabbitmq_channel_consumers", "rabbitmq_global_consumers", "rabbitmq_global_publishers", "rabbitmq_queues",
     "rabbitmq_queue_messages", "rabbitmq_queue_messages_ready", "rabbitmq_queue_messages_unacked",

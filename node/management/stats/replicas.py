@@ -13,6 +13,7 @@ from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.management.queries import Queries
 from node.management.stats.capacity import read_capacity
+from node.management.stats.keys import read_fairness, read_held_by
 from node.management.stats.shard_levels import ShardLevels
 from node.management.stats.shard_queries import ShardQuery
 from node.management.stats.streams import read_cursors, read_publishers, read_readers, read_stream
@@ -35,6 +36,7 @@ class QueueStats(NamedTuple):
         capacity: see `read_capacity`.
         losses: see `losses_of`.
         books: see `BooksSummary`. They are read only for the queues that are shown.
+        held_by, fairness: see `read_held_by` and `FairSummary`.
     """
 
     ready: int = 0
@@ -57,6 +59,8 @@ class QueueStats(NamedTuple):
     unacked_bytes: int | None = None
     losses: Sequence[int] | None = None
     books: Sequence[Any] | None = None
+    held_by: str | None = None
+    fairness: Sequence[Any] | None = None
 
 
 IDLE: Final = QueueStats(ready_bytes=0, unacked_bytes=0)
@@ -99,6 +103,8 @@ def read_queue_stats(
         read_capacity(samples, machine, uid),
         ready_bytes=ready_bytes,
         unacked_bytes=unacked_bytes,
+        held_by=read_held_by(core, machine, uid),
+        fairness=read_fairness(machine, uid),
         losses=machine.losses(uid, core.cluster_ms()),
         books=books,
     )

@@ -142,7 +142,8 @@ class NodeCounters:
         exchanges: by vhost and name.
         queues: by uid.
         queue_latencies: by uid, of the queues that have had deliveries here.
-        vhost_latencies: by name. They leave out streams, whose messages wait for nobody.
+        vhost_latencies: by name. They leave out streams, whose messages wait for nobody, and queues with a limit on
+            deliveries, whose messages are meant to wait.
         churn: how often something was opened or closed, declared or deleted here.
         forced_closes: clients that the node has closed because of its own state, by cause.
         sizes: of the published messages, with their headers, in bytes. Those of a run count with their mean.
@@ -206,9 +207,12 @@ class NodeCounters:
     def latencies_of(self, queue: QueueRecord) -> Latencies:
         if queue.uid not in self.queue_latencies:
             self.queue(queue.uid)  # they are dropped together
-            whole = None if queue.settings.is_stream else self.vhost_latencies[queue.vhost]
-            self.queue_latencies[queue.uid] = Latencies(whole)
+            self.queue_latencies[queue.uid] = Latencies(self._whole_of(queue))
         return self.queue_latencies[queue.uid]
+
+    def _whole_of(self, queue: QueueRecord) -> Latencies | None:
+        is_apart = queue.settings.is_stream or queue.settings.limits_deliveries
+        return None if is_apart else self.vhost_latencies[queue.vhost]
 
     def published(self, label: str, vhost: str, exchange: str, uids: frozenset[int], count: int) -> None:
         """Count messages that were published to an exchange and routed to these queues."""
@@ -241,8 +245,8 @@ class NodeCounters:
         self._drop_leftovers()
         self.churn.sample(self._now_ms())
         unbooked, self._unbooked = self._unbooked, Counter()
-        version = task.requests.node.metadata.routes_version
-        may_be_gone, self._checked_version = unbooked or version != self._checked_version, version
+        version = task.requests.node.metadata.routes_version + task.requests.node.metadata.revision
+        may_have_changed, self._checked_version = unbooked or version != self._checked_version, version
         uids = set(self.queues).union(*unbooked) if unbooked else self.queues
         unsampled: list[Traffic | int] = [*self.vhosts.values(), *self.exchanges.values(), *uids]
         for first in range(0, len(unsampled), SAMPLES_PER_TICK):
@@ -254,10 +258,12 @@ class NodeCounters:
             for each in unsampled[first : first + SAMPLES_PER_TICK]:
                 if isinstance(each, Traffic):
                     each.sample(now_ms)
-                elif may_be_gone and topology.queue_by_uid(each) is None:
+                elif may_have_changed and (record := topology.queue_by_uid(each)) is None:
                     self.queues.pop(each, None)
                     self.queue_latencies.pop(each, None)
                 else:
+                    if may_have_changed and record and each in self.queue_latencies:
+                        self.queue_latencies[each].whole = self._whole_of(record)
                     traffic = self.queue(each)
                     for route in unbooked:
                         if each in route:

@@ -49,9 +49,12 @@ def state_of(consumer: ClientConsumer, session: ClientSession, now_ms: int) -> t
 
 def _stuck_after_ms(consumer: ClientConsumer, session: ClientSession) -> int:
     record = session.node.metadata.topology.queue_by_uid(consumer.uid)
-    return (
-        STUCK_MS if record is None or record.settings.stuck_after_ms < 0 else record.settings.stuck_after_ms
-    )
+    if record is None or record.settings.stuck_after_ms < 0:
+        return STUCK_MS
+    settings = record.settings
+    # After a requeue, it may wait for the limit until it counts as idle. That time alone must not make it stuck.
+    is_waiting = settings.stuck_after_ms and settings.limits_deliveries and consumer.progress.returning_ms
+    return settings.stuck_after_ms + (IDLE_MS if is_waiting else 0)
 
 
 def consumer_row(

@@ -318,6 +318,12 @@ def test_busy_keys_are_read_from_afar(cluster: Cluster) -> None:
     held, _ = cluster.near("GET", "queues/%2F/keyed/messages").json["messages"]
     assert (busy["key"], busy["holder"], busy["message_id"]) == ("keyed", held["holder"], held["id"])
     assert cluster.far("GET", "queues/%2F/keyed").json["order"]["messages_waiting"] == 1
+    cluster.near("PATCH", "queues/%2F/keyed", {"arguments": {"x-fair-by": "routing-key"}})
+    cluster.run(500)
+    (backlog,) = cluster.far("GET", "queues/%2F/keyed/keys?view=backlog&key=keyed").json
+    assert (backlog["key"], backlog["messages_waiting"], backlog["held_by"]) == ("keyed", 1, "x-order-by")
+    queue = cluster.far("GET", "queues/%2F/keyed").json
+    assert (queue["held_by"], queue["fairness"]["messages_unindexed"]) == ("x-order-by", 0)
 
 
 def test_stream_is_managed_from_afar(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:

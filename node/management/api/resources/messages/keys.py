@@ -1,57 +1,68 @@
-"""`.../keys`: the busy keys of an ordered queue. A key is part of a message, so it needs the permission to read."""
+"""`.../keys`: the keys of an ordered or fair queue. A key is part of a message, so it needs the permission to read."""
 
 from collections.abc import AsyncIterator
-from typing import Any, Final
+from typing import Any, Literal
+from zlib import crc32
 
-from cluster.interfaces import ReadPending, RepairPending
+from pydantic import Field
+
 from node.broker.queue_arguments import settings_of
-from node.broker.queues.commands import find
 from node.broker.queues.commands.provenance import Provenance
-from node.broker.queues.commands.publishing import arrival_ms
-from node.broker.queues.ordering.keys import read_keys
+from node.broker.queues.ordering.backlogs import KeyBacklog
 from node.broker.queues.ordering.summary import BusyKey
 from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.management.api import errors
-from node.management.api.parsing.models import Count, Model, takes
+from node.management.api.parsing.models import Count, Model, check_unicode, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.browse import COUNT_DEFAULT, COUNT_MAX, name_holders, open_queue
 from node.management.api.resources.messages.search import generation_of, message_id_of
-from node.management.awaiting import await_readable
+from node.management.stats.keys import FoundKey, read_backlogs, read_key
 from node.management.stats.shard_queries import ShardQuery
 from node.system.cooperative import yield_if_due
-
-KEY_BYTES_MAX: Final = 255
-"""A longer key is shown cut."""
 
 
 class KeysParams(Model):
     count: Count = COUNT_DEFAULT
+    key: str | None = Field(None, description="Only this key. Empty: that of the messages without one.")
+    view: Literal["busy", "backlog"] | None = Field(
+        None, description="By default `busy` if it has x-order-by."
+    )
 
 
 class QueueKeys(Resource, path="queues/{vhost}/{queue}/keys"):
-    """The busy keys of a queue with x-order-by."""
+    """The keys of a queue with x-fair-by or x-order-by."""
 
     @takes(query=KeysParams)
     async def get(self, request: ApiRequest) -> list[dict[str, Any]]:
-        """List those that have been at one message for longest, with their holders and the messages that wait."""
+        """List the largest backlogs and what holds them back, or the keys that have been at one message for longest."""
         record = await open_queue(request)
-        if not record.settings.order_by:
-            raise errors.bad_request(f"queue '{record.name}' has no x-order-by")
-        await request.require(Behaviour.RELEASE_0_5)
-        count = min(request.params(KeysParams).count, COUNT_MAX)
-        rows = await request.node.stats.query_shard(ShardKeys([record.group], record.uid, count))
+        params, settings = request.params(KeysParams), record.settings
+        is_backlog = params.view == "backlog" or (settings.is_fair and not (params.view or settings.order_by))
+        if not (settings.is_fair if is_backlog else settings.order_by):
+            missing = (
+                "x-fair-by" if is_backlog else "x-order-by" if params.view else "x-order-by or x-fair-by"
+            )
+            raise errors.bad_request(f"queue '{record.name}' has no {missing}")
+        only = None if params.key is None else crc32(check_unicode("key", params.key))
+        await request.require(
+            Behaviour.RELEASE_1_1 if is_backlog or only is not None else Behaviour.RELEASE_0_5
+        )
+        query = ShardKeys([record.group], record.uid, min(params.count, COUNT_MAX), only, is_backlog)
+        rows = await request.node.stats.query_shard(query)
         request.node.changes.check_place(record)
         await name_holders(request, rows)
         return rows
 
 
 class ShardKeys(ShardQuery, about="keys"):
-    """The busy keys of a queue, as the API shows them."""
+    """The keys of a queue, as the API shows them. `only`: the hash of one."""
 
     uid: int
     count: int
+    only: int | None = None
+    is_backlog: bool = False
 
 
 async def answer_keys(core: NodeCore, query: ShardKeys) -> AsyncIterator[list[Any]]:
@@ -60,36 +71,30 @@ async def answer_keys(core: NodeCore, query: ShardKeys) -> AsyncIterator[list[An
     if machine is None:
         yield [[]]
         return
+    yield [[group]]
+    now_ms = core.host.directory.log_time(group)
+    if query.is_backlog:
+        backlogs = read_backlogs(core, group, query.uid, query.count, query.only)
+        yield [_show_backlog(*each, now_ms) async for each in backlogs]
+        return
     arguments, _ = machine.arguments_of(query.uid) or (b"", 0)
-    order_by, now_ms = settings_of(arguments).order_by, core.host.directory.log_time(group)
-    rows: list[Any] = [[group]]
-    for busy in machine.busy_keys(query.uid, query.count):
-        key, provenance, ts = await _read_key(core, group, order_by, busy) or (None, None, None)
-        provenance = provenance or Provenance(generation_of(machine, query.uid), *busy.message)
-        rows.append({"key": key, **_show(busy, message_id_of(core, provenance, ts), now_ms)})
+    order_by, rows = settings_of(arguments).order_by, []
+    for busy in machine.busy_keys(query.uid, query.count, query.only):
+        found = await read_key(core, group, order_by, busy.message)
+        provenance = found.provenance or Provenance(generation_of(machine, query.uid), *busy.message)
+        rows.append({"key": found.name, **_show(busy, message_id_of(core, provenance, found.ts), now_ms)})
         await yield_if_due()
     yield rows
 
 
-async def _read_key(
-    core: NodeCore, group: int, order_by: str, busy: BusyKey
-) -> tuple[str, Provenance | None, int] | None:
-    """With `Found.provenance` and the time of its message. None: that has just left the queue, or is under repair."""
-    index, command_offset, record = busy.message
-    while group in core.shards:
-        try:
-            entry = core.host.repair.entry(group, index)
-            found = find(entry.data, command_offset, record, 1)
-        except ReadPending:
-            await await_readable(core)
-        except (RepairPending, KeyError):
-            break
-        else:
-            if not found.data:
-                break
-            key = read_keys(order_by, *found)[0][:KEY_BYTES_MAX].decode(errors="backslashreplace")
-            return key, found.provenance, arrival_ms(found.data, found.command_offset, entry.ts)
-    return None
+def _show_backlog(found: FoundKey, backlog: KeyBacklog, now_ms: int) -> dict[str, Any]:
+    return {
+        "key": found.name,
+        "messages_waiting": backlog.waiting,
+        "messages_unacknowledged": backlog.unacked,
+        "oldest_age_ms": max(now_ms - found.ts, 0) if found.ts and backlog.waiting else None,
+        "held_by": backlog.held_by,
+    }
 
 
 def _show(busy: BusyKey, message_id: str, now_ms: int) -> dict[str, Any]:

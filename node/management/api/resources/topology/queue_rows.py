@@ -13,7 +13,7 @@ from cluster.roster import node_name_of
 from cluster.types import owner_of
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.books_summary import BooksSummary
-from node.broker.queues.ordering.summary import OrderSummary
+from node.broker.queues.ordering.summary import FairSummary, OrderSummary
 from node.broker.queues.replay.summary import HistorySummary, ReplayProgress
 from node.management.api.rate_details import show_lengths
 from node.management.api.request import ApiRequest, ManagedNode
@@ -131,6 +131,7 @@ class QueueRows:
                 stats,
             ),
             share(tuple(latencies or ()), show_latencies, latencies),
+            *([share(stats.held_by, _show_held_by, stats.held_by)] if stats and stats.held_by else ()),
         ]
 
     def _share(self, key: Hashable, show: Callable[..., dict[str, Any]], *arguments: object) -> _Part:
@@ -161,7 +162,7 @@ _numbers = itemgetter(
     *[
         at
         for at, name in enumerate(QueueStats._fields)
-        if name not in ("sole_consumer", "order", "books", "losses")
+        if name not in ("sole_consumer", "order", "fairness", "books", "losses")
     ]
 )
 
@@ -189,6 +190,10 @@ def _show_state(record: QueueRecord, queue_stats: QueueStats | None) -> dict[str
 
 def _show_traffic(counted: Counted) -> dict[str, Any]:
     return {"message_stats": message_stats(counted)}
+
+
+def _show_held_by(reason: str) -> dict[str, str]:
+    return {"held_by": reason}
 
 
 def _show_waiting(queue_stats: QueueStats) -> dict[str, int]:
@@ -228,10 +233,12 @@ def show_retained(queue_stats: QueueStats) -> dict[str, Any]:
 
 
 def show_order(record: QueueRecord, queue_stats: QueueStats | None) -> dict[str, Any]:
-    if queue_stats is None or not record.settings.order_by:
-        return {}
-    summary = read_row(OrderSummary, queue_stats.order)._asdict()
-    return {"order": {"by": record.settings.order_by, **summary}}
+    settings, shown = record.settings, {}
+    if queue_stats is not None and settings.order_by:
+        shown["order"] = {"by": settings.order_by, **read_row(OrderSummary, queue_stats.order)._asdict()}
+    if queue_stats is not None and settings.is_fair:
+        shown["fairness"] = {"by": settings.key_by, **read_row(FairSummary, queue_stats.fairness)._asdict()}
+    return shown
 
 
 def _show_derived(record: QueueRecord, queue_stats: QueueStats) -> dict[str, Any]:

@@ -7,12 +7,14 @@ from contextlib import aclosing
 from itertools import islice
 from operator import attrgetter
 from typing import Any, Final
+from zlib import crc32
 
 from cluster.types import Query
 from node.broker.queues.browse import MessageState
 from node.core import NodeCore
 from node.management.api.resources.messages.history_search import local_search
 from node.management.api.resources.messages.search import Filters, FoundMessage
+from node.management.stats.keys import read_held_by, read_key
 from node.message.ids import ids_of
 from node.session.clients.client import Row
 from node.session.tracing.notes import Note
@@ -156,11 +158,22 @@ async def _search_queue(
         search.left, search.left_bytes, search.ends_s = SEARCHED_MAX, SEARCHED_BYTES_MAX, ends_s
         async with aclosing(search.results()) as matches:
             async for each in matches:
-                found.append((ids_of(each.record), _place_of(core, each)))
+                place = _place_of(core, each)
+                if state == MessageState.READY and (reason := await _held_by(core, group, uid, each)):
+                    place["held_by"] = reason
+                found.append((ids_of(each.record), place))
                 if len(found) == FOUND_MAX:
                     return found, False
         is_whole = is_whole and search.cursor is None and not search.unreadable
     return found, is_whole
+
+
+async def _held_by(core: NodeCore, group: int, uid: int, found: FoundMessage) -> str | None:
+    record, key = core.metadata.topology.queue_by_uid(uid), None
+    if record is not None and record.settings.key_by:
+        key = (await read_key(core, group, record.settings.key_by, found.cursor.position[3:])).key
+    machine = core.queues.get(group)
+    return None if machine is None else read_held_by(core, machine, uid, None if key is None else crc32(key))
 
 
 def _place_of(core: NodeCore, found: FoundMessage) -> Row:

@@ -39,6 +39,13 @@ _STATES: Final = {
     "outbox": "waits to be forwarded",
     "retained": "is retained",
 }
+_HELD_BY: Final = {
+    "paused": "the queue is paused",
+    "no_consumer": "the queue has no consumer",
+    "no_credit": "no consumer can take more",
+    "reading_keys": "the queue is reading the keys of its backlog",
+}
+"""Any other reason is an argument."""
 NOT_RECORDED: Final = (
     "Nothing is recorded of this id, and it was not found in a queue. "
     "That does not prove that it never arrived."
@@ -62,7 +69,10 @@ def event_text(event: str, details: Mapping[str, Any]) -> str:
 
 def waiting_text(place: Row) -> str:
     text = _STATES.get(place["state"], f"is {place['state']}")
-    return text + "".join([f" at {name} {place[name]}" for name in ("position", "offset") if name in place])
+    text += "".join([f" at {name} {place[name]}" for name in ("position", "offset") if name in place])
+    if reason := place.get("held_by"):
+        text += f" ({_HELD_BY.get(reason, f'held back by {reason}')})"
+    return text
 
 
 def verdict_of(waiting: list[Row], events: list[Row]) -> tuple[str, str]:

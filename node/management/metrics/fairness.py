@@ -1,0 +1,103 @@
+"""The metrics of limits on deliveries, and of the keys of fair queues. The leader of a queue exports them."""
+
+from collections.abc import Collection, Iterable
+from functools import partial
+from itertools import compress
+from typing import Final
+
+from node.broker.metadata.records import QueueRecord
+from node.broker.queues.machine import QueueMachine
+from node.broker.queues.ordering.backlogs import KeyBacklog
+from node.broker.queues.ordering.summary import LIMITS, FairSummary
+from node.core import NodeCore
+from node.management.api.request import ApiRequest
+from node.management.interfaces import Metric
+from node.management.metrics import queues
+from node.management.metrics.exposition import Column, Parts, label, series
+from node.management.stats.keys import FoundKey, read_backlogs, read_fairness, read_held_by
+from node.management.stats.shard_levels import GroupLevels
+from node.management.stats.totals import queues_among
+from node.session.access.access_control import access_error
+from node.system.cooperative import filter_cooperatively, map_cooperatively, yield_if_due
+
+KEYS_MAX: Final = 10
+"""Clients choose the keys, so only the largest of each queue become labels."""
+_OF_QUEUE: Final[tuple[Column[FairSummary], ...]] = (
+    Column(
+        "queue_messages_unindexed",
+        "Ready messages of a fair queue that are not yet indexed by key.",
+        lambda each: each.messages_unindexed,
+    ),
+)
+_OF_KEY: Final[tuple[Column[tuple[FoundKey, KeyBacklog]], ...]] = (
+    Column("queue_key_messages_ready", "Ready messages of a key.", lambda each: each[1].waiting),
+    Column("queue_key_messages_unacked", "Unacknowledged messages of a key.", lambda each: each[1].unacked),
+    Column(
+        "queue_key_oldest_timestamp_seconds",
+        "When the oldest ready message of a key came into the queue.",
+        lambda each: each[0].ts / 1000 if each[0].ts and each[1].waiting else None,
+    ),
+)
+
+
+async def totals(core: NodeCore, led: GroupLevels) -> list[Metric]:
+    def count(queue: tuple[QueueMachine, int]) -> int:
+        machine, uid = queue
+        return machine.counts(uid)[0] if read_held_by(core, machine, uid) in LIMITS else 0
+
+    waiting = queues_among(core, led, lambda levels: compress(levels.uids, levels.ready))
+    text = "Ready messages of the queues that a limit on deliveries holds back."
+    return [Metric.gauge("queues_messages_limited", text, sum(await map_cooperatively(count, waiting)))]
+
+
+async def of_queues(core: NodeCore, vhosts: Collection[str] | None) -> Parts:
+    async for part in queues.lines(core, "warren_", _OF_QUEUE, vhosts, read_fairness):
+        yield part
+    held = await queues.rows(core, vhosts, partial(read_held_by, core))
+    async for part in _held_back("queue", "a fair or limited queue", held):
+        yield part
+
+
+async def readable_uids(request: ApiRequest) -> list[int]:
+    """The fair queues whose messages, and so whose keys, the caller may read. Raises 503."""
+
+    def may_read(record: QueueRecord) -> bool:
+        core, identity = request.node.core, request.identity
+        may_enter = identity.grant is None or identity.grant.may_enter(record.vhost)
+        return may_enter and not access_error(
+            core, identity, record.vhost, "read", kind="queue", name=record.name
+        )
+
+    uids = []
+    for vhost in await request.decided(request.open_vhosts):
+        records = request.metadata.topology.queues(vhost)
+        for record in await filter_cooperatively(lambda each: each.settings.is_fair, records):
+            if await request.decided(partial(may_read, record)):
+                uids.append(record.uid)
+            await yield_if_due()
+    return uids
+
+
+async def of_keys(core: NodeCore, uids: Iterable[int]) -> Parts:
+    rows: dict[
+        str, tuple[FoundKey, KeyBacklog]
+    ] = {}  # two long keys may look the same, and a series must be unique
+    for record in filter(None, map(core.metadata.topology.queue_by_uid, uids)):
+        if record.group in core.shards and core.leads(record.group):
+            labels = queues.labels_of(core, record.uid, None)
+            async for found, backlog in read_backlogs(core, record.group, record.uid, KEYS_MAX):
+                if found.name is not None:
+                    rows.setdefault(f"{labels},{label('key', found.name)}", (found, backlog))
+        await yield_if_due()
+    async for part in series("warren_", _OF_KEY, list(rows.items())):
+        yield part
+    held = ((labels, backlog.held_by) for labels, (_, backlog) in rows.items() if backlog.held_by)
+    async for part in _held_back("queue_key", "a key", held):
+        yield part
+
+
+async def _held_back(name: str, what: str, held: Iterable[tuple[str, str]]) -> Parts:
+    column = Column[int](f"{name}_held_back", f"1 for what holds back the ready messages of {what}.", int)
+    rows = await map_cooperatively(lambda each: (f"{each[0]},{label('reason', each[1])}", 1), held)
+    async for part in series("warren_", [column], rows):
+        yield part

@@ -1,0 +1,74 @@
+"""Reads the keys of a queue from this node's replica. The machine has only hashes, so the names come from the log."""
+
+from collections.abc import AsyncIterator
+from typing import Final, NamedTuple
+
+from cluster.interfaces import ReadPending, RepairPending
+from node.broker.queues.commands import find
+from node.broker.queues.commands.provenance import Provenance
+from node.broker.queues.commands.publishing import arrival_ms
+from node.broker.queues.machine import QueueMachine
+from node.broker.queues.ordering.backlogs import KeyBacklog, largest_backlogs
+from node.broker.queues.ordering.keys import read_keys
+from node.broker.queues.ordering.summary import FairSummary, held_by, summarize_fairness
+from node.core import NodeCore
+from node.management.awaiting import await_readable
+from node.system.cooperative import yield_if_due
+
+KEY_BYTES_MAX: Final = 255
+"""A longer key is shown cut."""
+
+
+class FoundKey(NamedTuple):
+    """With `Found.provenance` and the time of its message. All None: that has just left, or is under repair."""
+
+    key: bytes | None = None
+    provenance: Provenance | None = None
+    ts: int | None = None
+
+    @property
+    def name(self) -> str | None:
+        return None if self.key is None else self.key[:KEY_BYTES_MAX].decode(errors="backslashreplace")
+
+
+def read_held_by(core: NodeCore, machine: QueueMachine, uid: int, key: int | None = None) -> str | None:
+    """See `held_by`. Only a fair queue, or one with a limit on deliveries, tells it."""
+    queue = machine.stored_queues().get(uid)
+    if queue is None or not (queue.settings.is_fair or queue.settings.limits_deliveries):
+        return None
+    record = core.metadata.topology.queue_by_uid(uid)
+    return None if record is None else held_by(queue, core.host.directory.log_time(record.group), key)
+
+
+def read_fairness(machine: QueueMachine, uid: int) -> FairSummary | None:
+    queue = machine.stored_queues().get(uid)
+    return None if queue is None else summarize_fairness(queue)
+
+
+async def read_backlogs(
+    core: NodeCore, group: int, uid: int, count: int, only: int | None = None
+) -> AsyncIterator[tuple[FoundKey, KeyBacklog]]:
+    """See `largest_backlogs`."""
+    if group in core.shards and (queue := core.shards[group].stored_queues().get(uid)) is not None:
+        for backlog in largest_backlogs(queue, count, core.host.directory.log_time(group), only):
+            if backlog is not None:
+                yield await read_key(core, group, queue.settings.key_by, backlog.message), backlog
+            await yield_if_due()
+
+
+async def read_key(core: NodeCore, group: int, key_by: str, message: tuple[int, int, int]) -> FoundKey:
+    index, command_offset, record = message
+    while group in core.shards:
+        try:
+            entry = core.host.repair.entry(group, index)
+            found = find(entry.data, command_offset, record, 1)
+        except ReadPending:
+            await await_readable(core)
+        except (RepairPending, KeyError):
+            break
+        else:
+            if not found.data:
+                break
+            ts = arrival_ms(found.data, found.command_offset, entry.ts)
+            return FoundKey(read_keys(key_by, *found)[0], found.provenance, ts)
+    return FoundKey()
