@@ -3,6 +3,7 @@
 from cluster.replication.state_machine import Meta
 from cluster.replication.steps import Steps
 from node.broker.effects import QueueState, Rejection
+from node.broker.queue_arguments import without_dormant
 from node.broker.queues.commands.admin import (
     CHANGE,
     decode_backfill,
@@ -66,10 +67,18 @@ def upgrade_queues(engine: Engine, meta: Meta) -> Steps[None]:
         if queue.config is current or not queue.config.awaits_upgrade(engine.version):
             current = queue.config
         else:
-            # Only the header of a revised queue stores a pending backfill.
-            _change(engine, queue, queue.revision or 1, queue.config.arguments, meta)
+            _upgrade(engine, queue, meta)
         if number % STEP_QUEUES_MAX == 0:
             yield
+
+
+def _upgrade(engine: Engine, queue: Queue, meta: Meta) -> None:
+    """Only the metadata knows whether arguments are dormant. If they are not, the reconciler sends them again."""
+    stored = queue.config.arguments
+    arguments = without_dormant(stored) if engine.version >= Behaviour.RELEASE_1_1 else stored
+    revision = queue.revision if arguments == stored else queue.revision - 1
+    # Only the header of a revised queue stores a pending backfill.
+    _change(engine, queue, max(revision, 1), arguments, meta)
 
 
 def _change(engine: Engine, queue: Queue, revision: int, arguments: bytes, meta: Meta) -> None:

@@ -1,0 +1,101 @@
+"""Arguments that release 1.0 has stored without effect get none by the upgrade, whichever group has it first."""
+
+import pytest
+
+from cluster.replication.group import Group
+from cluster.replication.version import FIRST
+from cluster.types import METADATA_GROUP
+from node.broker.metadata import changes
+from node.broker.version import NEWEST, Behaviour
+from node.session.topology.new_arguments import VERSION_WAIT_MS_MAX
+from tests.amqp_client import ChannelGone, Received
+from tests.protocols.mqtt.session.fleet import Fleet
+from tests.sim.cluster import SimCluster
+from tests.sim.scenarios.test_backlog_moves import arrive
+from tests.sim.scenarios.test_cluster import step
+from tests.sim.scenarios.test_partitions import client_of, declare, wait
+from tests.sim.scenarios.test_queue_moves import begin, record_of, until
+
+RATE = {"x-delivery-rate": "1/h"}
+
+
+def delivered_of_three(cluster: SimCluster, name: str = "q") -> int:
+    client = client_of(cluster, 1)
+    client.amqp.consume(1, name, "c", no_ack=True)
+    for _ in range(3):
+        client.amqp.publish(1, "", name, b"job")
+    step(cluster, client, 200)
+    cluster.disconnect(client)
+    return sum(isinstance(each, Received) for each in client.events)
+
+
+def restart(cluster: SimCluster) -> None:
+    cluster.crash(1)
+    cluster.world.start(1)
+    wait(cluster, 2_000)
+
+
+def await_arguments(cluster: SimCluster, name: str = "q") -> None:
+    wait(cluster, 100)
+    record = record_of(cluster, name)
+    shard = cluster.cores[1].shards[record.group]
+    until(cluster, lambda: shard.arguments_of(record.uid)[0] == record.effective_arguments)
+
+
+def change(cluster: SimCluster, arguments: dict) -> None:
+    cluster.cores[1].submit(METADATA_GROUP, changes.change_queue(0, "/", "q", arguments))
+    await_arguments(cluster)
+
+
+@pytest.mark.parametrize("is_metadata_first", [True, False])
+def test_stored_argument_is_dormant_until_it_is_switched_on(monkeypatch, is_metadata_first):
+    with monkeypatch.context() as old:
+        old.setattr("node.broker.metadata.records.without_dormant", lambda table: table)
+        cluster = Fleet(1, shards=2, upgraded_from=Behaviour.RELEASE_1_0).cluster
+        declare(cluster, client_of(cluster, 1), "q", RATE, durable=True)
+        assert delivered_of_three(cluster) == 3
+    with monkeypatch.context() as halfway:
+        propose = Group.propose_version
+        halfway.setattr(
+            Group,
+            "propose_version",
+            lambda group, number: (
+                (group.id == METADATA_GROUP) == is_metadata_first and propose(group, number)
+            ),
+        )
+        halfway.setattr("node.control.reconciler.Reconciler.sync_queues", lambda _: False)
+        restart(cluster)
+        assert (cluster.cores[1].metadata.version == NEWEST) is is_metadata_first
+        assert delivered_of_three(cluster) == 3
+        policy = changes.set_policy(0, "/", "p", pattern="late", definition={"max-length": 9})
+        cluster.cores[1].submit(METADATA_GROUP, policy)
+        declare(cluster, client_of(cluster, 1), "late", RATE, durable=True)
+        wait(cluster, VERSION_WAIT_MS_MAX)
+        assert delivered_of_three(cluster, "late") == 3
+    wait(cluster, 200)
+    client = client_of(cluster, 1)
+    for arguments in (RATE, {}, {"x-delivery-rate": 5}, {"x-key-max-unacked": 1}):
+        declare(cluster, client, "q", arguments, durable=True)
+    declare(cluster, client, "late", RATE, durable=True)
+    assert not any(isinstance(each, ChannelGone) for each in client.events)
+    await_arguments(cluster, "late")
+    assert delivered_of_three(cluster, "late") == (1 if is_metadata_first else 3)
+
+    change(cluster, {"x-max-length": 100})
+    arrive(cluster, begin(cluster)[1])
+    restart(cluster)
+    assert delivered_of_three(cluster) == 3
+    change(cluster, RATE)
+    assert delivered_of_three(cluster) == 1
+    change(cluster, dict.fromkeys(RATE))
+    assert delivered_of_three(cluster) == 5
+
+
+def test_first_queue_of_a_new_cluster_is_no_old_one(monkeypatch):
+    cluster = Fleet(1, shards=1, upgraded_from=FIRST).cluster
+    with monkeypatch.context() as beginning:
+        beginning.setattr(Group, "propose_version", lambda *_: False)
+        restart(cluster)
+        declare(cluster, client_of(cluster, 1), "q", RATE, durable=True)
+    wait(cluster, 200)
+    assert delivered_of_three(cluster) == 1
