@@ -5,7 +5,7 @@ synchronous, because reads come from memory or from a memory map. Writes are dat
 to the writer, and tells the host when they are durable.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -135,6 +135,12 @@ class LogStore(Protocol):
 
     def entry_nowait(self, group: int, index: int) -> Entry:
         """Like `entry`, but raises ReadPending where that would wait for the disk."""
+
+    def unchecked_range(self, group: int, index: int, start: int, end: int) -> bytes:
+        """A part of the data of an entry. It may be damaged or missing, so check it. Raises ReadPending."""
+
+    def prefetch(self, group: int, indexes: Iterable[int]) -> None:
+        """These entries will be read soon, but not those behind them. A warm store does not look at the indexes."""
 
     def entry(self, group: int, index: int) -> Entry:
         """The whole entry of a row that `data` would find."""

@@ -65,6 +65,12 @@ class Entry(NamedTuple):
     data: bytes
 
 
+class UncachedEntry(Entry):
+    """An entry that `LogStore.entry_nowait` had to read from the disk."""
+
+    __slots__ = ()
+
+
 class HardState(NamedTuple):
     """What a replica must find again after a restart (Raft 5.1, figure 2).
 

@@ -57,6 +57,7 @@ from node.control.usage_reports import DiskGauges, UsageReports
 from node.relay.endpoint import RelayEndpoint
 from node.relay.frames import FrameCodec
 from node.session.context import SessionOptions
+from node.session.delivery.outlines import Outlines
 from node.session.frontend import Frontend
 from node.session.interfaces import Output
 from node.session.service import Service
@@ -116,7 +117,8 @@ class NodeCore:
         self.queues: dict[int, QueueMachine] = {transient_group_of(options.node): self._transient}
         shards = {gid: QueueMachine(options.node) for gid in range(1, options.roster.shard_count + 1)}
         machines: dict[int, StateMachine] = {METADATA_GROUP: self.metadata, **shards, **self.queues}
-        frames = FrameCodec()
+        self.outlines = Outlines(store)
+        frames = FrameCodec(self.outlines)
         self.host = Host(options, store, machines, draw, now_ms, frames=frames, on_handle=self._follow_handle)
         self.receive, self.persisted = self.host.receive, self.host.persisted
         self.relayed, self.entry_nowait = self.host.replicas.gateways, self.host.directory.entry_nowait
@@ -472,6 +474,8 @@ class NodeCore:
                 self._faults.guard(None, service.on_contacts)
         if has_news or self.relay.is_busy:
             self.relay.tick()
+        if self.outlines.by_entry or self.outlines.reads:
+            self.outlines.tick(self.clock.now_ms, frontend.context.memory.own_room.budget_bytes)
 
     def _run_control_loops(self, ticks: int, *, is_freeing: bool) -> None:
         self._flows.tick()
@@ -642,6 +646,7 @@ class NodeCore:
             request_id: query for request_id, query in self._queue_queries.items() if query.group != group
         }
         self.relay.cache.clear()  # a recovery may give the indexes to other entries
+        self.frontend.context.locator.clear()
         self.frontend.on_group_reset(group)
         for service in self._services:
             service.on_group_reset(group)

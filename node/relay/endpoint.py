@@ -108,11 +108,12 @@ class RelayEndpoint:
         return 2 * self._answered_bytes > self._budget_bytes()
 
     def _is_cold(self, group: int, index: int) -> bool:
+        """Why an entry gave no excerpt. If it can be read now, only a block of it had to wait for the disk."""
         try:
             self._read(group, index)
         except (RepairPending, KeyError) as error:
             return isinstance(error, ReadPending)
-        return False
+        return True
 
     @property
     def _has_room_for_large(self) -> bool:
@@ -130,7 +131,9 @@ class RelayEndpoint:
         if replica is None or max([span.index for span in spans]) > replica.applied:
             return
         try:
-            excerpts = [] if self._is_spent else list(read_excerpts(self._read, group, spans))
+            excerpts = (
+                [] if self._is_spent else list(read_excerpts(self._read, group, spans, self.frames.outlines))
+            )
         except MALFORMED as error:
             raise PeerProtocolError(
                 f"a request for records that group {group} never had: {error!r}"

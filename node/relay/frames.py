@@ -10,6 +10,8 @@ from cluster.replication.envelope import PeerProtocolError
 from cluster.replication.hollow import MARK
 from cluster.replication.outbox import Item
 from cluster.replication.relay import ReadEntry
+from cluster.types import UncachedEntry
+from node.broker.effects import Deliver
 from node.broker.queues import commands
 from node.broker.queues.commands.due_time import due_ms
 from node.broker.queues.commands.publishing import is_placeholder
@@ -17,6 +19,7 @@ from node.message import codec
 from node.relay import effect_codec, payload
 from node.relay.payload import Excerpt, Span
 from node.relay.record_cache import RecordCache
+from node.session.delivery.outlines import Outlines
 
 DATA_BYTES_MAX = 1 << 20
 """Messages in one frame or one answer to a fetch. The last excerpt may exceed it."""
@@ -29,7 +32,8 @@ MALFORMED = (ValueError, LookupError, StopIteration, struct.error, commands.Malf
 class FrameCodec:
     """Implements `RelayInterface`. `cache` has the messages that have come; the counts of bytes are for the metrics."""
 
-    def __init__(self) -> None:
+    def __init__(self, outlines: Outlines | None = None) -> None:
+        self.outlines = outlines
         self.cache = RecordCache()
         self.sent_bytes = self.received_bytes = 0
 
@@ -38,10 +42,16 @@ class FrameCodec:
         excerpts: Iterable[Excerpt] = ()
         if slices and read is not None:
             # The consumers of a fanout get the same messages.
-            excerpts = read_excerpts(read, group, dict.fromkeys([Span._make(piece[:4]) for piece in slices]))
+            spans = dict.fromkeys([Span._make(piece[:4]) for piece in slices])
+            excerpts = read_excerpts(read, group, spans, self.outlines)
             excerpts = takewhile(lambda excerpt: len(excerpt[1]) <= PUSHED_BYTES_MAX, excerpts)
         packed = payload.pack(numbers, excerpts, blobs)
         self.sent_bytes += len(packed)
+        if slices and self.outlines is not None:
+            for _, effects in items:
+                for effect in effects:
+                    if type(effect) is Deliver and effect.is_ordered:  # a fetch may follow
+                        self.outlines.prefetch(group, effect.slices)
         return packed
 
     def unpack(self, group: int, packed: bytes, after: int, now_ms: int) -> list[Any]:
@@ -56,17 +66,32 @@ class FrameCodec:
         return effects
 
 
-def read_excerpts(read: ReadEntry, group: int, spans: Iterable[Span]) -> Iterator[Excerpt]:
+def read_excerpts(
+    read: ReadEntry, group: int, spans: Iterable[Span], outlines: Outlines | None = None
+) -> Iterator[Excerpt]:
     """The records of the first spans, up to `DATA_BYTES_MAX` or an entry that is being repaired."""
     size = 0
     for span in spans:
+        if size >= DATA_BYTES_MAX:
+            return
+        index, command_offset, record, count = span
         try:
-            _, _, _, ts, data = read(group, span.index)
+            if (
+                outlines
+                and outlines.by_entry
+                and (found := outlines.find(group, index, command_offset << 32 | record, count))
+            ):
+                yield span, memoryview(found[0]), found[1]
+                size += len(found[0])
+                continue
+            _, _, _, ts, data = entry = read(group, index)
         except RepairPending:
             return
         except KeyError:
             yield span, memoryview(b""), 0
             continue
+        if outlines and type(entry) is UncachedEntry:
+            outlines.count_read(group, entry, count)
         if data[:3] == MARK or is_placeholder(data, span.command_offset):
             for excerpt in _hollow_excerpts(data, ts, span):
                 yield excerpt
@@ -76,8 +101,6 @@ def read_excerpts(read: ReadEntry, group: int, spans: Iterable[Span]) -> Iterato
             end = codec.skip(data, start, span.count)
             yield span, memoryview(data)[start:end], due_ms(data, span.command_offset, span.first_record, ts)
             size += end - start
-        if size >= DATA_BYTES_MAX:
-            return
 
 
 def _hollow_excerpts(data: bytes, ts: int, span: Span) -> Iterator[Excerpt]:

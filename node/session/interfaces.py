@@ -20,6 +20,7 @@ from node.broker.queues.streams.commands import Seek
 from node.config.addresses import Address
 from node.errors import InternalError
 from node.session.access.remote_grant import Question
+from node.session.delivery.outlines import Outlines
 
 
 class Lease(Protocol):
@@ -55,6 +56,9 @@ class NodeInterface(Protocol):
     @property
     def relayed(self) -> Container[int]:
         """The shards that no local replica serves now."""
+
+    @property
+    def outlines(self) -> Outlines: ...
 
     @property
     def shard_count(self) -> int: ...

@@ -20,7 +20,7 @@ from typing import Any, TypeVar
 import lmdb
 
 from cluster.interfaces import Compacted, GroupWrite, Unavailable
-from cluster.types import Configuration, Entry, EntryKind, HardState, SnapshotMeta
+from cluster.types import Configuration, Entry, EntryKind, HardState, SnapshotMeta, UncachedEntry
 from node.storage.checksum import Buffer
 from node.storage.entry_cache import EntryCache
 from node.storage.environment import Environment
@@ -150,6 +150,7 @@ class GroupLog:
         entry = self._cache.get(group, index) or self._warm.get(group, index)
         if entry is not None:
             return entry
+        is_nowait = prefetcher is not None
         if index in self._unflushed or index in self._live:
             prefetcher = None
         elif prefetcher is not None and prefetcher.is_cold:
@@ -162,7 +163,40 @@ class GroupLog:
         if entry is None:
             raise KeyError(f"group {group} index {index}: no row")
         self._warm.put(group, entry, 0)
-        return entry
+        return tuple.__new__(UncachedEntry, entry) if is_nowait else entry
+
+    def unchecked_range(self, index: int, start: int, end: int, prefetcher: Prefetcher) -> bytes:
+        """See `LogStore.unchecked_range`."""
+        at, size = schema.ENTRY_HEAD_BYTES + start, end - start
+        if noted := self._live.get(index) or self._unflushed.get(index):
+            item = noted[1]
+            if isinstance(item, Entry):
+                return item.data[start:end]
+            return bytes(
+                self._environment.journal.read(RowLocation(index, item.segment, item.offset + at, size))
+            )
+        if self._is_deleted:
+            return b""
+        if prefetcher.is_cold:
+            prefetcher.admit(self._group, index, reads_ahead=False)
+        data, live = b"", self._environment.tables[b"live"]
+        number, at = divmod(at, schema.PIECE_BYTES_MAX)
+        try:
+            with self._environment.lmdb.begin(buffers=True) as txn:
+                while missing := size - len(data):
+                    began_s = perf_counter()
+                    piece = txn.get(schema.log_key(index, number), db=self._log) or txn.get(
+                        schema.live_key(self._group, index, number), db=live
+                    )
+                    if perf_counter() - began_s >= FAULT_S_MIN:
+                        prefetcher.check(self._group, index)
+                    if piece is None:
+                        break
+                    data += piece[at : at + missing]
+                    number, at = number + 1, 0
+        except lmdb.Error as error:
+            raise described(error, self._environment.path) from error
+        return data
 
     def time(self, index: int) -> int:
         """The time of an entry. Only the head of its row is read. Raises KeyError, CorruptRow."""

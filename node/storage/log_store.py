@@ -150,6 +150,13 @@ class LmdbStore:
         """Like `entry`, but raises ReadPending if LMDB's pages are not in memory."""
         return self._logs[group].entry(index, self.prefetcher)
 
+    def unchecked_range(self, group: int, index: int, start: int, end: int) -> bytes:
+        return self._logs[group].unchecked_range(index, start, end, self.prefetcher)
+
+    def prefetch(self, group: int, indexes: Iterable[int]) -> None:
+        if self.prefetcher.is_cold and group in self._logs:
+            self.prefetcher.request_scattered(group, indexes)
+
     def time(self, group: int, index: int) -> int:
         """The time of an applied entry, which never changes. Raises KeyError if there is none, CorruptRow."""
         ts = self._times.get((group, index))

@@ -3,6 +3,7 @@
 While the store is warm, the loop reads at once. Its first major page fault makes the store cold. From then on it reads
 only within windows: ranges of entries that a thread has lately brought into the page cache. Any other read raises
 `ReadPending`, and requests a window. The first read in a window requests the next one, of twice the size.
+A reader of scattered messages requests its windows together instead, and they bring no further ones.
 
 The page cache is the only buffer. It may drop a window again, but the first read in a window is finished in any case.
 So each window gets a reader on, however many there are.
@@ -12,7 +13,7 @@ import logging
 import struct
 import threading
 from bisect import bisect_right, insort
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
@@ -36,6 +37,8 @@ REQUESTED_BYTES_MAX = 4 * WINDOW_BYTES_MAX
 REQUESTS_MAX = 1024
 """Further readers try again when some of these are served."""
 WINDOWS_MAX = 4 * REQUESTS_MAX
+GAP_ENTRIES_MAX = 4
+"""An entry so near behind another is left to the read-ahead. Its own request would cut that short."""
 COLD_S = 10.0
 """The store is warm again when no read has needed the disk for so long."""
 REPORT_S = 0.01
@@ -53,6 +56,7 @@ class _Window:
     key: _Key  # group, first index
     size_bytes: int
     stop: int
+    reads_ahead: bool = True
     has_more: bool = False  # entries follow, and are not requested yet
     was_on_disk: bool = False
     is_read: bool = False
@@ -101,7 +105,7 @@ class Prefetcher:
             self._queue.put(None)
             thread.join()
 
-    def admit(self, group: int, index: int) -> None:
+    def admit(self, group: int, index: int, *, reads_ahead: bool = True) -> None:
         """Call this before a read while the store `is_cold`. Raises ReadPending."""
         if monotonic() > self._cold_until_s and not self._requested:
             self.is_cold, self._windows, self._by_age = False, [], {}
@@ -112,11 +116,20 @@ class Prefetcher:
             self._request_missed(group, index)
             raise ReadPending
         self._is_promised, window.is_read = not window.is_read, True
-        if window.has_more:
+        if window.has_more and reads_ahead and window.reads_ahead:
             window.has_more = False
             following = self._window_of(group, window.stop)
             if following is None or following.is_read:  # an earlier reader's window requests no further one
                 self._request((group, window.stop), 2 * window.size_bytes)
+
+    def request_scattered(self, group: int, indexes: Iterable[int]) -> None:
+        """Call this while the store `is_cold`."""
+        previous = None
+        for index in indexes:
+            is_near = previous is not None and 0 <= index - previous <= GAP_ENTRIES_MAX
+            if not is_near and self._window_of(group, index) is None:
+                self._request((group, index), WINDOW_BYTES_MIN, reads_ahead=False)
+            previous = index
 
     def check(self, group: int, index: int) -> None:
         """Call this after each slow read of a piece. Raises ReadPending if that has needed the disk."""
@@ -142,11 +155,13 @@ class Prefetcher:
             (group, index), 2 * passed.size_bytes if passed and passed.has_more else WINDOW_BYTES_MIN
         )
 
-    def _request(self, key: _Key, size_bytes: int) -> None:
+    def _request(self, key: _Key, size_bytes: int, *, reads_ahead: bool = True) -> None:
         requested = self._requested
         if key not in requested and len(requested) < REQUESTS_MAX:
             share = max(REQUESTED_BYTES_MAX // (len(requested) + 1), WINDOW_BYTES_MIN)
-            requested[key] = _Window(key, min(size_bytes, share, WINDOW_BYTES_MAX), stop=key[1] + 1)
+            requested[key] = _Window(
+                key, min(size_bytes, share, WINDOW_BYTES_MAX), stop=key[1] + 1, reads_ahead=reads_ahead
+            )
             self._queue.put(requested[key])
 
     def _add(self, loaded: list[_Window], on_prefetched: Callable[[], None]) -> None:

@@ -27,6 +27,7 @@ from node.protocols.amqp091.session.session import AmqpSession
 from node.session.access.token_scopes import Identity
 from node.session.clients.client import SessionFactory
 from node.session.context import SessionOptions
+from node.session.delivery.outlines import Outlines
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
 from node.session.frontend import Frontend
 from node.session.interfaces import (
@@ -80,6 +81,8 @@ class Loopback:
         self._ids = 0
         self._conns = 0
         self.lease = SimpleNamespace(is_valid=True)
+        warm_store: Any = SimpleNamespace(prefetch=lambda *_: None)
+        self.outlines = Outlines(warm_store)
         self.frontend = Frontend(SessionOptions(**bounds), self)
         context = self.frontend.context
         no_directory: Any = None

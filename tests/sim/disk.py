@@ -320,6 +320,15 @@ class Disk:
             raise ReadPending
         return self.entry(group, index)
 
+    def unchecked_range(self, group: int, index: int, start: int, end: int) -> bytes:
+        try:
+            return self.entry_nowait(group, index).data[start:end]
+        except (KeyError, DamagedRow):
+            return b""
+
+    def prefetch(self, group: int, indexes: Iterable[int]) -> None:
+        """It is only a hint."""
+
     def time(self, group: int, index: int) -> int:
         return self.entry(group, index).ts
 

@@ -157,3 +157,20 @@ def test_listing_visits_one_key_of_a_large_entry(reader: Reader, monkeypatch: py
     for group in (IN_LOG, BESIDE_LOG):
         assert list(reader.store.stored_below(group, 2_000)) == list(range(1, 2_001))
     assert len(keys) == 2 * len(ENTRIES)
+
+
+def test_scattered_entries_are_requested_together_and_bring_no_others(reader: Reader, monkeypatch) -> None:
+    monkeypatch.setattr(prefetcher, "major_faults", lambda: 1)
+    monkeypatch.setattr(prefetcher, "COLD_S", 3_600)
+    cold, indexes = reader.store.prefetcher, range(100, 2_000, 101)
+    with pytest.raises(ReadPending):
+        reader.store.unchecked_range(IN_LOG, 100, 60_000, 140_000)
+    reader.store.prefetch(IN_LOG, indexes)
+    while cold._requested:
+        reader.wait()
+    assert reader.store.unchecked_range(IN_LOG, 100, 60_000, 140_000) == b"x" * 80_000
+    assert all(reader.attempt(IN_LOG, index) for index in indexes[1:])
+    assert not cold._requested
+    assert [(window.key[1], window.stop) for window in cold._windows] == [
+        (each, each + 1) for each in indexes
+    ]

@@ -1,7 +1,7 @@
 """The locator finds the messages of a slice in their log entry.
 
 A run is delivered in slices, and mostly in order. So the locator remembers where the last slice of each run ended. The
-next slice of the run usually begins there.
+next slice of the run usually begins there. Slices that are scattered over many entries are read by outlines.py.
 """
 
 from collections.abc import Callable, Container, Iterator
@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 
 from cluster.interfaces import LostEntry, RepairPending
 from cluster.replication.hollow import MARK
+from cluster.types import UncachedEntry
 from node.broker.effects import PartlyLost, Slice
 from node.broker.queues import commands
 from node.broker.queues.commands.due_time import due_ms
@@ -35,11 +36,12 @@ class Locator:
         due_ms: when the slice that was located last began to wait in its queue. 0: an older release has relayed it.
     """
 
-    __slots__ = ("_decoded", "_entry", "_lease", "_node", "_runs", "due_ms", "lapsed")
+    __slots__ = ("_decoded", "_entry", "_lease", "_node", "_outlines", "_runs", "due_ms", "lapsed")
 
     def __init__(self, node: NodeInterface) -> None:
         self._node = node
         self._lease = node.lease
+        self._outlines = node.outlines
         self.lapsed: Container[int] = ()
         # By run: the offset of record 0, and the number and offset of the record after the last slice.
         self._runs: dict[tuple[int, int, int], tuple[int, int, int]] = {}
@@ -51,10 +53,16 @@ class Locator:
         """Release the entry that was read last, which may be large."""
         self._entry, self._decoded = _NO_ENTRY, _NOT_DECODED
 
+    def clear(self) -> None:
+        """Forget all places, because a recovery may give the indexes to other entries."""
+        self.tick()
+        self._runs.clear()
+        self._outlines.clear()
+
     def is_leased(self, group: int) -> bool:
         return self._lease.is_valid and group not in self.lapsed
 
-    def locate(self, group: int, piece: Slice) -> tuple[bytes, int]:
+    def locate(self, group: int, piece: Slice) -> tuple[bytes, int]:  # noqa: C901 - the hot path
         """Return bytes that hold the records of a slice, and the offset of the first.
 
         Raises:
@@ -72,13 +80,21 @@ class Locator:
             return _with_attempts(data, offset, count, attempts) if attempts else (data, offset)
         read_group, read_index, ts, data = self._entry
         if index != read_index or group != read_group:
+            outlines = self._outlines
+            if outlines.by_entry and (
+                found := outlines.find(group, index, command_offset << 32 | record, count)
+            ):
+                data, self.due_ms = found
+                return _with_attempts(data, 0, count, attempts) if attempts else (data, 0)
             try:
-                _, _, _, ts, data = self._node.entry_nowait(group, index)
+                _, _, _, ts, data = entry = self._node.entry_nowait(group, index)
             except LostEntry:
                 raise
             except KeyError as missing:  # an entry must stay as long as a consumer holds a message of it
                 raise InternalError(f"entry {index} of group {group} is missing") from missing
             self._entry = (group, index, ts, data)
+            if type(entry) is UncachedEntry:
+                outlines.count_read(group, entry, count)
         if data[:3] == MARK:
             return self._in_hollow_entry(data, ts, piece)
         if data[command_offset] == KIND_ENQUEUE:

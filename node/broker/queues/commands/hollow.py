@@ -17,7 +17,7 @@ from typing import NamedTuple, cast
 
 from cluster.replication import hollow
 from node.broker.queues.commands import publishing
-from node.broker.queues.commands.framing import HEAD, MalformedCommand
+from node.broker.queues.commands.framing import HEAD, MalformedCommand, frames
 from node.broker.queues.commands.provenance import NOWHERE, Provenance
 from node.broker.queues.commands.publishing import EntryTraits, TimeColumns
 from node.message import codec
@@ -96,6 +96,21 @@ def kept_parts(data: bytes, command_offset: int) -> Iterator[tuple[int, Found]]:
     """What an entry still has of an enqueue command, in the form of `find_all`."""
     count = 1 << 32 if has_gaps(data, command_offset) else publishing.enqueue_layout(data, command_offset)[1]
     return (part for part in find_all(data, command_offset, 0, count) if part[1].data)
+
+
+def stored_commands(data: bytes, start: int) -> Iterator[tuple[int, int, int, bytes]]:
+    """The enqueue commands of an entry, whole or hollow. Those of a whole one begin at `start`.
+
+    Each comes after its command offset and first record in the batch, and its position in `data`.
+    """
+    if data[:3] == hollow.MARK:
+        for number in _row_numbers(data):
+            offset, first, _, position = _row(data, number)
+            yield offset, first, position, _command_at(data, position)
+        return
+    for kind, offset, _, end in frames(data, start):
+        if kind in publishing.ENQUEUE_KINDS and not publishing.is_placeholder(data, offset):
+            yield offset, 0, offset, data[offset:end]
 
 
 def read_traits(data: bytes, index: int, command_offset: int, ts: int, *, has_sizes: bool) -> EntryTraits:

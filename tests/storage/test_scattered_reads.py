@@ -1,0 +1,147 @@
+"""What single messages from many entries cost a real store, in bytes read for each byte delivered."""
+
+import random
+from collections.abc import Iterator
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from cluster.interfaces import GroupWrite, LostEntry
+from cluster.replication.origin import HEADER
+from cluster.types import Entry, EntryKind
+from node.broker.effects import Slice
+from node.broker.queues import commands
+from node.broker.queues.commands.hollow import hollowed
+from node.message import codec
+from node.message.reference import RECORD_HEAD
+from node.relay.frames import read_excerpts
+from node.relay.payload import Span
+from node.session.delivery import outlines
+from node.session.delivery.locator import Locator
+from node.storage.lmdb import schema
+from tests.storage.conftest import FIRST, Harness, entry
+
+INDEXES, RECORDS = range(1, 13), 400
+BEFORE = HEADER.pack(1, 1, 1) + b"".join(commands.settle(1, [(1, 1)]))
+AT = len(BEFORE)
+
+
+def record(index: int, number: int) -> bytes:
+    body = b"%4d%4d" % (index, number) * (60 + number % 20)
+    return RECORD_HEAD.pack(16, len(body)) + bytes(16) + body
+
+
+def batch(index: int) -> Entry:
+    records = [record(index, number) for number in range(RECORDS)]
+    return entry(index, BEFORE + b"".join(commands.enqueue(0, bytes(8), RECORDS, records)))
+
+
+class Node:
+    """Its caches hold two of the twelve entries."""
+
+    def __init__(self, path: Path, monkeypatch: pytest.MonkeyPatch, source: str) -> None:
+        monkeypatch.setattr(outlines, "DATA_BYTES_MAX", 500_000)
+        self.harness = Harness(path, cache_bytes_max=500_000, segment_bytes=4 << 20)
+        self.harness.store.form(1, FIRST)
+        self.harness.write(GroupWrite(1, entries=[batch(index) for index in INDEXES]))
+        if source == "hollow":
+            self.keep_even_messages()
+        if source != "journal":
+            self.harness = self.harness.reopen()
+        self.store, self.read_bytes = self.harness.store, 0
+        whole, part = schema.checked_entry, self.store.unchecked_range
+        monkeypatch.setattr(schema, "checked_entry", lambda *args: whole(*args[:3], self._counted(args[3])))
+        monkeypatch.setattr(self.store, "unchecked_range", lambda *args: self._counted(part(*args)))
+        self.outlines = outlines.Outlines(self.store)
+        self.lease, self.relayed, self.entry_nowait = (
+            SimpleNamespace(is_valid=True),
+            (),
+            self.store.entry_nowait,
+        )
+        self._locator = Locator(self)  # type: ignore[arg-type]
+
+    def _counted(self, data: bytes) -> bytes:
+        self.read_bytes += len(data)
+        return data
+
+    def keep_even_messages(self) -> None:
+        spans = [(AT, number, 1) for number in range(0, RECORDS, 2)]
+        rows = [
+            each._replace(kind=EntryKind.HOLLOW, data=hollowed(each.data, spans, as_of=99) or b"")
+            for each in map(batch, INDEXES)
+        ]
+        self.harness.write(GroupWrite(1, compact_to=INDEXES[-1], compact_term=1))
+        self.harness.write(GroupWrite(1, live_rows=rows, replaced=tuple(INDEXES)))
+
+    def locate(self, index: int, number: int, count: int = 1) -> tuple[bytes, int]:
+        data, offset = self._locator.locate(1, Slice(index, AT, number, count, 1, False))
+        return data[offset : codec.skip(data, offset, count)], self._locator.due_ms
+
+    def relay(self, index: int, number: int) -> tuple[bytes, int]:
+        ((_, records, due_ms),) = read_excerpts(
+            self.entry_nowait, 1, [Span(index, AT, number, 1)], self.outlines
+        )
+        return bytes(records), due_ms
+
+    def take_turns(self, numbers: range, count: int = 1) -> None:
+        for number in numbers:
+            for index in INDEXES:
+                expected = b"".join([record(index, number + each) for each in range(count)])
+                assert self.locate(index, number, count)[0] == expected
+
+
+@pytest.fixture
+def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: Any) -> Iterator[Node]:
+    node = Node(tmp_path / "data", monkeypatch, getattr(request, "param", "lmdb"))
+    yield node
+    node.harness.close()
+
+
+@pytest.mark.parametrize("node", ["journal", "lmdb", "hollow"], indirect=True)
+@pytest.mark.parametrize("reader", [Node.locate, Node.relay])
+@pytest.mark.parametrize("is_shuffled", [False, True])
+def test_message_costs_a_block_and_not_its_entry(node: Node, reader: Any, is_shuffled: bool) -> None:
+    places = [(index, number) for number in range(0, RECORDS, 2) for index in INDEXES]
+    if is_shuffled:
+        random.Random(1).shuffle(places)
+    for index, number in places:
+        assert reader(node, index, number) == (record(index, number), 1000 + index)
+    assert node.read_bytes / sum([len(record(*place)) for place in places]) < 13
+
+
+def test_backlog_in_order_is_read_once_and_gets_no_outline(node: Node) -> None:
+    delivered = sum([len(node.locate(index, number)[0]) for index in INDEXES for number in range(RECORDS)])
+    assert node.read_bytes < 1.01 * delivered
+    assert not node.outlines.by_entry
+
+
+def test_slices_may_span_blocks(node: Node) -> None:
+    node.take_turns(range(0, RECORDS, 16), count=16)
+    assert len(node.outlines.by_entry) == len(INDEXES)
+
+
+def test_damaged_block_is_not_served(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    node.take_turns(range(5))
+    read = node.store.unchecked_range
+    monkeypatch.setattr(node.store, "unchecked_range", lambda *args: read(*args).replace(b" ", b"!"))
+    node.take_turns(range(5, 10))
+
+
+def test_entry_may_become_hollow_under_its_outline(node: Node) -> None:
+    node.take_turns(range(5))
+    node.keep_even_messages()
+    node.take_turns(range(6, 30, 2))
+    with pytest.raises(LostEntry):
+        node.locate(1, 31)
+
+
+def test_outlines_keep_to_their_budget_and_go_when_unused(node: Node) -> None:
+    node.outlines.tick(0, 20_000)
+    node.take_turns(range(10))
+    assert 0 < len(node.outlines.by_entry) < len(INDEXES)
+    assert node.outlines.outline_bytes + node.outlines.data_bytes < 20_000
+    for sweep in (1, 2):
+        node.outlines.tick(sweep * outlines.SWEEP_MS, 20_000)
+    assert (node.outlines.by_entry, node.outlines.reads, node.outlines.outline_bytes) == ({}, {}, 0)
