@@ -36,6 +36,12 @@ def test_streams(tmp_path: Path) -> None:
             channel.basic_publish("", "payments", b"payment %d" % number, properties)
         channel.basic_reject(channel.basic_get("payments")[0].delivery_tag)
         channel.basic_consume("payments", lambda *_: None, consumer_tag="cashier")
+        fair = {"x-fair-by": "header:user", "x-key-max-unacked": 2, "x-dedup-window": "10m", "x-dedup-max": 1}
+        channel.queue_declare("imports", durable=True, arguments=fair | {"x-message-deduplication": True})
+        for number, user in enumerate([*["anna"] * 602, *["ben"] * 5, ODD, ""]):
+            headers = {"user": user, "x-dedup-id": str(number), "x-deduplication-header": str(number)}
+            channel.basic_publish("", "imports", b"row", pika.BasicProperties(headers=headers))
+        channel.basic_consume("imports", lambda *_: None)
         policy = {"pattern": "^events$", "apply-to": "streams", "definition": {"max-age": "7D"}}
         node.api("PUT", "policies/%2F/week", policy)
         run_scenario("streams", node, ODD=ODD)

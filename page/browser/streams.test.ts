@@ -1,4 +1,4 @@
-/** Streams, replay and order by key. integration/page/test_page_streams.py starts it. */
+/** Streams, replay, order by key and fairness. integration/page/test_page_streams.py starts it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { checkPage, expectFailedRequest, openAndLogIn, openTab, page, problems, setPreference } from "./harness";
@@ -98,6 +98,16 @@ test("a stuck key shows what waits for it, and leads to its message", async () =
   await page.locator(".messages li:only-child", { hasText: "payment 1" }).waitFor();
   await button("Show all messages").click();
   await page.locator(".messages li", { hasText: "payment 2" }).waitFor();
+});
+
+test("a fair queue shows each key's backlog, and what holds it back", async () => {
+  await page.goto(`${PAGE}#/queues/%2F/imports`);
+  await page.getByText("held back by x-key-max-unacked").waitFor();
+  await row("anna").locator("[data-label=Waiting]", { hasText: "600" }).waitFor();
+  await checkPage("backlogs");
+  await page.getByLabel("Exact key").fill("ben");
+  await row("anna").waitFor({ state: "detached" });
+  await row("ben").getByText("the key's limit of unacked messages").waitFor();
 });
 
 test("a policy for streams offers their keys", async () => {

@@ -1,4 +1,4 @@
-/** The keys of a queue with x-order-by. */
+/** The keys of a queue with x-order-by or x-fair-by. */
 import { request } from "./client";
 import type { Message } from "./messages";
 import type { Queue } from "./queues";
@@ -6,7 +6,7 @@ import type { Queue } from "./queues";
 export interface Order {
   busy_keys: number;
   messages_waiting: number;
-  /** Deliveries pause while the keys of the backlog are read. */
+  /** The keys of the backlog are being read. */
   rekeying: boolean;
 }
 
@@ -26,4 +26,22 @@ const COUNT = 10;
 /** Those that have been at one message for longest. */
 export function loadBusyKeys({ vhost, name }: Queue, signal: AbortSignal): Promise<BusyKey[]> {
   return request(["queues", vhost, name, "keys"], { query: { count: COUNT }, signal });
+}
+
+export interface Fairness {
+  by: string;
+  /** Ready messages that take no turns yet. */
+  messages_unindexed: number;
+  rekeying: boolean;
+}
+
+export interface KeyBacklog extends Pick<BusyKey, "key" | "messages_waiting"> {
+  messages_unacknowledged: number;
+  oldest_age_ms: number | null;
+  held_by: string | null;
+}
+
+/** The largest, or that of `key` unless it is empty. */
+export function loadBacklogs({ vhost, name }: Queue, key: string, signal: AbortSignal): Promise<KeyBacklog[]> {
+  return request(["queues", vhost, name, "keys"], { query: { view: "backlog", count: COUNT, key }, signal });
 }

@@ -1,6 +1,6 @@
 /** Queues and their consumers. */
 import { request } from "./client";
-import type { Order } from "./keys";
+import type { Fairness, Order } from "./keys";
 import { listOf, type ListPage } from "./lists";
 import type { Retained } from "./replay";
 import type { Latencies, MessageStats } from "./stats";
@@ -43,6 +43,9 @@ export interface Queue extends Latencies {
   /** Those of the last five to ten minutes. */
   messages_lost_recently?: number;
   order?: Order;
+  fairness?: Fairness;
+  /** Why the ready messages of a fair or limited queue wait: an argument, or a word such as "no_credit". */
+  held_by?: string;
   stream?: Stream;
   retained?: Retained;
 }
@@ -101,7 +104,7 @@ export interface Consumer {
 export const QUEUES = listOf<Queue>("queues", [
   "name", "vhost", "state", "messages_ready", "messages_unacknowledged", "head_message_timestamp", "consumers", "leader",
   "shard", "exclusive", "auto_delete", "features", "messages_growth", "members", "online",
-  "message_stats.publish_details.rate", "message_stats.deliver_get_details.rate", "messages_lost_recently",
+  "message_stats.publish_details.rate", "message_stats.deliver_get_details.rate", "messages_lost_recently", "held_by",
 ]);
 
 export const CONSUMERS = listOf<Consumer>("consumers");

@@ -7,6 +7,7 @@ import { count, duration, timestamp } from "../../i18n/format";
 import { useAccess } from "../../state/access";
 import { useLive } from "../../state/live";
 import { linkTo } from "../../state/router";
+import { KeyName } from "./key-name";
 
 /** A key that is busy for longer is highlighted. */
 const STUCK_MS = 60_000;
@@ -35,7 +36,7 @@ export function Keys({ queue, order }: { queue: Queue; order: Order }) {
           <tbody>
             {keys.map(({ key, holder, ...busy }) => (
               <tr key={busy.message_id}>
-                <th scope="row" class="named">{key ? <bdi>{key}</bdi> : <span class="badge">{key === null ? "?" : texts.noKey}</span>}</th>
+                <th scope="row" class="named"><KeyName name={key} /></th>
                 <td class={busy.busy_ms >= STUCK_MS ? "n backlog" : "n"} data-label={texts.busy}>{duration(busy.busy_ms)}</td>
                 <td class={busy.returns > 0 ? "n backlog" : "n"} data-label={texts.returns}>{count(busy.returns)}</td>
                 <td class="n" data-label={texts.waiting}>{count(busy.messages_waiting)}</td>

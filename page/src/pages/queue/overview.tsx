@@ -2,6 +2,7 @@
 import type { Queue } from "../../api/queues";
 import { MessageCharts } from "../../components/chart/message-charts";
 import type { History } from "../../state/history";
+import { Backlogs } from "./backlogs";
 import { QueueBooks } from "./books";
 import { Consumers } from "./consumers";
 import { DangerZone } from "./danger-zone";
@@ -16,6 +17,7 @@ export function QueueOverview({ queue, history, onChange }: { queue: Queue; hist
   return (
     <>
       {queue.stream && <Readers queue={queue} />}
+      {queue.fairness && <Backlogs queue={queue} fairness={queue.fairness} />}
       <MessageCharts history={history} isStream={queue.type === "stream"} />
       <div class="beside">
         {queue.books && <QueueBooks queue={queue} books={queue.books} />}

@@ -17,6 +17,7 @@ export function QueueBadges({ queue }: { queue: Queue }) {
     isUp && online.length < members.length && ["warn", texts.replicas(count(online.length), count(members.length))],
     lost > 0 && ["bad", texts.losing, t.value.attention.lost(count(lost))],
     growth > 0 && ["warn", texts.growing, texts.growth(count(growth))],
+    queue.held_by?.startsWith("x-") === true && ["", t.value.keys.heldBack(queue.held_by), t.value.keys.reasons[queue.held_by]],
     ...features.map((name) => ["", ...(texts.features[name] ?? [name])]),
   ].filter((badge) => badge !== false);
   return (
