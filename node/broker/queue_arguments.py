@@ -41,6 +41,7 @@ UNIQUE = "x-message-deduplication"
 GROUP_NAME_SIZE_MAX = 255
 RATE_COUNT_MAX = 1_000_000_000
 RATE_PERIOD_MS_MAX = 31 * 86_400_000
+DEDUP_IDS_MAX = 5_000_000
 NEVER_REACHED_BYTES = 1 << 62
 """The limit of a queue that only has to count its bytes."""
 
@@ -73,6 +74,11 @@ def _expires(value: Any, arguments: Arguments) -> str | None:
 def _priority(value: Any, arguments: Arguments) -> str | None:
     too_big = f"{{max_value_exceeded,{value}}}"
     return _not_negative(value, arguments) or (too_big if value > PRIORITY_MAX else None)
+
+
+def _dedup_max(value: Any, arguments: Arguments) -> str | None:
+    is_valid = _positive(value, arguments) is None and value <= DEDUP_IDS_MAX
+    return None if is_valid else f'"expected a number of ids from 1 to {DEDUP_IDS_MAX}"'
 
 
 def _boolean(value: Any, _: Arguments) -> str | None:
@@ -268,7 +274,7 @@ QUEUE_ARGUMENTS: dict[str, QueueArgument] = {
         _online("x-key-max-unacked", _COUNT, "key_unacked_max", Behaviour.RELEASE_1_1),
         _online("x-key-delivery-rate", _rate, "key_delivery_rate", Behaviour.RELEASE_1_1),
         _online("x-dedup-window", _WINDOW, "dedup_window", Behaviour.RELEASE_1_1),
-        _online("x-dedup-max", _positive, "dedup_ids_max", Behaviour.RELEASE_1_1),
+        _online("x-dedup-max", _dedup_max, "dedup_ids_max", Behaviour.RELEASE_1_1),
         _online(UNIQUE, _switch, "is_unique", Behaviour.RELEASE_1_1),
     )
 }

@@ -41,6 +41,7 @@ class Behaviour(IntEnum):
     RELEASE_1_1 = version.RELEASE_1_1
     """A queue saves digests in place of its deduplication ids. An operator can make queues forget these ids and
     the sequences of links, and streams their stored offsets and the names of their publishers.
+    With x-dedup-window or x-dedup-max, deduplication ids have times and limits, and timers free them.
     An auto-delete queue waits for a link that has consumed from it, until the link is deleted.
     A stream takes any number of names, and an attach counts as a use of a stored offset.
     The commands of a commit depend on its deliveries, and its acks on its messages. It suspends consumer timeouts.

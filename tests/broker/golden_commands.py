@@ -109,6 +109,17 @@ def _enqueue_with(rng: random.Random) -> Parts:
     return commands.enqueue_with(1, commands.targets(uids), count, [_records(rng, count)], options)
 
 
+def _limited_ids(rng: random.Random) -> Parts:
+    """A queue of its own gets ids, and then perhaps other limits for them."""
+    uid, window, cap = 19_001, {"x-dedup-window": rng.choice(("1s", "9s"))}, {"x-dedup-max": 3}
+    options = MessageOptions(dedup_ids=tuple([b"%d" % rng.randint(1, 9) for _ in range(4)]))
+    made = commands.create_queue(1, uid, QueueConfig(arguments=encode_table(window)).encode())
+    made += commands.enqueue_with(1, commands.targets([uid]), 4, [_records(rng, 4)], options)
+    return made + commands.change_queue(
+        1, uid, rng.randint(1, 99), encode_table(rng.choice((window, window | cap, cap, {})))
+    )
+
+
 def _enqueue_columns(rng: random.Random) -> Parts:
     """A new queue has two consumers, who share the messages."""
     uid, count = rng.randrange(30_000, 40_000, 2), 6
@@ -338,6 +349,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (1, lambda rng: commands.probe(1, rng.choice((2, 4)))),
     (3, _enqueue_if_consumed),
     (4, _enqueue_columns),
+    (4, _limited_ids),
     (2, _single_active_handover),
     (3, _link_source),
     (4, _commit),

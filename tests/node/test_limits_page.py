@@ -20,6 +20,7 @@ CONSTANTS = {
         "values in an argument table": "limits.ARGUMENT_VALUES_MAX",
         "keys in `CC` or `BCC`": "limits.COPY_KEYS_MAX",
         "`x-dedup-id`": "session.publishing.directives.DEDUP_ID_BYTES_MAX",
+        "`x-dedup-max`": "broker.queue_arguments.DEDUP_IDS_MAX",
         "`x-delay`": "session.publishing.directives.DELAY_MS_MAX",
         "`expiration`, `x-message-ttl`, `x-expires`": "broker.queue_arguments.EXPIRY_MS_MAX",
     },
