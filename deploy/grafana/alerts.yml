@@ -4,7 +4,7 @@ groups:
   - name: warren
     rules:
       - alert: WarrenAlarm
-        expr: max by (job, instance, alarm) (warren_alarm{job="warren", alarm!~"time|move_stuck|few_replicas|placement|no_seeds|internal_error|link_stalled|standby_behind|retired"}) > 0
+        expr: max by (job, instance, alarm) (warren_alarm{job="warren", alarm!~"time|move_stuck|few_replicas|placement|no_seeds|internal_error|link_stalled|dedup_window|standby_behind|retired"}) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -34,6 +34,14 @@ groups:
         annotations:
           summary: "a shovel, a federation link or an MQTT bridge carries nothing"
           description: "Its messages wait at their source. `warren links` shows which link it is, and why."
+
+      - alert: WarrenDedupWindowIsCutShort
+        expr: max by (job) (warren_alarm{job="warren", alarm=~"dedup_window"}) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "a queue forgets deduplication ids before their window ends"
+          description: "`warren status` names the queue. Raise its x-dedup-max, or shorten its x-dedup-window."
 
       - alert: WarrenStandbyIsBehind
         expr: max by (job) (warren_alarm{job="warren", alarm=~"standby_behind"}) > 0

@@ -43,6 +43,7 @@ ALARMS = {
     "certificate": Severity.CRITICAL,
     "internal_error": Severity.WARNING,
     "link_stalled": Severity.WARNING,
+    "dedup_window": Severity.WARNING,
     "standby_behind": Severity.WARNING,
     "standby_stopped": Severity.CRITICAL,
     "retired": Severity.WARNING,

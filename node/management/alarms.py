@@ -11,6 +11,7 @@ from cluster.replication.envelope import Health
 from cluster.timeouts import FAILOVER_MS_MAX
 from cluster.types import METADATA_GROUP
 from node.core import NodeCore
+from node.management.dedup_alarm import early_evictions
 from node.management.disk_advice import DiskAdvice
 from node.management.health import ClusterHealth
 from node.management.interfaces import AlarmStatus
@@ -90,6 +91,8 @@ class Alarms:
             yield AlarmStatus("replicas_differ", self.format_divergence(divergence), divergence.since_ms)
         yield from self._corruption_alarms()
         yield from self._internal_errors(now)
+        if evictions := early_evictions(self._core):
+            yield self._onsets.alarm("dedup_window", evictions)
         local = {name: text for name, check in self._local_alarms if (text := check())}
         for name, text in local.items():
             yield self._onsets.alarm(name, text + (self._disk_advice.text() if name == "disk" else ""))

@@ -6,6 +6,7 @@ from typing import Final
 from node.broker.queues.commands.special_ids import AUDIT_UIDS
 from node.broker.queues.engine import Engine
 from node.broker.queues.machine import QueueMachine
+from node.broker.queues.state.dedup import NO_IDS
 
 BATCH_QUEUES: Final = 100
 
@@ -44,4 +45,8 @@ def consumers_if_idle(machine: QueueMachine, uid: int) -> int | None:
         return None
     if queue.delayed.count or queue.outbox.run_count or queue.books.last_lost_ms or queue.kind.parked:
         return None
-    return queue.consumers.attached_count if queue.consumers.pause is None else None
+    return (
+        queue.consumers.attached_count
+        if queue.consumers.pause is None and queue.dedup_window is NO_IDS
+        else None
+    )

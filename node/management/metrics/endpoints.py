@@ -177,6 +177,7 @@ class Scrapes:
         for section in await streams.sections(core, vhosts):
             yield section
         yield queues.lines(core, "warren_", queues.HISTORY, vhosts, QueueMachine.history_summary)
+        yield queues.lines(core, "warren_", queues.DEDUPLICATION, vhosts, QueueMachine.dedup_ids)
         yield queues.lines(core, "warren_", queues.ORDERED, vhosts, QueueMachine.order)
         yield fairness.of_queues(core, vhosts)
         yield deliveries.of_queues(core, vhosts)

@@ -11,6 +11,7 @@ from node.broker.metadata.records import QueueRecord
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.ordering.summary import OrderSummary
 from node.broker.queues.replay.summary import HistorySummary
+from node.broker.queues.state.dedup import DedupSummary
 from node.core import NodeCore
 from node.management.metrics.exposition import Column, Parts, label, series
 from node.management.stats.replicas import read_oldest_s
@@ -85,6 +86,21 @@ DELIVERED: Final = (
     _counter("get", "Messages fetched by basic.get with auto-ack.", "get_no_ack", is_rare=True),
     _counter("get_empty", "Times that basic.get found no message.", "get_empty", is_rare=True),
 )
+DEDUPLICATION: Final[tuple[Column[DedupSummary], ...]] = (
+    Column("queue_dedup_ids", "Deduplication ids that the queue remembers.", lambda each: each.ids),
+    Column(
+        "queue_oldest_dedup_id_timestamp_seconds",
+        "When the oldest id came; 0 without ids or x-dedup-window.",
+        lambda each: (each.oldest_at_ms or 0) / 1000,
+    ),
+    Column(
+        "queue_dedup_ids_evicted_early_total",
+        "Ids that x-dedup-max has evicted before their window ended.",
+        lambda each: each.evicted_early,
+        "counter",
+    ),
+)
+"""Only of queues that have had an id."""
 HISTORY: Final[tuple[Column[HistorySummary], ...]] = (
     Column(
         "queue_messages_retained", "Acknowledged messages that can be replayed.", lambda each: each.messages

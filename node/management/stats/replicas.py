@@ -36,6 +36,7 @@ class QueueStats(NamedTuple):
         capacity: see `read_capacity`.
         losses: see `losses_of`.
         books: see `BooksSummary`. They are read only for the queues that are shown.
+        dedup: see `DedupSummary`.
         held_by, fairness: see `read_held_by` and `FairSummary`.
     """
 
@@ -61,6 +62,7 @@ class QueueStats(NamedTuple):
     books: Sequence[Any] | None = None
     held_by: str | None = None
     fairness: Sequence[Any] | None = None
+    dedup: Sequence[Any] | None = None
 
 
 IDLE: Final = QueueStats(ready_bytes=0, unacked_bytes=0)
@@ -107,6 +109,7 @@ def read_queue_stats(
         fairness=read_fairness(machine, uid),
         losses=machine.losses(uid, core.cluster_ms()),
         books=books,
+        dedup=machine.dedup_ids(uid),
     )
 
 

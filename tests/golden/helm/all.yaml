@@ -1122,7 +1122,7 @@ spec:
         description: '`warren status` says more.'
         summary: '{{ $labels.instance }} shows the alarm {{ $labels.alarm }}'
       expr: max by (job, instance, alarm) (warren_alarm{job="shop-warren-nodes", namespace="sales",
-        alarm!~"time|move_stuck|few_replicas|placement|no_seeds|internal_error|link_stalled|standby_behind|retired"})
+        alarm!~"time|move_stuck|few_replicas|placement|no_seeds|internal_error|link_stalled|dedup_window|standby_behind|retired"})
         > 0
       for: 1m
       labels:
@@ -1152,6 +1152,16 @@ spec:
           it is, and why.
         summary: a shovel, a federation link or an MQTT bridge carries nothing
       expr: max by (job) (warren_alarm{job="shop-warren-nodes", namespace="sales", alarm=~"link_stalled"})
+        > 0
+      for: 1m
+      labels:
+        severity: warning
+    - alert: WarrenDedupWindowIsCutShort
+      annotations:
+        description: '`warren status` names the queue. Raise its x-dedup-max, or shorten
+          its x-dedup-window.'
+        summary: a queue forgets deduplication ids before their window ends
+      expr: max by (job) (warren_alarm{job="shop-warren-nodes", namespace="sales", alarm=~"dedup_window"})
         > 0
       for: 1m
       labels:

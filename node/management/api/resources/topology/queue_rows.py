@@ -15,6 +15,7 @@ from node.broker.metadata.records import QueueRecord
 from node.broker.queues.books_summary import BooksSummary
 from node.broker.queues.ordering.summary import FairSummary, OrderSummary
 from node.broker.queues.replay.summary import HistorySummary, ReplayProgress
+from node.broker.queues.state.dedup import DedupSummary
 from node.management.api.rate_details import show_lengths
 from node.management.api.request import ApiRequest, ManagedNode
 from node.management.api.resources.config.policies import queue_policy_fields
@@ -155,6 +156,7 @@ class QueueRows:
             **show_marks(self._request, record, self.reader),
             **_show_stream(record, queue_stats),
             **_show_retention(record, queue_stats),
+            **(_show_ids(queue_stats) if queue_stats is not None and queue_stats.dedup else {}),
         }
 
 
@@ -172,7 +174,9 @@ def _key_of(stats: QueueStats | None) -> tuple[object, ...] | None:
     if stats is None:
         return ("down",)
     return (
-        None if stats.pause or stats.stream or stats.retained else (*_numbers(stats), *(stats.losses or ()))
+        None
+        if stats.pause or stats.dedup or stats.stream or stats.retained
+        else (*_numbers(stats), *(stats.losses or ()))
     )
 
 
@@ -199,6 +203,10 @@ def _show_held_by(reason: str) -> dict[str, str]:
 def _show_waiting(queue_stats: QueueStats) -> dict[str, int]:
     """Those that `messages` leaves out."""
     return {"messages_delayed": queue_stats.delayed, "messages_dlx": queue_stats.dead_letters}
+
+
+def _show_ids(queue_stats: QueueStats) -> dict[str, Any]:
+    return {"deduplication": read_row(DedupSummary, queue_stats.dedup)._asdict()}
 
 
 def _show_stream(record: QueueRecord, queue_stats: QueueStats | None) -> dict[str, Any]:
