@@ -77,6 +77,8 @@ export interface QueueSetting {
   source: "argument" | "change" | "policy" | "operator_policy";
   /** The name of the policy. */
   policy: string | null;
+  /** Why it is dormant, or loses to another setting. */
+  no_effect?: string;
 }
 
 export interface Consumer {

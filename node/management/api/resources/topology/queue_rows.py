@@ -112,6 +112,7 @@ class QueueRows:
             numbers,
             record.table,
             record.online,
+            record.is_before_1_1,
             record.durable,
             record.auto_delete,
             policies,
