@@ -370,6 +370,10 @@ class QueueMachine:
         queue = self._queues.get(uid) or self._sealed(uid)
         return summarize_history(queue) if queue is not None else None
 
+    def unique_id_count(self, uid: int) -> int:
+        queue = self._queues.get(uid)
+        return queue.unique_ids.count if queue is not None and queue.unique_ids is not None else 0
+
     def order(self, uid: int) -> OrderSummary | None:
         """None: there is no such ordered queue here."""
         order = order_of(self._queues.get(uid) or self._sealed(uid))

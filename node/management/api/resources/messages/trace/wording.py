@@ -13,7 +13,7 @@ _EVENTS: Final = {
     "refused": "refused: the queue was full",
     "arrived": "arrived",
     "sent_back": "not taken, because the queue was full",
-    "duplicate": "duplicate: the queue knew its x-dedup-id",
+    "duplicate": "duplicate: the queue knew its x-dedup-id or x-deduplication-header",
     "delayed": "delayed",
     "delivered": "delivered",
     "returned": "returned: its consumer requeued it, timed out or left",
