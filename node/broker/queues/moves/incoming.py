@@ -4,7 +4,7 @@ C uid 0                a `Head`
 C uid 1 number u32     a block of the `PlaceTable`
 C uid 2 key            a row of the queue, with the places of this shard
 
-Rows without a head are `Remains`. An empty head stands before those whose names belong to the imported stream.
+Rows without a head await deletion. An empty head stands before those whose names belong to the imported stream.
 """
 
 import struct
@@ -18,8 +18,8 @@ from node.broker.queues.checkpoint.blocks import checked
 from node.broker.queues.checkpoint.layout import QUEUE_KEY, Rows
 from node.broker.queues.engine import Engine
 from node.broker.queues.moves import places, rows
+from node.broker.queues.moves.deferred_deletion import DeferredDeletion
 from node.broker.queues.moves.places import PlaceTable
-from node.broker.queues.moves.remains import Remains
 from node.broker.queues.state import packed
 from node.broker.queues.state.digest_log import DigestLog
 from node.broker.queues.state.runs import COUNT, Run
@@ -27,7 +27,7 @@ from node.broker.queues.streams.kind import STREAM_BYTES, StreamKind, stream_of
 
 PREFIX: Final = b"C"
 UNSAVED_ROWS_MAX = 4096
-"""So many changed rows make a checkpoint due, and one deletes so many `Remains`."""
+"""So many changed rows make a checkpoint due, and one deletes so many of a `DeferredDeletion`."""
 _KEY: Final = struct.Struct(">cQB")
 _HEAD, _PLACES, _ROW = range(3)
 _HEAD_VALUE: Final = struct.Struct(">QQQQQ")
@@ -68,19 +68,19 @@ class IncomingCopy:
 class IncomingCopies:
     """`pinned_count`: their references to entries, which stand for no message of a queue."""
 
-    __slots__ = ("_changed", "_engine", "_remains", "by_uid", "pinned_count")
+    __slots__ = ("_changed", "_deletions", "_engine", "by_uid", "pinned_count")
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self.by_uid: dict[int, IncomingCopy] = {}
         self.pinned_count = 0
         self._changed: Rows = {}
-        self._remains: dict[int, Remains] = {}  # by uid. No copy has the same
+        self._deletions: dict[int, DeferredDeletion] = {}  # by uid. No copy has the same
 
     def put_head(self, uid: int, head: Head) -> None:
         if uid not in self.by_uid:
-            while uid in self._remains:
-                self._delete_remains(uid)
+            while uid in self._deletions:
+                self._advance_deletion(uid)
             self.by_uid[uid] = IncomingCopy()
         self.by_uid[uid].head = head
         self._changed[_KEY.pack(PREFIX, uid, _HEAD)] = _HEAD_VALUE.pack(*head)
@@ -129,12 +129,12 @@ class IncomingCopies:
             prefix: list(copy.rows),
             _KEY.pack(PREFIX, uid, _PLACES): [n.to_bytes(4) for n in numbers],
         }
-        self._remains[uid] = Remains({key: each for key, each in suffixes.items() if each})
+        self._deletions[uid] = DeferredDeletion({key: each for key, each in suffixes.items() if each})
         del self.by_uid[uid]
         if is_imported and (stream := stream_of(self._engine.stored[uid])) is not None:
             stream.offsets, stream.marks = copy.names.stream.offsets, copy.names.stream.marks
             self._follow(uid)
-        self._delete_remains(uid)
+        self._advance_deletion(uid)
         for block in copy.places.packed_pins():
             self.pinned_count -= packed.message_count(block)
             self._engine.refcounts.release_block(block)
@@ -157,43 +157,45 @@ class IncomingCopies:
 
     def take_rows(self, *, full: bool) -> list[Row]:
         """The queues have given their rows before."""
-        for uid in self._remains:
-            self._update_remains(uid)
+        for uid in self._deletions:
+            self._update_deletion(uid)
         changed, self._changed = self._changed, {}
         if full:
-            while self._remains:
-                self._remains.popitem()[1].stop_following()
+            while self._deletions:
+                self._deletions.popitem()[1].stop_following()
             return [*self.all_rows()]
-        if self._remains:
-            self._delete_remains(next(iter(self._remains)))
+        if self._deletions:
+            self._advance_deletion(next(iter(self._deletions)))
             self._engine.dirty.is_save_due = True
         return list(changed.items())
 
     def _follow(self, uid: int) -> None:
         kind, prefix = self._engine.stored[uid].kind, _KEY.pack(PREFIX, uid, _ROW)
         assert isinstance(kind, StreamKind)
-        self._remains[uid].follow(kind.stream, {prefix + key: each for key, each in kind.tables(uid).items()})
+        self._deletions[uid].follow(
+            kind.stream, {prefix + key: each for key, each in kind.tables(uid).items()}
+        )
 
-    def _update_remains(self, uid: int) -> None:
+    def _update_deletion(self, uid: int) -> None:
         """No restart may bring back a name that has gone since, by itself or with its stream."""
-        remains = self._remains[uid]
-        self._changed |= dict.fromkeys(remains.take_forgotten())
-        if not remains.suffixes or remains.stream is not stream_of(self._engine.stored.get(uid)):
-            remains.stop_following()
-        self._changed[_KEY.pack(PREFIX, uid, _HEAD)] = None if remains.stream is None else b""
+        deletion = self._deletions[uid]
+        self._changed |= dict.fromkeys(deletion.take_forgotten())
+        if not deletion.suffixes or deletion.stream is not stream_of(self._engine.stored.get(uid)):
+            deletion.stop_following()
+        self._changed[_KEY.pack(PREFIX, uid, _HEAD)] = None if deletion.stream is None else b""
 
-    def _delete_remains(self, uid: int) -> None:
+    def _advance_deletion(self, uid: int) -> None:
         """Some of them, with the next checkpoint."""
-        remains = self._remains[uid]
-        self._update_remains(uid)
-        self._changed |= dict.fromkeys(remains.take(UNSAVED_ROWS_MAX))
-        if remains.stream is not None:
+        deletion = self._deletions[uid]
+        self._update_deletion(uid)
+        self._changed |= dict.fromkeys(deletion.take(UNSAVED_ROWS_MAX))
+        if deletion.stream is not None:
             self._engine.dirty.touch(uid)
-        if remains.suffixes:
+        if deletion.suffixes:
             self._engine.dirty.is_save_due = True
         else:
-            self._update_remains(uid)
-            del self._remains[uid]
+            self._update_deletion(uid)
+            del self._deletions[uid]
 
     def all_rows(self) -> list[tuple[bytes, bytes]]:
         return sorted([row for uid in self.by_uid for row in self._rows_of(uid)])
@@ -210,23 +212,23 @@ class IncomingCopies:
         if section == _HEAD and value:
             self.put_head(uid, Head(*_HEAD_VALUE.unpack(value)))
         elif uid not in self.by_uid:
-            self._read_remains(uid, section, key, value)
+            self._read_deletion(uid, section, key, value)
         elif section == _PLACES:
             self.add_places(uid, checked(value, places.FIELDS))
         else:
             self.put_row(uid, key[_KEY.size :], value)
         self._changed.clear()
 
-    def _read_remains(self, uid: int, section: int, key: bytes, value: bytes) -> None:
+    def _read_deletion(self, uid: int, section: int, key: bytes, value: bytes) -> None:
         engine, size = self._engine, _KEY.size + QUEUE_KEY.size * (section == _ROW)
-        if uid not in self._remains:
-            self._remains[uid], engine.dirty.is_save_due = Remains(), True
+        if uid not in self._deletions:
+            self._deletions[uid], engine.dirty.is_save_due = DeferredDeletion(), True
         if section == _HEAD:
             self._follow(uid)
             return
-        remains, prefix, suffix = self._remains[uid], key[:size], key[size:]
-        remains.suffixes.setdefault(prefix, []).append(suffix)
-        if prefix in remains.tables and suffix not in remains.tables[prefix]:
+        deletion, prefix, suffix = self._deletions[uid], key[:size], key[size:]
+        deletion.suffixes.setdefault(prefix, []).append(suffix)
+        if prefix in deletion.tables and suffix not in deletion.tables[prefix]:
             kind = engine.stored[uid].kind
             kind.read_row(key[_KEY.size :], value)
             if kind.has_many_names and uid in engine.queues:

@@ -32,7 +32,7 @@ class NameTable(dict[bytes, _Value], CountedByOwner):
     Attributes:
         dirty: the names that were put or forgotten since the last checkpoint.
         changed: the same since a round of a move began. None: no move asks, or they have become too many.
-        forgotten: since the last checkpoint, while the store has `Remains` of the table.
+        forgotten: since the last checkpoint, while a `DeferredDeletion` has rows of the table.
         total: the sum of the numbers.
     """
 

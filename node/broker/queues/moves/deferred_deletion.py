@@ -12,7 +12,7 @@ from node.broker.queues.streams.stream import Stream
 
 
 @dataclass(slots=True)
-class Remains:
+class DeferredDeletion:
     """Args:
     suffixes: the keys of the rows, by their common prefixes. No list is empty.
     stream: the one that has got the names.
