@@ -397,6 +397,24 @@ def match_header(bytes data not None, int64_t offset, int64_t count, bytes name 
     return bytes(matches)
 
 
+def header_values(bytes data not None, int64_t offset, int64_t count, bytes name not None):
+    """For each record, the tagged value of a header; see reference.header_values."""
+    cdef const uint8_t* raw = <const uint8_t*> PyBytes_AS_STRING(data)
+    cdef int64_t end = skip(data, offset, count), number, field, pos, value
+    cdef list values = [b""] * count
+    cdef Headers at
+    for number in range(count):
+        if find_headers(raw, offset, &at):
+            pos = at.fields
+            while pos < at.end:
+                field, value = pos, pos + 1 + raw[pos]
+                pos = skip_value(raw, value, at.end, 1)
+                if is_named(raw + field, name):
+                    values[number] = PyBytes_FromStringAndSize(<const char*> raw + value, pos - value)
+        offset = record_end(raw, end, offset)
+    return values
+
+
 # Field tables. A frame holds up to 131,000 values, and Python takes a microsecond for each.
 # What is malformed goes to `field_types`, so that the errors and their texts exist once.
 

@@ -171,6 +171,12 @@ def match_header(data: bytes, offset: int, count: int, name: bytes, values: froz
     return bytes(matches)
 
 
+def header_values(data: bytes, offset: int, count: int, name: bytes) -> list[bytes]:
+    """`find_header` for each of `count` records. Raises ValueError if the data ends before."""
+    headers = map(_valid_header, split([data[offset : skip(data, offset, count)]]))
+    return [find_header(header, name) if header else b"" for header in headers]
+
+
 def _valid_header(record: bytes) -> bytes | None:
     start, body, _ = record_at(record, 0)
     try:

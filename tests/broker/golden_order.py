@@ -1,4 +1,4 @@
-"""The commands of ordered queues for golden logs."""
+"""The commands of ordered, fair and limited queues for golden logs."""
 
 import random
 
@@ -15,14 +15,22 @@ RULES: tuple[Table, ...] = (
     {"x-message-ttl": 500},
     {"x-delayed-retry-type": "all", "x-delayed-retry-min": 500},
 )
+SCHEDULES: tuple[Table, ...] = (
+    {},
+    {"x-key-delivery-rate": "2/s"},
+    {"x-delivery-rate": "5/s", "x-key-max-unacked": 1},
+    {"x-max-unacked": 3},
+)
 COUNT = 10
 
 
 def make_order_commands(rng: random.Random, ts: int, index: int, offset: int, *, is_upgraded: bool) -> Parts:
-    """The life of a new ordered queue, for this offset in the entry of this time and index."""
+    """The life of a new queue with keys, for this offset in the entry of this time and index."""
     uid, rules = rng.randrange(3_000_000, 4_000_000, 4), rng.choice(RULES)
+    by = ("x-order-by", "x-fair-by") if is_upgraded else ("x-order-by",)
+    rules = {**rules, **rng.choice(SCHEDULES)} if is_upgraded else rules
     first, second = (
-        encode_table({"x-order-by": each, **rules})
+        encode_table({rng.choice(by): each, **rules})
         for each in rng.sample(("routing-key", "header:id", "group-id"), 2)
     )
     made = commands.create_queue(1, uid, QueueConfig(arguments=first).encode())

@@ -65,6 +65,7 @@ def test_only_a_whole_string_matches(module: Any) -> None:
         ("body_bytes", ()),
         ("body_sizes", ()),
         ("with_header", (b"n", 7)),
+        ("header_values", (b"n",)),
         ("match_header", (b"n", frozenset([b"a"]))),
     ],
 )

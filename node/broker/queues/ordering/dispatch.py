@@ -8,7 +8,6 @@ from itertools import chain
 from operator import attrgetter
 from typing import Final
 
-from cluster.token_bucket import UNLIMITED
 from node.broker.effects import GetResult
 from node.broker.queues.effect_buffer import EffectBuffer
 from node.broker.queues.engine import Engine
@@ -26,10 +25,11 @@ from node.broker.queues.state.runs import (
     COUNT,
     EXPIRES_AT,
     FAILURES,
-    RETURNS,
     SIZE,
     TRAITS,
     Run,
+    count_of,
+    has_expired,
     key_of,
     stretches,
 )
@@ -61,7 +61,7 @@ def serve(queue: Queue, schedule: Schedule, engine: Engine) -> None:
         budget -= selection.LOOK_AHEAD_RUNS // _SCANNED_PER_COST if schedule.replay.remaining else 0
         expired: list[Run] = []
         if source is Source.TURNS and type(order) is FairOrder:
-            runs = _take_turns(queue, order, count, now, expired)
+            runs = order.take_turns(queue, count, now, expired)
         elif source is Source.HEAD or can_all_go:
             runs = _take_head(queue, schedule, count, now, expired)
         else:
@@ -86,7 +86,7 @@ def _can_all_go(queue: Queue, schedule: Schedule) -> bool:
     order, limits, left = schedule.order, schedule.limits, queue.ready_count
     if order.parked.count or order.rekeying or schedule.replay.remaining:
         return False
-    if limits.key_rate or limits.key_unacked_max < UNLIMITED or limits.allowance(queue.unacked_count) < left:
+    if limits.has_key_limit or limits.allowance(queue.unacked_count) < left:
         return False
     for consumer in chain(*queue.consumers.with_credit.values()):
         if (left := left - consumer.window + consumer.unacked) <= 0:
@@ -103,7 +103,7 @@ def _least_loaded(queue: Queue) -> Consumer:
 def _share(queue: Queue, schedule: Schedule, consumer: Consumer, budget: int) -> int:
     """How many messages a consumer gets in a row. With limits for keys, nobody knows how many more may go."""
     peers, limits = len(queue.consumers.with_credit[consumer.priority]), schedule.limits
-    if peers > 1 and (limits.key_rate or limits.key_unacked_max < UNLIMITED):
+    if peers > 1 and limits.has_key_limit:
         return 1
     count = min(queue.ready_count + schedule.replay.remaining, selection.allowance(queue, schedule))
     return min(-(-count // peers), consumer.window - consumer.unacked, -(-budget // MESSAGE_COST))
@@ -113,34 +113,31 @@ def _park(queue: Queue, order: KeyOrder, lane: Lane, count_max: int) -> int:
     """Park the next messages of a lane for as long as others may overtake them. Returns their number."""
     if type(order) is FairOrder:
         return _park_all(queue, order, count_max)
-    count = 0
+    count, runs = 0, []
     while (
         count < count_max and (run := selection.next_keyed(queue, order, lane)) and key_of(run) in order.busy
     ):
-        run = lane.take_new(count_max - count)
-        order.parked.append(run)
-        count += run[COUNT]
+        runs.append(lane.take_new(count_max - count))
+        count += runs[-1][COUNT]
+    if runs:
+        order.parked.extend(runs)
     return count
 
 
 def _park_all(queue: Queue, order: FairOrder, count_max: int) -> int:
     count = 0
     while count < count_max and (lane := selection.lane_to_park(queue, order)):
-        runs = []
-        for _ in range(max(order.parked.by_key.room(selection.PARKED_KEYS_MAX, count_max - count), 1)):
-            runs.append(lane.take_new(count_max - count))
-            count += runs[-1][COUNT]
-            if count == count_max or not selection.next_keyed(queue, order, lane):
-                break
+        room = max(order.parked.by_key.room(selection.PARKED_KEYS_MAX, count_max - count), 1)
+        runs = [] if order.rekeying else lane.take_stretch(room)
+        while order.rekeying and room and selection.next_keyed(queue, order, lane):
+            runs.append(lane.take_new(room))
+            room -= runs[-1][COUNT]
         order.park(runs)
+        count += sum(map(count_of, runs))
     return count
 
 
 # --- each of these takes messages and counts them for their keys, or adds them to `expired` ---
-
-
-def _has_expired(run: Run, now: int) -> bool:
-    return 0 < run[TRAITS][EXPIRES_AT] < now + (run[RETURNS] > 0)  # as in `Queue.expire`
 
 
 def _take_at(queue: Queue, schedule: Schedule, place: Place, now: int, expired: list[Run]) -> list[Run]:
@@ -156,29 +153,11 @@ def _take_at(queue: Queue, schedule: Schedule, place: Place, now: int, expired: 
             run = lane.take_new(1) if source is Source.NEW else lane.take_returned(at)
         queue.ready_count -= 1
         queue.ready_bytes -= run[TRAITS][SIZE]
-    if run[TRAITS][EXPIRES_AT] and _has_expired(run, now):
+    if run[TRAITS][EXPIRES_AT] and has_expired(run, now):
         expired.append(run)
         return []
     order.delivered(run, now)
     return [run]
-
-
-def _take_turns(queue: Queue, order: FairOrder, count_max: int, now: int, expired: list[Run]) -> list[Run]:
-    runs = []
-    for _ in range(count_max):
-        if (place := order.next_place(queue)) is None:
-            break
-        lane, at = place
-        run = order.parked.take_at(at) if lane is None else lane.take_returned(at)
-        queue.ready_count -= 1
-        queue.ready_bytes -= run[TRAITS][SIZE]
-        if run[TRAITS][EXPIRES_AT] and _has_expired(run, now):
-            expired.append(run)
-        else:
-            order.end_turn()
-            order.delivered(run, now)
-            runs.append(run)
-    return runs
 
 
 def _take_head(queue: Queue, schedule: Schedule, count: int, now: int, expired: list[Run]) -> list[Run]:
@@ -187,12 +166,15 @@ def _take_head(queue: Queue, schedule: Schedule, count: int, now: int, expired: 
         feeding.feed(queue, schedule.replay, count)
         count = max(queue.ready_count - others, 1)
     runs: list[Run] = []
-    while count:
-        run = queue.take(count)
-        count -= run[COUNT]
-        (expired if run[TRAITS][EXPIRES_AT] and _has_expired(run, now) else runs).append(run)
-    for run in runs if schedule.order.is_counting else ():
-        schedule.order.delivered(run, now)
+    while count and (queue.by_priority or queue.base.returned):
+        runs.append(queue.take(count))
+        count -= runs[-1][COUNT]
+    runs += queue.take_stretch(queue.base, count)
+    expired += [run for run in runs if run[TRAITS][EXPIRES_AT] and has_expired(run, now)]
+    if expired:
+        runs = [run for run in runs if not has_expired(run, now)]
+    if type(order := schedule.order) is FairOrder and order.is_counting:
+        order.delivered_all(runs, now)
     return runs
 
 

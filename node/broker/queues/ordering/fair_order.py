@@ -14,12 +14,15 @@ from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import (
     COUNT,
+    EXPIRES_AT,
     KEY_SHIFT,
     PRIORITY,
     PRIORITY_MASK,
     TRAITS,
     Run,
+    has_expired,
     key_of,
+    size_of,
 )
 from node.sizes import NUMBER_BYTES, PAIR_BYTES
 
@@ -73,19 +76,22 @@ class FairOrder(KeyOrder):
 
     def park(self, runs: list[Run]) -> None:
         self.parked.extend(runs)
-        for key in {run[TRAITS][PRIORITY] >> KEY_SHIFT for run in runs}:
-            if key not in self._ranks:
-                self._list(key)
+        self._list_all({run[TRAITS][PRIORITY] >> KEY_SHIFT for run in runs}.difference(self._ranks))
 
     def delivered(self, run: Run, now: int) -> None:
-        key = run[TRAITS][PRIORITY] >> KEY_SHIFT
-        if self.is_ordered:
-            super().delivered(run, now)
-        else:
-            self.busy[key] = self.busy.get(key, 0) + run[COUNT]
-        if self._limits.key_rate:
+        self.delivered_all([run], now)
+
+    def delivered_all(self, runs: list[Run], now: int) -> None:
+        """With limits for keys, each run is one message."""
+        busy, keys = self.busy, [run[TRAITS][PRIORITY] >> KEY_SHIFT for run in runs]
+        for key, run in zip(keys, runs, strict=True):
+            if self.is_ordered:
+                super().delivered(run, now)
+            else:
+                busy[key] = busy.get(key, 0) + run[COUNT]
+        for key in keys if self._limits.key_rate else ():
             self._limits.charge_key(key)
-        self._list(key)
+        self._list_all(keys)
 
     def lock(self, run: Run) -> None:
         if self.is_counting:
@@ -99,11 +105,11 @@ class FairOrder(KeyOrder):
         busy, keys = self.busy, set()
         for run in runs:
             keys.add(key := run[TRAITS][PRIORITY] >> KEY_SHIFT)
-            busy[key] -= run[COUNT]
-        for key in keys:
-            if not busy[key]:
+            if left := busy[key] - run[COUNT]:
+                busy[key] = left
+            else:
                 del busy[key]
-            self._list(key)
+        self._list_all(keys)
 
     def returned(self, runs: list[Run]) -> None:
         if self.is_counting:
@@ -111,23 +117,28 @@ class FairOrder(KeyOrder):
             for run in runs:
                 heappush(self._returned.setdefault(key_of(run), []), run)
             self._returned_count += len(runs)
-            for key in set(map(key_of, runs)):
-                self._list(key)
+            self._list_all(set(map(key_of, runs)))
 
     def _list(self, key: int) -> None:
-        """Restore the invariant for a key."""
-        limits, count, before = self._limits, self.busy.get(key, 0), self._ranks.pop(key, -1)
-        if key not in self.parked.by_key and key not in self._returned:
-            return
-        if limits.key_rate and (refill_ns := limits.buckets.states.get(key, 0)) > limits.now_ns:
-            if key not in self._throttled:
-                self._throttled.add(key)
-                heappush(self._refills, (refill_ns, key))
-        elif count < limits.key_unacked_max:
-            last = self._cursors.get(count) or count << _BUSY_SHIFT
-            rank = self._ranks[key] = last + (key - last - 1 & _KEY_MASK) + 1
-            if rank != before:
-                heappush(self._heap, rank)
+        self._list_all((key,))
+
+    def _list_all(self, keys: Iterable[int]) -> None:
+        """Restore the invariant for some keys."""
+        limits, ranks, parked, returned = self._limits, self._ranks, self.parked.by_key.keys, self._returned
+        states = limits.buckets.states
+        for key in keys if ranks or parked or returned else ():
+            before = ranks.pop(key, -1)
+            if key not in parked and key not in returned:
+                continue
+            if states and states.get(key, 0) > limits.now_ns:
+                if key not in self._throttled:
+                    self._throttled.add(key)
+                    heappush(self._refills, (states[key], key))
+            elif (count := self.busy.get(key, 0)) < limits.key_unacked_max:
+                last = self._cursors.get(count) or count << _BUSY_SHIFT
+                rank = ranks[key] = last + (key - last & _KEY_MASK or _ROUND)
+                if rank != before:
+                    heappush(self._heap, rank)
 
     def refresh(self, queue: Queue) -> None:
         """Rank the keys that have a token again, and bound the indexes."""
@@ -142,35 +153,68 @@ class FairOrder(KeyOrder):
         if len(self._ranks) + len(self._throttled) + self._returned_count > 2 * valid + STALE_MIN:
             self._clear()
             self._index_returned(queue)
-            for key in self.parked.by_key:
-                self._list(key)
+            self._list_all(self.parked.by_key)
 
     # --- whose turn it is ---
 
-    def next_place(self, queue: Queue) -> tuple[Lane | None, int] | None:
-        """The next message: its lane and its index among the returned runs, or None and its parked position."""
+    def has_turn(self, queue: Queue) -> bool:
+        """Whether a message may go. Its key then has the first rank in the heap."""
         heap, ranks = self._heap, self._ranks
         while heap:
             if ranks.get(key := heap[0] & _KEY_MASK) == heap[0]:
-                if place := self._first_of(queue, key):
-                    return place
+                if self._is_waiting(queue, key):
+                    return True
                 del ranks[key]
             heappop(heap)
-        return None
+        return False
 
-    def end_turn(self) -> None:
-        """The message of `next_place` is about to be `delivered`."""
-        rank = heappop(self._heap)
-        if rank >> _BUSY_SHIFT < CURSORS_MAX:
-            self._cursors[rank >> _BUSY_SHIFT] = rank
+    def take_turns(self, queue: Queue, count_max: int, now: int, expired: list[Run]) -> list[Run]:
+        """Take the messages that go next, and count them. `count_max` includes those that it adds to `expired`."""
+        runs: list[Run] = []
+        while (left := count_max - len(runs) - len(expired)) and self.has_turn(queue):
+            equals = self._take_equals(queue, left, now, expired)
+            self.delivered_all(equals, now)
+            runs += sorted(equals)  # the order of the log is the quickest to read
+        queue.ready_count -= len(runs) + len(expired)
+        queue.ready_bytes -= size_of(runs + expired)
+        return runs
+
+    def _take_equals(self, queue: Queue, left: int, now: int, expired: list[Run]) -> list[Run]:
+        """One message for each of the next keys that have equally many in work."""
+        heap, ranks, parked, runs = self._heap, self._ranks, self.parked, []
+        count = heap[0] >> _BUSY_SHIFT
+        end = count + 1 << _BUSY_SHIFT
+        while left and heap and (rank := heap[0]) < end:
+            if ranks.get(key := rank & _KEY_MASK) == rank:
+                if key in self._returned and (place := self._first_returned(queue, key)):
+                    run = place[0].take_returned(place[1])
+                elif (position := parked.by_key.first_of(key)) >= 0:
+                    run = parked.take_at(position)
+                else:
+                    del ranks[key]
+                    continue
+                left -= 1
+                if run[TRAITS][EXPIRES_AT] and has_expired(run, now):
+                    expired.append(run)
+                    continue
+                runs.append(run)
+                del ranks[key]
+                if count < CURSORS_MAX:
+                    self._cursors[count] = rank
+            heappop(heap)
+        return runs
 
     def next_refill_ns(self, queue: Queue) -> int:
         """When the next key with ready messages gets a token. 0: none waits for one."""
-        while self._refills and not self._first_of(queue, self._refills[0][1]):
+        while self._refills and not self._is_waiting(queue, self._refills[0][1]):
             self._throttled.remove(heappop(self._refills)[1])
         return self._refills[0][0] if self._refills else 0
 
-    def _first_of(self, queue: Queue, key: int) -> tuple[Lane | None, int] | None:
+    def _is_waiting(self, queue: Queue, key: int) -> bool:
+        return self.parked.by_key.first_of(key) >= 0 or self._first_returned(queue, key) is not None
+
+    def _first_returned(self, queue: Queue, key: int) -> tuple[Lane, int] | None:
+        """The oldest returned run of a key: its lane, and its index there."""
         while key in self._returned:
             runs = self._returned[key]
             lane = queue.lane(runs[0][TRAITS][PRIORITY] & PRIORITY_MASK)
@@ -180,8 +224,7 @@ class FairOrder(KeyOrder):
             self._returned_count -= 1
             if not runs:
                 del self._returned[key]
-        position = self.parked.by_key.first_of(key)
-        return (None, position) if position >= 0 else None
+        return None
 
     # --- rows and memory ---
 

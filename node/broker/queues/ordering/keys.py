@@ -1,16 +1,17 @@
 """Reads the ordering keys of messages. The machine keeps only their hashes; keys with the same hash count as one."""
 
 from collections.abc import Sequence
-from itertools import groupby
+from itertools import compress, repeat
+from operator import ne, sub
 from zlib import crc32
 
-from node.broker.queue_arguments import BY_GROUP_ID, BY_HEADER, BY_ROUTING_KEY
+from node.broker.queue_arguments import BY_HEADER, BY_ROUTING_KEY
 from node.broker.queues.commands.framing import HEAD
 from node.broker.queues.commands.hollow import kept_parts
 from node.broker.queues.commands.publishing import enqueue_layout
 from node.broker.queues.state.runs import KEY_SHIFT, PRIORITY_MASK, Run
 from node.message import codec
-from node.message.content_header import find_app_id, find_header
+from node.message.content_header import find_app_id
 from node.message.reference import RECORD_HEAD
 
 _TEXTS, _SIGNED, _UNSIGNED = b"Sx", b"bsIlL", b"Bui"
@@ -22,9 +23,11 @@ def read_keys(order_by: str, data: bytes, command_offset: int, first: int, count
     end = command_offset + HEAD.size + HEAD.unpack_from(data, command_offset)[1]
     if not codec.are_records(data, offset, total, end):  # `apply` must not raise
         return [b""] * count
-    name = order_by.removeprefix(BY_HEADER).encode("utf-8", "surrogateescape")
-    is_routing_key = order_by == BY_ROUTING_KEY
-    offset = codec.skip(data, offset, first)
+    offset, is_routing_key = codec.skip(data, offset, first), order_by == BY_ROUTING_KEY
+    if order_by.startswith(BY_HEADER):
+        name = order_by.removeprefix(BY_HEADER).encode("utf-8", "surrogateescape")
+        values = codec.header_values(data, offset, count, name)
+        return [each[5:] if not each or each[0] in _TEXTS else _as_key(each) for each in values]
     keys = []
     for _ in range(count):
         head_bytes, body_bytes = RECORD_HEAD.unpack_from(data, offset)
@@ -33,18 +36,14 @@ def read_keys(order_by: str, data: bytes, command_offset: int, first: int, count
         header_at = key_at + 1 + data[key_at]
         if is_routing_key:
             keys.append(data[key_at + 1 : header_at])
-        elif order_by == BY_GROUP_ID:
-            keys.append(find_app_id(data[header_at : start + head_bytes]))
         else:
-            keys.append(_as_key(find_header(data[header_at : start + head_bytes], name)))
+            keys.append(find_app_id(data[header_at : start + head_bytes]))
         offset = start + head_bytes + body_bytes
     return keys
 
 
 def _as_key(tagged: bytes) -> bytes:
     """Clients choose the width of an integer themselves, so it counts as its digits."""
-    if not tagged or tagged[0] in _TEXTS:
-        return tagged[5:]
     if tagged[0] in _SIGNED or tagged[0] in _UNSIGNED:
         return b"%d" % int.from_bytes(tagged[1:], signed=tagged[0] in _SIGNED)
     return tagged[1:]
@@ -66,10 +65,11 @@ def by_key(runs: list[Run], hashes: Sequence[int], base: int) -> list[Run]:
     """Cut runs into parts of one key, and record it in their traits. `hashes` begin with the record `base`."""
     parts: list[Run] = []
     for index, offset, first, count, returns, failures, (priority, expires_at, size) in runs:
-        at = first
-        for key, equal in groupby(hashes[first - base : first - base + count]):
-            length = len(list(equal))
-            traits = (key << KEY_SHIFT | priority & PRIORITY_MASK, expires_at, size)
-            parts.append((index, offset, at, length, returns, failures, traits))
-            at += length
+        # Iterators instead of a loop: this runs for each message on each replica.
+        keys, priority_bits = hashes[first - base : first - base + count], priority & PRIORITY_MASK
+        are_firsts = [True, *map(ne, keys, keys[1:])]
+        firsts = list(compress(range(first, first + count), are_firsts))
+        counts = map(sub, [*firsts[1:], first + count], firsts)
+        traits = [(key << KEY_SHIFT | priority_bits, expires_at, size) for key in compress(keys, are_firsts)]
+        parts += zip(repeat(index), repeat(offset), firsts, counts, repeat(returns), repeat(failures), traits)
     return parts

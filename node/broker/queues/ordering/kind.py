@@ -1,9 +1,10 @@
 """The kind of a queue with keys or delivery limits: a FIFO queue that holds some messages back."""
 
+from dataclasses import replace
 from itertools import chain
 
 from cluster.replication.state_machine import Meta
-from node.broker.effects import Pending
+from node.broker.effects import Pending, QueueFlow
 from node.broker.queue_arguments import Settings
 from node.broker.queues.engine import Engine
 from node.broker.queues.fifo import basic_get
@@ -32,6 +33,7 @@ class KeyedKind(FifoKind):
             FairOrder(self.limits, is_ordered=is_ordered) if is_fair else KeyOrder(is_ordered=is_ordered)
         )
         self.order.is_counting = bool(settings.key_by)
+        self._is_merely_fair = replace(settings, fair_by="").is_plain_fifo and not self.limits.has_key_limit
         self.parked = (self.order.parked,)
 
     def begin_replay(self, replay: Replay) -> None:
@@ -78,6 +80,12 @@ class KeyedKind(FifoKind):
     @property
     def ignores_early_timers(self) -> bool:
         return True
+
+    def flow(self, queue: Queue, settled: int) -> QueueFlow | None:
+        """Only a fair queue without limits has one: its backlog waits for nothing but the consumers."""
+        if self.replay.remaining or not self._is_merely_fair:
+            return None
+        return QueueFlow(settled, queue.ready_count, bool(queue.consumers.with_credit))
 
     # --- busy keys ---
 

@@ -93,13 +93,15 @@ class Limits:
     """
 
     __slots__ = (
-        "buckets", "key_rate", "key_unacked_max", "now_ns", "rate", "served_ts", "state", "unacked_max",
+        "buckets", "has_key_limit", "key_rate", "key_unacked_max", "now_ns", "rate", "served_ts", "state",
+        "unacked_max",
     )  # fmt: skip
 
     def __init__(self, settings: Settings) -> None:
         self.rate, self.key_rate = _rate_of(settings.delivery_rate), _rate_of(settings.key_delivery_rate)
         self.unacked_max = settings.unacked_max or UNLIMITED
         self.key_unacked_max = 1 if settings.order_by else settings.key_unacked_max or UNLIMITED
+        self.has_key_limit = bool(self.key_rate) or self.key_unacked_max < UNLIMITED
         self.now_ns, self.served_ts, self.state = BURST_NS, 0, 0
         self.buckets = KeyBuckets()
 

@@ -90,7 +90,7 @@ def next_place(queue: Queue, schedule: Schedule) -> Place | None:
 def _next_turn(queue: Queue, order: FairOrder) -> Place | None:
     if order.is_ordered and len(order.busy) >= BUSY_KEYS_MAX:
         return None
-    if order.next_place(queue):
+    if order.has_turn(queue):
         return Source.TURNS, queue.base, 0
     return (Source.NEW, lane, 0) if (lane := lane_to_park(queue, order)) else None
 

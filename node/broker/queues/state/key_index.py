@@ -9,28 +9,32 @@ Unlike those of other rows, the numbers are little-endian: `bisect` searches the
 from array import array
 from bisect import bisect_left, bisect_right
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import compress
 from sys import getsizeof
 from typing import Final
 
 from cluster.replication.steps import Steps
+from node.broker.queues.state.parked_loops import add_records, find_slot, remove_records
 from node.sizes import NUMBER_BYTES, PAIR_BYTES, shallow_bytes
 
 SEGMENT_POSITIONS = 32_768
 """A change moves up to 320 KiB in memory, and a search may ask each segment."""
 _STEP_RECORDS: Final = 256
+TAKEN_MAX = 64
+"""So many records leave a segment together."""
 _RECORD_BYTES: Final = 10
 _SPAN_BYTES: Final = 24
 
 
 class KeyIndex:
-    """Invariant: it has exactly the parked messages from `_start` on, and maybe some before. No segment is empty.
+    """Invariant: it has exactly the parked messages from `_start` on, those in `_taken`, and maybe some before.
 
     The messages of a key lie between its `_firsts` and `_lasts`. The first is exact unless it is before `_start`.
+    No segment is empty.
     """
 
-    __slots__ = ("_firsts", "_lasts", "_numbers", "_pruned", "_segments", "_start")
+    __slots__ = ("_firsts", "_lasts", "_numbers", "_pruned", "_segments", "_start", "_taken")
 
     def __init__(self) -> None:
         self._start = self._pruned = 0
@@ -38,6 +42,7 @@ class KeyIndex:
         self._lasts: dict[int, int] = {}  # in the same order
         self._segments: dict[int, bytes | tuple[array[int], array[int]]] = {}  # open if it has changed
         self._numbers: list[int] = []  # of the segments, ascending
+        self._taken: dict[int, dict[int, int]] = {}  # keys by segment and slot, each before its first
 
     def __iter__(self) -> Iterator[int]:
         """The keys, in no order. The messages of some may have left by `drop_before`."""
@@ -47,8 +52,10 @@ class KeyIndex:
         """Of those keys. Replicas may differ in it; see `room`."""
         return len(self._firsts)
 
-    def __contains__(self, key: int) -> bool:
-        return key in self._firsts
+    @property
+    def keys(self) -> Collection[int]:
+        """The same keys, without a copy."""
+        return self._firsts
 
     def room(self, keys_max: int, wanted: int) -> int:
         """How many of `wanted` more keys it can take, if at most `keys_max` may have messages."""
@@ -61,6 +68,7 @@ class KeyIndex:
     @property
     def memory_bytes(self) -> int:
         size_bytes = shallow_bytes(self) + 3 * NUMBER_BYTES * len(self._firsts)
+        size_bytes += sum([getsizeof(each) + 2 * NUMBER_BYTES * len(each) for each in self._taken.values()])
         for segment in self._segments.values():
             size_bytes += PAIR_BYTES + (
                 len(segment) if isinstance(segment, bytes) else sum(map(getsizeof, segment))
@@ -80,6 +88,8 @@ class KeyIndex:
         """The `count_of` each key. The index may change between the steps: a segment counts as it is at its first."""
         counts = Counter[int]()
         for number in self._numbers[:]:
+            if number in self._taken:
+                self._remove_taken([number])
             segment = self._segments.get(number, b"")
             keys, slots = _columns_of(segment if isinstance(segment, bytes) else b"".join(segment))
             at, first_slot = 0, self._start - number * SEGMENT_POSITIONS
@@ -97,37 +107,53 @@ class KeyIndex:
                 yield
         return counts
 
-    def add(self, key: int, position: int) -> None:
-        """The position must be behind all others."""
-        number, slot = divmod(position, SEGMENT_POSITIONS)
-        keys, slots = self._open(number)
-        at = bisect_right(keys, key)
-        keys.insert(at, key)
-        slots.insert(at, slot)
-        self._firsts.setdefault(key, position)
-        self._lasts[key] = position
+    def extend(self, keys: list[int], position: int) -> None:
+        """Add messages with consecutive positions, which must be behind all others."""
+        for at, key in enumerate(keys, position):
+            if key not in self._firsts:
+                self._firsts[key] = at
+            self._lasts[key] = at
+        while keys:
+            number, slot = divmod(position, SEGMENT_POSITIONS)
+            add_records(*self._open(number), keys[: SEGMENT_POSITIONS - slot], slot)
+            keys, position = keys[SEGMENT_POSITIONS - slot :], position + SEGMENT_POSITIONS - slot
 
     def remove(self, key: int, position: int) -> None:
-        number, slot = divmod(position, SEGMENT_POSITIONS)
-        keys, slots = self._open(number)
-        at = bisect_left(slots, slot, bisect_left(keys, key), bisect_right(keys, key))
-        del keys[at], slots[at]
-        if not keys:
-            del self._segments[number], self._numbers[bisect_left(self._numbers, number)]
-        if position == self._firsts[key]:
+        number, is_first = position // SEGMENT_POSITIONS, position == self._firsts[key]
+        if (taken := self._taken.get(number)) is None:
+            taken = self._taken[number] = {}
+        taken[position % SEGMENT_POSITIONS] = key
+        if not is_first or len(taken) >= TAKEN_MAX:
+            self._remove_taken([number])
+        if is_first:
             self._seek(key, position + 1)
+
+    def _remove_taken(self, numbers: list[int]) -> None:
+        for number in numbers:
+            keys, slots = self._open(number)
+            remove_records(keys, slots, self._taken.pop(number))
+            if not keys:
+                del self._segments[number], self._numbers[bisect_left(self._numbers, number)]
 
     def drop_before(self, position: int) -> None:
         """Remove all messages before a position, without looking at them."""
         self._start = position
         while self._numbers and self._numbers[0] < position // SEGMENT_POSITIONS:
+            self._taken.pop(self._numbers[0], None)
             del self._segments[self._numbers.pop(0)]
 
     def _seek(self, key: int, position: int) -> int:
         """Like `first_of`, for a key that has no message before a position any more."""
-        for first, _ in self._find(key, position):
-            self._firsts[key] = first
-            return first
+        numbers, last = self._numbers, self._lasts[key]
+        at = bisect_left(numbers, position // SEGMENT_POSITIONS)
+        while position <= last and at < len(numbers) and (base := numbers[at] * SEGMENT_POSITIONS) <= last:
+            segment = self._segments[numbers[at]]
+            keys, slots = _columns_of(segment) if isinstance(segment, bytes) else segment
+            slot: int = find_slot(keys, slots, key, position - base)
+            if slot >= 0:
+                self._firsts[key] = base + slot
+                return base + slot
+            at += 1
         del self._firsts[key], self._lasts[key]
         return -1
 
@@ -159,6 +185,7 @@ class KeyIndex:
 
     def pack(self) -> tuple[bytes, dict[int, bytes]]:
         """Return the keys with their first and last positions, and the segments by number."""
+        self._remove_taken(list(self._taken))
         segments = {
             number: segment if isinstance(segment, bytes) else b"".join(segment)
             for number, segment in self._segments.items()
@@ -179,7 +206,7 @@ class KeyIndex:
         self._segments, self._numbers, self._start = dict(segments), sorted(segments), start
 
     def build(self, blocks: Iterable[tuple[Sequence[int], Sequence[int]]]) -> None:
-        """Like `add` for the keys and positions of each block, in an empty index, but faster."""
+        """Like `extend` for the keys and positions of each block, in an empty index, but faster."""
         keys: list[int] = []
         positions: list[int] = []
         for more_keys, more_positions in blocks:

@@ -313,10 +313,12 @@ class Lane:
         return count
 
     def take_stretch(self, count: int) -> list[Run]:
-        """Remove and return the first `count` (>= 1) messages of the next stretch."""
+        """Remove and return up to `count` of the messages that were never delivered, such as those of a stretch."""
         runs: list[Run] = []
-        while count:
-            runs.append(self.take(count))
+        while count and (self.ready or self.packed):
+            if not self.ready:
+                self._unpack()
+            runs.append(self.take_new(count))
             count -= runs[-1][COUNT]
             whole = 0
             for run in self.ready:

@@ -11,11 +11,22 @@ from typing import Final, NamedTuple
 
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.key_index import KeyIndex
+from node.broker.queues.state.parked_loops import take_run
 from node.broker.queues.state.rewrite import Rewrite
-from node.broker.queues.state.runs import KEY_SHIFT, LOG_INDEX, PRIORITY, RUN_BYTES, TRAITS, Run, key_of
+from node.broker.queues.state.runs import (
+    COUNT,
+    KEY_SHIFT,
+    LOG_INDEX,
+    PRIORITY,
+    RUN_BYTES,
+    TRAITS,
+    Run,
+    count_of,
+)
 from node.sizes import NUMBER_BYTES, PAIR_BYTES, shallow_bytes
 
 BLOCK_POSITIONS: Final = 256
+_new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
 
 class Block(NamedTuple):
@@ -44,42 +55,37 @@ class ParkedRuns:
         self.by_key = KeyIndex()
         self._tail: dict[int, Run] = {}  # by slot
 
-    def append(self, run: Run) -> None:
-        index, offset, first, count, returns, failures, traits = run
-        self.count += count
-        for record in range(first, first + count):
-            number, slot = divmod(self.end, BLOCK_POSITIONS)
-            self._tail[slot] = (index, offset, record, 1, returns, failures, traits)
-            self.by_key.add(traits[PRIORITY] >> KEY_SHIFT, self.end)
-            self.end += 1
-            if slot == BLOCK_POSITIONS - 1:
-                self.packed[number], self._tail = self._packed_tail(), {}
-
     def extend(self, runs: list[Run]) -> None:
-        for run in runs:
-            self.append(run)
+        if sum(map(count_of, runs)) > len(runs):
+            runs = [each for run in runs for each in ((run,) if run[COUNT] == 1 else _singles(run))]
+        self.by_key.extend([run[TRAITS][PRIORITY] >> KEY_SHIFT for run in runs], self.end)
+        self.count += len(runs)
+        start = self.end
+        while part := runs[
+            self.end - start : self.end - start + BLOCK_POSITIONS - self.end % BLOCK_POSITIONS
+        ]:
+            number, slot = divmod(self.end, BLOCK_POSITIONS)
+            self._tail.update(enumerate(part, slot))
+            self.end += len(part)
+            if not self.end % BLOCK_POSITIONS:
+                self.packed[number], self._tail = self._packed_tail(), {}
 
     def run_at(self, position: int) -> Run:
         number, slot = divmod(position, BLOCK_POSITIONS)
-        if number not in self.packed:
-            return self._tail[slot]
-        runs, slots = self.packed[number]
-        return packed.run_of(columns.record(runs, slots.index(slot)))
+        run: Run = take_run(*self.packed[number], slot)[0] if number in self.packed else self._tail[slot]
+        return run
 
     def take_at(self, position: int) -> Run:
-        number, slot = divmod(position, BLOCK_POSITIONS)
-        if number in self.packed:
-            runs, slots = self.packed[number]
-            at = slots.index(slot)
-            run = packed.run_of(columns.record(runs, at))
-            if len(slots) == 1:
-                del self.packed[number]
-            else:
-                rest = columns.select(runs, [(0, at), (at + 1, len(slots))])
-                self.packed[number] = Block(rest, slots[:at] + slots[at + 1 :])
-        else:
+        number, slot = position // BLOCK_POSITIONS, position % BLOCK_POSITIONS
+        if (block := self.packed.get(number)) is None:
             run = self._tail.pop(slot)
-        self.by_key.remove(key_of(run), position)
+        else:
+            run, rest = take_run(block[0], block[1], slot)
+            if rest[1]:
+                self.packed[number] = _new(Block, rest)
+            else:
+                del self.packed[number]
+        self.by_key.remove(run[TRAITS][PRIORITY] >> KEY_SHIFT, position)
         self.count -= 1
         if not self.count:
             self.clear()
@@ -176,3 +182,8 @@ class ParkedRuns:
 
     def _packed_tail(self) -> Block:
         return Block(packed.pack(self._tail.values()), bytes(self._tail))
+
+
+def _singles(run: Run) -> list[Run]:
+    index, offset, first, count, returns, failures, traits = run
+    return [(index, offset, record, 1, returns, failures, traits) for record in range(first, first + count)]

@@ -73,6 +73,11 @@ def expiry_of(run: Run) -> int:
     return 0 if expires_at in RANKED else expires_at
 
 
+def has_expired(run: Run, now: int) -> bool:
+    """Whether it is too late to deliver it; see `Queue.expire`."""
+    return 0 < run[TRAITS][EXPIRES_AT] < now + (run[RETURNS] > 0)
+
+
 def rank_of(run: Run, position: int) -> int:
     """The rank of the first message of a run that is at this position of a history."""
     mark = run[TRAITS][EXPIRES_AT]

@@ -1,6 +1,7 @@
 """The index of parked messages answers like a plain list, and is stored from `Behaviour.RELEASE_1_0` on."""
 
 import random
+from array import array
 from collections import Counter
 
 import pytest
@@ -8,6 +9,7 @@ import pytest
 from cluster.replication.steps import finish
 from node.broker.queues.checkpoint.layout import LANE_KEY
 from node.broker.queues.ordering import rows as key_orders
+from node.broker.queues.state import packed, parked_loops, parked_reference
 from node.broker.queues.state.key_index import KeyIndex
 from node.broker.queues.state.parked import ParkedRuns
 from node.broker.queues.state.runs import KEY_SHIFT, key_of
@@ -35,7 +37,7 @@ def test_index_finds_what_a_search_of_all_messages_finds(seed: int) -> None:
         chance = draw.random()
         if chance < 0.4 or not parked.count:
             (key,) = draw.choices(KEYS, (10, 4, 1, 1))
-            parked.append((index, 0, 0, draw.randint(1, 3), 0, 0, (key << KEY_SHIFT, 0, 0)))
+            parked.extend([(index, 0, 0, draw.randint(1, 3), 0, 0, (key << KEY_SHIFT, 0, 0))])
         elif chance < 0.6:
             parked.take_at(draw.choice([position for position, _ in parked.items()]))
         elif chance < 0.8:
@@ -57,7 +59,7 @@ def test_large_and_small_keys_are_counted_in_steps_while_the_index_changes() -> 
     draw, index = random.Random(1), KeyIndex()
     keys = [7] * 50 + [draw.choice([500, draw.randrange(1_000)]) for _ in range(5_000)]
     for position, key in enumerate(keys):
-        index.add(key, position)
+        index.extend([key], position)
     index.drop_before(256)
     steps = index.count_all()
     for position in range(1_000, 1_008):
@@ -86,8 +88,7 @@ def test_rows_of_the_last_release_have_no_index_and_give_the_same_one() -> None:
 def test_key_without_further_messages_is_forgotten_without_a_search(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("node.broker.queues.state.key_index.SEGMENT_POSITIONS", 2)
     index = KeyIndex()
-    for position in range(1_000):
-        index.add(min(position, 1), position)
+    index.extend([0] + [1] * 999, 0)
     with counted() as work:
         index.remove(0, 0)
     assert (list(index), work.lines < 50) == ([1], True)
@@ -95,8 +96,28 @@ def test_key_without_further_messages_is_forgotten_without_a_search(monkeypatch:
 
 def test_row_that_is_cut_short_is_refused() -> None:
     index = KeyIndex()
-    index.add(1, 0)
+    index.extend([1], 0)
     spans, segments = index.pack()
     for rows in ((spans[:-8], segments), (spans, {0: segments[0][:-1]})):
         with pytest.raises(ValueError, match="cut short"):
             KeyIndex().restore(*rows, start=0)
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_compiled_loops_agree_with_their_reference(seed: int) -> None:
+    def outcomes(loops):
+        draw, keys, slots = random.Random(seed), array("Q"), array("H")
+        for first in range(0, 400, 20):
+            loops.add_records(keys, slots, draw.choices(KEYS, k=draw.randint(3, 20)), first)
+            loops.remove_records(keys, slots, dict(draw.sample(list(zip(slots, keys, strict=True)), 3)))
+            yield keys[:], slots[:], loops.find_slot(keys, slots, draw.choice(KEYS), draw.randint(-99, 400))
+        widths = draw.choices((0, 8, 16, 32, 63), k=packed.FIELDS)
+        runs = [packed.run_of([7 + draw.getrandbits(bits) for bits in widths]) for _ in range(256)]
+        block = (packed.pack(runs), bytes(range(256)))
+        for slot in draw.sample(range(256), 256):
+            run, block = loops.take_run(*block, slot)
+            assert run == runs[slot]
+            yield block
+
+    assert parked_loops.COMPILED
+    assert list(outcomes(parked_loops)) == list(outcomes(parked_reference))
