@@ -102,6 +102,24 @@ def test_a_slow_queue_keeps_only_its_own_messages():
     assert not any(sim.disk.durable[SHARD].live for sim in cluster.world.nodes.values())
 
 
+def test_entry_is_not_rewritten_while_it_drains_but_when_that_stops():
+    cluster = started(1, 1)
+    client = client_of(cluster, 1)
+    declare(cluster, client, "fair", {"x-fair-by": "routing-key", "x-max-unacked": 1}, durable=True)
+    for number in range(100):
+        client.amqp.publish(1, "", "fair", b"%1000d" % number)
+    client.amqp.consume(1, "fair")
+    step(cluster, client, 100)
+    compact(cluster)
+    before = cluster.cores[1].hollower.read_bytes
+    for tag in range(1, 81):
+        client.amqp.ack(1, tag)
+        step(cluster, client, 50)
+    assert cluster.cores[1].hollower.read_bytes == before
+    compact(cluster)
+    assert stored_bytes(cluster, 1) < 30_000
+
+
 def test_unacked_survivors_of_one_command_become_dead_letters():
     cluster = started(1, 1)
     client = fill(cluster, "busy", {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "slow"})

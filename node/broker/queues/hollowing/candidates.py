@@ -23,6 +23,9 @@ class Candidates:
 
     def __init__(self) -> None:
         self._examined: dict[int, bytes] = {}  # by page: a block of indexes, and their counts at that time
+        self._draining: dict[
+            int, bytes
+        ] = {}  # the same, for the entries that the last choice has passed over
         self._open: set[int] = set()
         self._rotation: list[int] = []
         self._rotation_at = 0  # the applied index when it began
@@ -49,7 +52,7 @@ class Candidates:
             changed = self._changed(live, page)
             if not changed:
                 self._open.remove(page)
-            for index in sorted(changed):
+            for index in sorted(changed.keys() - self._find_draining(page, changed)):
                 chosen[index] = changed[index]
                 uses += changed[index]
                 if len(chosen) >= ENTRIES_MAX or uses >= USES_MAX:
@@ -83,9 +86,25 @@ class Candidates:
             self._examined.pop(page, None)
         return {index: count for index, count in counts.items() - known.items() if index < self._stop}
 
+    def _find_draining(self, page: int, changed: dict[int, int]) -> Collection[int]:
+        """The entries that have lost some, but not most, of their messages since the last look. They wait for the next.
+
+        A fair queue thins out many entries evenly. Each would be read in every round, and rewritten at every half.
+        """
+        before = self._known(page) | _counts(self._draining.pop(page, None))
+        draining = {
+            index: count for index, count in changed.items() if count < before.get(index, 0) < 2 * count
+        }
+        if draining:
+            self._draining[page] = columns.encode([list(draining), list(draining.values())])
+        return draining
+
     def _known(self, page: int) -> dict[int, int]:
-        block = self._examined.get(page)
-        return dict(zip(columns.column(block, 0), columns.column(block, 1), strict=True)) if block else {}
+        return _counts(self._examined.get(page))
 
     def _scrambled(self, number: int) -> int:
         return hash((self._choices, number))  # of integers, so the same in every process
+
+
+def _counts(block: bytes | None) -> dict[int, int]:
+    return dict(zip(columns.column(block, 0), columns.column(block, 1), strict=True)) if block else {}
