@@ -383,6 +383,8 @@ class NodeCore:
     def fetch_records(self, group: int, slices: Iterable[Slice]) -> None:
         if group in self.relayed:
             self.relay.fetch(group, slices)
+        else:
+            self.outlines.prefetch(group, slices)
 
     def place(self, vhost: str, name: str, *, is_stream: bool = False) -> int:
         return self._placement.choose_shard(vhost, name, is_stream=is_stream)

@@ -138,6 +138,8 @@ class RelayEndpoint:
             raise PeerProtocolError(
                 f"a request for records that group {group} never had: {error!r}"
             ) from error
+        if self.frames.outlines is not None and spans[len(excerpts) :]:
+            self.frames.outlines.prefetch(group, spans[len(excerpts) :])
         if self._is_spent or (not excerpts and self._is_cold(group, spans[0].index)):
             if len(self._waiting) < WAITING_MAX:
                 self._waiting[key] = request

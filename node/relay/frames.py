@@ -11,7 +11,6 @@ from cluster.replication.hollow import MARK
 from cluster.replication.outbox import Item
 from cluster.replication.relay import ReadEntry
 from cluster.types import UncachedEntry
-from node.broker.effects import Deliver
 from node.broker.queues import commands
 from node.broker.queues.commands.due_time import due_ms
 from node.broker.queues.commands.publishing import is_placeholder
@@ -47,11 +46,6 @@ class FrameCodec:
             excerpts = takewhile(lambda excerpt: len(excerpt[1]) <= PUSHED_BYTES_MAX, excerpts)
         packed = payload.pack(numbers, excerpts, blobs)
         self.sent_bytes += len(packed)
-        if slices and self.outlines is not None:
-            for _, effects in items:
-                for effect in effects:
-                    if type(effect) is Deliver and effect.is_ordered:  # a fetch may follow
-                        self.outlines.prefetch(group, effect.slices)
         return packed
 
     def unpack(self, group: int, packed: bytes, after: int, now_ms: int) -> list[Any]:

@@ -154,7 +154,7 @@ class LmdbStore:
         return self._logs[group].unchecked_range(index, start, end, self.prefetcher)
 
     def prefetch(self, group: int, indexes: Iterable[int]) -> None:
-        if self.prefetcher.is_cold and group in self._logs:
+        if self.prefetcher.is_cold:
             self.prefetcher.request_scattered(group, indexes)
 
     def time(self, group: int, index: int) -> int:

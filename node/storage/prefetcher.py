@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterable
 from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
+from itertools import pairwise
 from operator import attrgetter
 from queue import SimpleQueue
 from resource import RUSAGE_THREAD, getrusage
@@ -37,8 +38,8 @@ REQUESTED_BYTES_MAX = 4 * WINDOW_BYTES_MAX
 REQUESTS_MAX = 1024
 """Further readers try again when some of these are served."""
 WINDOWS_MAX = 4 * REQUESTS_MAX
-GAP_ENTRIES_MAX = 4
-"""An entry so near behind another is left to the read-ahead. Its own request would cut that short."""
+GAP_WINDOWS_MAX = 2
+"""An entry within so many of the smallest windows behind another is left to the read-ahead."""
 COLD_S = 10.0
 """The store is warm again when no read has needed the disk for so long."""
 REPORT_S = 0.01
@@ -79,6 +80,7 @@ class Prefetcher:
         self._windows: list[_Window] = []  # by their keys; each hides the rest of those before it
         self._by_age: dict[_Key, _Window] = {}
         self._requested: dict[_Key, _Window] = {}
+        self._gaps: dict[int, int] = {}  # by group: `GAP_WINDOWS_MAX` in entries, by the last such window
         self._queue: SimpleQueue[_Window | None] = SimpleQueue()
         self._thread: threading.Thread | None = None
 
@@ -123,13 +125,13 @@ class Prefetcher:
                 self._request((group, window.stop), 2 * window.size_bytes)
 
     def request_scattered(self, group: int, indexes: Iterable[int]) -> None:
-        """Call this while the store `is_cold`."""
-        previous = None
-        for index in indexes:
-            is_near = previous is not None and 0 <= index - previous <= GAP_ENTRIES_MAX
+        """Call this while the store `is_cold`. The first entry is requested by its own read."""
+        if group not in self._gaps:
+            return
+        for previous, index in pairwise(indexes):
+            is_near = 0 <= index - previous <= self._gaps[group]
             if not is_near and self._window_of(group, index) is None:
                 self._request((group, index), WINDOW_BYTES_MIN, reads_ahead=False)
-            previous = index
 
     def check(self, group: int, index: int) -> None:
         """Call this after each slow read of a piece. Raises ReadPending if that has needed the disk."""
@@ -173,6 +175,8 @@ class Prefetcher:
                     self._forget(older.key)
             self._by_age[window.key] = self._requested.pop(window.key)
             insort(self._windows, window, key=_key_of)
+            if window.size_bytes == WINDOW_BYTES_MIN and window.has_more:
+                self._gaps[window.key[0]] = GAP_WINDOWS_MAX * (window.stop - window.key[1])
             if window.was_on_disk:
                 self._cold_until_s = monotonic() + COLD_S
         while len(self._windows) > WINDOWS_MAX:

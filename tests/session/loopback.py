@@ -81,8 +81,8 @@ class Loopback:
         self._ids = 0
         self._conns = 0
         self.lease = SimpleNamespace(is_valid=True)
-        warm_store: Any = SimpleNamespace(prefetch=lambda *_: None)
-        self.outlines = Outlines(warm_store)
+        no_store: Any = None
+        self.outlines = Outlines(no_store)
         self.frontend = Frontend(SessionOptions(**bounds), self)
         context = self.frontend.context
         no_directory: Any = None

@@ -165,6 +165,9 @@ def test_scattered_entries_are_requested_together_and_bring_no_others(reader: Re
     cold, indexes = reader.store.prefetcher, range(100, 2_000, 101)
     with pytest.raises(ReadPending):
         reader.store.unchecked_range(IN_LOG, 100, 60_000, 140_000)
+    reader.wait()
+    reader.store.prefetch(IN_LOG, range(100, 200))
+    assert not cold._requested  # neighbours are left to the read-ahead
     reader.store.prefetch(IN_LOG, indexes)
     while cold._requested:
         reader.wait()

@@ -20,7 +20,6 @@ from xxhash import xxh3_64_intdigest
 from cluster.interfaces import LogStore
 from cluster.replication.origin import HEADER
 from cluster.types import Entry
-from node.broker.effects import Slice
 from node.broker.queues.commands.due_time import due_ms
 from node.broker.queues.commands.hollow import stored_commands
 from node.broker.queues.commands.publishing import KIND_ENQUEUE_WITH, enqueue_layout, has_options
@@ -126,9 +125,9 @@ class Outlines:
             self.data_bytes += len(data)
             self._evict_data()
 
-    def prefetch(self, group: int, slices: Iterable[Slice]) -> None:
-        """Have a cold disk read the entries of scattered slices together."""
-        self._store.prefetch(group, (piece.index for piece in islice(slices, PREFETCHED_MAX)))
+    def prefetch(self, group: int, slices: Iterable[tuple[int, ...]]) -> None:
+        """Have a cold disk read the entries of scattered slices or spans together."""
+        self._store.prefetch(group, (piece[0] for piece in islice(slices, PREFETCHED_MAX)))
 
     def _evict_data(self) -> None:
         while self.data_bytes > min(DATA_BYTES_MAX, self._budget_bytes // 2):
