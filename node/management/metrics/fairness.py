@@ -79,15 +79,17 @@ async def readable_uids(request: ApiRequest) -> list[int]:
 
 
 async def of_keys(core: NodeCore, uids: Iterable[int]) -> Parts:
-    rows: dict[
-        str, tuple[FoundKey, KeyBacklog]
-    ] = {}  # two long keys may look the same, and a series must be unique
+    """Two long keys may look the same. Only the larger is exported, because a series must be unique."""
+    rows: dict[str, tuple[FoundKey, KeyBacklog]] = {}
     for record in filter(None, map(core.metadata.topology.queue_by_uid, uids)):
         if record.group in core.shards and core.leads(record.group):
             labels = queues.labels_of(core, record.uid, None)
-            async for found, backlog in read_backlogs(core, record.group, record.uid, KEYS_MAX):
-                if found.name is not None:
-                    rows.setdefault(f"{labels},{label('key', found.name)}", (found, backlog))
+            async for each in read_backlogs(core, record.group, record.uid, KEYS_MAX):
+                if each is None:
+                    yield b""
+                elif each[0].name is not None:
+                    rows.setdefault(f"{labels},{label('key', each[0].name)}", each)
+            yield b""
         await yield_if_due()
     async for part in series("warren_", _OF_KEY, list(rows.items())):
         yield part

@@ -1,6 +1,7 @@
 """Reads the keys of a queue from this node's replica. The machine has only hashes, so the names come from the log."""
 
 from collections.abc import AsyncIterator
+from time import monotonic
 from typing import Final, NamedTuple
 
 from cluster.interfaces import ReadPending, RepairPending
@@ -13,6 +14,7 @@ from node.broker.queues.ordering.keys import read_keys
 from node.broker.queues.ordering.summary import FairSummary, held_by, summarize_fairness
 from node.core import NodeCore
 from node.management.awaiting import await_readable
+from node.management.queries import SILENCE_S_MAX
 from node.system.cooperative import yield_if_due
 
 KEY_BYTES_MAX: Final = 255
@@ -47,12 +49,16 @@ def read_fairness(machine: QueueMachine, uid: int) -> FairSummary | None:
 
 async def read_backlogs(
     core: NodeCore, group: int, uid: int, count: int, only: int | None = None
-) -> AsyncIterator[tuple[FoundKey, KeyBacklog]]:
-    """See `largest_backlogs`."""
+) -> AsyncIterator[tuple[FoundKey, KeyBacklog] | None]:
+    """See `largest_backlogs`. None: a peer that waits for the answer needs a sign of life."""
+    sent_s = monotonic()
     if group in core.shards and (queue := core.shards[group].stored_queues().get(uid)) is not None:
         for backlog in largest_backlogs(queue, count, core.host.directory.log_time(group), only):
             if backlog is not None:
                 yield await read_key(core, group, queue.settings.key_by, backlog.message), backlog
+            if monotonic() - sent_s >= SILENCE_S_MAX:
+                yield None
+                sent_s = monotonic()
             await yield_if_due()
 
 

@@ -74,8 +74,8 @@ async def answer_keys(core: NodeCore, query: ShardKeys) -> AsyncIterator[list[An
     yield [[group]]
     now_ms = core.host.directory.log_time(group)
     if query.is_backlog:
-        backlogs = read_backlogs(core, group, query.uid, query.count, query.only)
-        yield [_show_backlog(*each, now_ms) async for each in backlogs]
+        async for each in read_backlogs(core, group, query.uid, query.count, query.only):
+            yield [] if each is None else [_show_backlog(*each, now_ms)]
         return
     arguments, _ = machine.arguments_of(query.uid) or (b"", 0)
     order_by, rows = settings_of(arguments).order_by, []

@@ -22,12 +22,7 @@ FEATURES: Final[dict[str, Callable[[Settings], object]]] = {
     "retains": lambda settings: settings.retain_acked,
     "ordered": lambda settings: settings.order_by,
     "fair": lambda settings: settings.fair_by,
-    "throttled": lambda settings: (
-        settings.delivery_rate
-        or settings.unacked_max
-        or settings.key_delivery_rate
-        or settings.key_unacked_max
-    ),
+    "throttled": lambda settings: settings.limits_deliveries,
     "unique": lambda settings: settings.is_unique,
     "ttl": lambda settings: settings.ttl_ms >= 0,
     "expires": lambda settings: settings.expires_ms,

@@ -126,7 +126,8 @@ def test_keys_that_are_not_read_yet_are_not_guessed(monkeypatch: pytest.MonkeyPa
     assert (queue["held_by"], _keys(api)) == ("reading_keys", [])
 
 
-def test_labels_are_few_and_unique_whatever_clients_send() -> None:
+def test_labels_are_few_and_unique_whatever_clients_send(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("node.management.stats.keys.SILENCE_S_MAX", 0)
     odd, long = 'a"\n\\<b>é', "x" * 300
     api = _queue(FAIR, {odd: 4, f"{long}1": 3, f"{long}2": 2} | {str(number): 1 for number in range(20)})
     ready = _samples(api, "metrics/keys", "queue_key_messages_ready", "key")
