@@ -98,10 +98,15 @@ groups:
           summary: "publishers wait {{ $value | humanizeDuration }} for confirms"
           description: "Look for a slow disk (warren_flush_seconds) or a slow network between the nodes."
 
+      # It leaves out the messages that a limit on deliveries holds back, and so does WarrenMessagesWaitLong.
       - alert: WarrenQueuesGrow
         expr: >-
           sum by (job) (rabbitmq_queue_messages_ready{job="warren"}) > 10000
           and sum by (job) (deriv(rabbitmq_queue_messages_ready{job="warren"}[30m])) > 0
+          unless sum by (job) (rabbitmq_queue_messages_ready{job="warren"})
+          - sum by (job) (warren_queues_messages_limited{job="warren"} > 0) <= 10000
+          unless sum by (job) (deriv(rabbitmq_queue_messages_ready{job="warren"}[30m]))
+          <= 1.01 * sum by (job) (deriv(warren_queues_messages_limited{job="warren"}[30m]))
         for: 30m
         labels: { severity: warning }
         annotations:

@@ -2,6 +2,7 @@
 
 import re
 import urllib.request
+from base64 import b64encode
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
@@ -18,6 +19,7 @@ MARKER = "<!-- The rest of this page is generated from the code by `make referen
 SCRAPES = {
     "/metrics": "",
     "/metrics/queues": "",
+    "/metrics/keys": "",
     "/metrics/per-object": "",
     "/metrics/detailed": "?family=queue_coarse_metrics&family=queue_metrics&family=queue_delivery_metrics"
     "&family=queue_exchange_metrics&family=stream_consumer_metrics&family=queue_latency_metrics",
@@ -36,15 +38,21 @@ def check(request: pytest.FixtureRequest, name: str, lines: Iterable[str]) -> No
 
 
 def scrape(node: Node, path: str) -> str:
-    with urllib.request.urlopen(f"http://{HOST}:{node.http}{path}", timeout=WAIT_S_MAX) as response:
+    login = {"Authorization": f"Basic {b64encode(b'guest:guest').decode()}"}
+    request = urllib.request.Request(f"http://{HOST}:{node.http}{path}", headers=login)
+    with urllib.request.urlopen(request, timeout=WAIT_S_MAX) as response:
         return str(response.read().decode())
 
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """Labels show only in samples, so the cluster has a peer and a queue."""
+    """Labels show only in samples, so the cluster has a peer, and a fair queue with a message."""
     with Cluster(tmp_path_factory.mktemp("reference"), 2, {"shards": 1}) as cluster:
-        cluster.nodes[0].api("PUT", "queues/%2F/orders", {"durable": True})
+        cluster.nodes[0].api(
+            "PUT", "queues/%2F/orders", {"durable": True, "arguments": {"x-fair-by": "routing-key"}}
+        )
+        message = {"routing_key": "orders", "payload": "", "payload_encoding": "string", "properties": {}}
+        cluster.nodes[0].api("POST", "exchanges/%2F/amq.default/publish", message)
         yield cluster
 
 

@@ -1232,7 +1232,11 @@ spec:
         summary: '{{ $value }} messages wait, and more come than go'
       expr: sum by (job) (rabbitmq_queue_messages_ready{job="shop-warren-nodes", namespace="sales"})
         > 10000 and sum by (job) (deriv(rabbitmq_queue_messages_ready{job="shop-warren-nodes",
-        namespace="sales"}[30m])) > 0
+        namespace="sales"}[30m])) > 0 unless sum by (job) (rabbitmq_queue_messages_ready{job="shop-warren-nodes",
+        namespace="sales"}) - sum by (job) (warren_queues_messages_limited{job="shop-warren-nodes",
+        namespace="sales"} > 0) <= 10000 unless sum by (job) (deriv(rabbitmq_queue_messages_ready{job="shop-warren-nodes",
+        namespace="sales"}[30m])) <= 1.01 * sum by (job) (deriv(warren_queues_messages_limited{job="shop-warren-nodes",
+        namespace="sales"}[30m]))
       for: 30m
       labels:
         severity: warning
