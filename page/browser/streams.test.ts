@@ -104,6 +104,7 @@ test("a fair queue shows each key's backlog, and what holds it back", async () =
   await page.goto(`${PAGE}#/queues/%2F/imports`);
   await page.getByText("held back by x-key-max-unacked").waitFor();
   await row("anna").locator("[data-label=Waiting]", { hasText: "600" }).waitFor();
+  await page.getByText(/Evicted before their window ended: [1-9]/).waitFor();
   await checkPage("backlogs");
   await page.getByLabel("Exact key").fill("ben");
   await row("anna").waitFor({ state: "detached" });

@@ -43,11 +43,22 @@ export interface Queue extends Latencies {
   /** Those of the last five to ten minutes. */
   messages_lost_recently?: number;
   order?: Order;
+  deduplication?: Deduplication;
   fairness?: Fairness;
   /** Why the ready messages of a fair or limited queue wait: an argument, or a word such as "no_credit". */
   held_by?: string;
   stream?: Stream;
   retained?: Retained;
+}
+
+/** Only a queue with x-dedup-window has the times. */
+export interface Deduplication {
+  ids: number;
+  max_ids: number;
+  oldest_at_ms: number | null;
+  evicted_early: number;
+  evicted_early_at_ms: number | null;
+  lasted_ms: number | null;
 }
 
 /** By reason; a reason without messages is absent. */

@@ -8,7 +8,7 @@ import { log } from "./log/en";
 import { members } from "./members/en";
 import { mqtt } from "./mqtt/en";
 import { standby } from "./standby/en";
-import { keys, replay, streams } from "./streams/en";
+import { dedupIds, keys, replay, streams } from "./streams/en";
 import { attention, audit, books, latency, reasons, trace } from "./tracing/en";
 
 export const en = {
@@ -35,6 +35,7 @@ export const en = {
   streams,
   replay,
   keys,
+  dedupIds,
   connection,
   select,
   attention,

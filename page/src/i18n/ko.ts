@@ -9,7 +9,7 @@ import { log } from "./log/ko";
 import { members } from "./members/ko";
 import { mqtt } from "./mqtt/ko";
 import { standby } from "./standby/ko";
-import { keys, replay, streams } from "./streams/ko";
+import { dedupIds, keys, replay, streams } from "./streams/ko";
 import { attention, audit, books, latency, reasons, trace } from "./tracing/ko";
 
 export const ko: Texts = {
@@ -33,6 +33,7 @@ export const ko: Texts = {
   streams,
   replay,
   keys,
+  dedupIds,
   connection,
   select,
   attention,

@@ -108,3 +108,11 @@ export const keys = {
     reading_keys: "the reading of keys",
   } as Record<string, string>,
 };
+
+export const dedupIds = {
+  title: "Deduplication ids",
+  kept: (ids: string, cap: string) => `Remembered: ${ids}. Cap: ${cap}.`,
+  oldest: (when: string) => `The oldest came ${when}.`,
+  early: (ids: string, when: string, age: string) =>
+    `Evicted before their window ended: ${ids}. The last went ${when}, at an age of ${age}. Raise x-dedup-max if this goes on.`,
+};

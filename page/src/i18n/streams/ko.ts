@@ -110,3 +110,10 @@ export const keys: typeof en.keys = {
     reading_keys: "키 읽는 중",
   },
 };
+
+export const dedupIds: typeof en.dedupIds = {
+  title: "중복 제거 ID",
+  kept: (ids, cap) => `기억 중: ${ids}. 한도: ${cap}.`,
+  oldest: (when) => `가장 오래된 ID: ${when}.`,
+  early: (ids, when, age) => `기간이 끝나기 전에 제거된 ID: ${ids}. 마지막 제거: ${when}, 유지 시간: ${age}. 계속되면 x-dedup-max를 늘리세요.`,
+};

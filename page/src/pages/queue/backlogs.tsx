@@ -12,13 +12,14 @@ import { route } from "../../state/router";
 import { KeyName } from "./key-name";
 
 /** The node counts the whole backlog for each answer. */
-const INTERVAL_MS = 5_000;
+const intervalMs = (ready = 0) => (ready < 100_000 ? 3_000 : 30_000);
 
 export function Backlogs({ queue, fairness }: { queue: Queue; fairness: Fairness }) {
   const texts = t.value.keys;
   const wanted = route.value.query.backlog ?? "";
   const hasList = useAccess([queue]).may("read", queue) && !queue.exclusive;
-  const live = useLive(async (signal) => (hasList ? loadBacklogs(queue, wanted, signal) : []), `${hasList} ${wanted}`, hasList ? INTERVAL_MS : null);
+  const everyMs = hasList ? intervalMs(queue.messages_ready) : null;
+  const live = useLive(async (signal) => (hasList ? loadBacklogs(queue, wanted, signal) : []), `${everyMs} ${wanted}`, everyMs);
   const keys = live.value ?? [];
   return (
     <Card title={texts.backlogs}>

@@ -6,6 +6,7 @@ import { Backlogs } from "./backlogs";
 import { QueueBooks } from "./books";
 import { Consumers } from "./consumers";
 import { DangerZone } from "./danger-zone";
+import { DedupIds } from "./dedup-ids";
 import { Keys } from "./keys";
 import { QueueLatency } from "./latency";
 import { Pause } from "./pause";
@@ -24,6 +25,7 @@ export function QueueOverview({ queue, history, onChange }: { queue: Queue; hist
         {queue.type !== "stream" && <QueueLatency queue={queue} />}
       </div>
       {queue.order && <Keys queue={queue} order={queue.order} />}
+      {queue.deduplication && <DedupIds of={queue.deduplication} />}
       {queue.retained && <RetainedMessages queue={queue} retained={queue.retained} onChange={onChange} />}
       <div class="beside">
         <Consumers queue={queue}>{!queue.pause && <Pause queue={queue} onChange={onChange} />}</Consumers>
