@@ -63,6 +63,7 @@ class QueueStats(NamedTuple):
     held_by: str | None = None
     fairness: Sequence[Any] | None = None
     dedup: Sequence[Any] | None = None
+    unique_ids: int = 0
 
 
 IDLE: Final = QueueStats(ready_bytes=0, unacked_bytes=0)
@@ -107,6 +108,7 @@ def read_queue_stats(
         unacked_bytes=unacked_bytes,
         held_by=read_held_by(core, machine, uid),
         fairness=read_fairness(machine, uid),
+        unique_ids=machine.unique_id_count(uid),
         losses=machine.losses(uid, core.cluster_ms()),
         books=books,
         dedup=machine.dedup_ids(uid),

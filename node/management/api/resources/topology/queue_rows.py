@@ -157,6 +157,7 @@ class QueueRows:
             **show_marks(self._request, record, self.reader),
             **_show_stream(record, queue_stats),
             **_show_retention(record, queue_stats),
+            **({"unique_ids": queue_stats.unique_ids} if queue_stats and record.settings.is_unique else {}),
             **(_show_ids(queue_stats) if queue_stats is not None and queue_stats.dedup else {}),
         }
 
