@@ -43,6 +43,7 @@ class Behaviour(IntEnum):
     the sequences of links, and streams their stored offsets and the names of their publishers.
     With x-dedup-window or x-dedup-max, deduplication ids have times and limits, and timers free them.
     An auto-delete queue waits for a link that has consumed from it, until the link is deleted.
+    With x-message-deduplication, a queue drops a message while another with its id is there.
     A stream takes any number of names, and an attach counts as a use of a stored offset.
     The commands of a commit depend on its deliveries, and its acks on its messages. It suspends consumer timeouts.
     Many consumers share one effect and one ack, and a new message that need not wait is assigned beyond any budget.

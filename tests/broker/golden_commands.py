@@ -50,6 +50,8 @@ from node.broker.regex.compiler import PATTERN_SIZE_MAX
 from node.broker.topics.subscriptions import Subscription
 from node.message.field_types import Table
 from node.message.ids import MessageIds
+from node.message.properties import BasicProperties
+from node.message.records import pack_record
 from tests.broker.golden_mqtt import make_mqtt_command
 from tests.broker.queues.copying import seal_queue, small_copy
 from tests.broker.queues.timelines import one_timeline
@@ -164,6 +166,21 @@ def _fan_out(rng: random.Random) -> Parts:
             parts += commands.attach(0, uid, uid, uid, prefetch=2, no_ack=False, exclusive=False, priority=0)
     parts += commands.enqueue(1, commands.targets(uids), 1, [bytes(8)]) * rng.randint(1, 3)
     return (*parts, *commands.settle_many([each for uid in uids for each in (uid, 1, rng.randint(1, 9))]))
+
+
+def _unique_jobs(rng: random.Random) -> Parts:
+    """The same jobs come twice to a new queue, and some leave in between."""
+    uid = rng.randrange(7_000_000, 8_000_000)
+    arguments = encode_table({"x-message-deduplication": True, "x-max-length": rng.choice((1, 9))})
+    headers: list[Table] = [
+        {"x-deduplication-header": each} for each in rng.choices((1, "1", "a", "b", ""), k=6)
+    ]
+    records = [pack_record("", "", BasicProperties(headers=each), b"") for each in headers]
+    jobs = commands.enqueue(1, commands.targets([uid]), len(records), records)
+    made = commands.create_queue(1, uid, QueueConfig(arguments=arguments).encode()) + jobs
+    made += commands.attach(1, 1, uid, uid, prefetch=2, no_ack=False, exclusive=False, priority=0)
+    made += rng.choice((commands.settle(uid, [(2, 2)]), commands.purge(1, uid)))
+    return made + prepare(1, [Delivery(uid, uid, 1)], jobs)
 
 
 def _commit(rng: random.Random) -> Parts:
@@ -353,6 +370,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (2, _single_active_handover),
     (3, _link_source),
     (4, _commit),
+    (3, _unique_jobs),
     (2, _fan_out),
     (6, _link_destination),
     (1, lambda rng: commands.trace({0: commands.Mark(1, 0, 0, False, MessageIds("", "k"))}) + _enqueue(rng)),
