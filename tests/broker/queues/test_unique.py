@@ -223,6 +223,18 @@ def test_many_ids_are_freed_in_short_steps():
     assert counts == [1744, 1488, 1232, 1000]
 
 
+def test_a_later_round_of_a_move_replaces_and_deletes_pages():
+    shard, copy = Shard(), unique_ids.UniqueIds()
+    for command in (jobs(range(300)), shard.held(commands.purge(1, UID)), jobs("a")):
+        shard.run(command)
+        pages = shard.state.unique_ids.pages
+        for number in copy.pages | pages:
+            copy.put_row(number, pages.get(number))
+    copy.finish_rows()
+    assert copy.count == 2
+    assert [len([*copy.holders(each)]) for each in digests_of([b"0", b"1", b"299", b"a"])] == [1, 0, 0, 1]
+
+
 # --- at random ---
 
 ONLINE = (

@@ -110,7 +110,7 @@ def import_copy(marks: MoveMarks, _origin: int, uid: int, move: int, rest: bytes
     engine, token, copy = marks.engine, decode_one(rest, 0, len(rest)), marks.incoming.by_uid.get(uid)
     if move <= marks.get(uid).move or copy is None or copy.head.token != token:
         return
-    if (queue := (yield from import_rows(uid, copy.rows, copy.loose, copy.ids))) is not None:
+    if (queue := (yield from import_rows(uid, copy.rows, copy.loose, copy.ids, copy.unique_ids))) is not None:
         runs = queue.loose_runs()
         for start in range(0, len(runs), BLOCK_RUNS):
             engine.refcounts.add(runs[start : start + BLOCK_RUNS])

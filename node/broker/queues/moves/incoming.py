@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple
 from cluster.replication.state_machine import Row
 from cluster.replication.steps import Steps
 from node.broker.queues.checkpoint.blocks import checked
-from node.broker.queues.checkpoint.layout import QUEUE_KEY, Rows
+from node.broker.queues.checkpoint.layout import LANE_KEY, QUEUE_KEY, Rows
 from node.broker.queues.engine import Engine
 from node.broker.queues.moves import places, rows
 from node.broker.queues.moves.deferred_deletion import DeferredDeletion
@@ -23,6 +23,7 @@ from node.broker.queues.moves.places import PlaceTable
 from node.broker.queues.state import packed
 from node.broker.queues.state.digest_log import DigestLog
 from node.broker.queues.state.runs import COUNT, Run
+from node.broker.queues.state.unique_ids import UniqueIds
 from node.broker.queues.streams.kind import STREAM_BYTES, StreamKind, stream_of
 
 PREFIX: Final = b"C"
@@ -62,6 +63,7 @@ class IncomingCopy:
     rows: dict[bytes, bytes] = field(default_factory=dict)
     loose: dict[bytes, list[Any]] = field(default_factory=dict)
     ids: DigestLog = field(default_factory=DigestLog)
+    unique_ids: UniqueIds = field(default_factory=UniqueIds)
     names: StreamKind = field(default_factory=StreamKind)
 
 
@@ -99,6 +101,8 @@ class IncomingCopies:
         copy = self.by_uid[uid]
         if rows.has_ids(key):
             copy.ids.put_row(int.from_bytes(key[QUEUE_KEY.size :]), value)
+        elif rows.has_unique_ids(key):
+            copy.unique_ids.put_row(LANE_KEY.unpack(key)[-1], value)
         if rows.is_name(key):
             table = copy.names.tables(uid)[key[: QUEUE_KEY.size]]
             if table.forget(key[QUEUE_KEY.size :]):

@@ -15,7 +15,7 @@ from node.broker.queues.state import columns, packed
 from node.broker.queues.state.digest_log import DigestLog
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import LOG_INDEX, NO_ENTRY, RUN_BYTES, Run
-from node.broker.queues.state.unique_ids import translated_page
+from node.broker.queues.state.unique_ids import UniqueIds, translated_page
 from node.sizes import PAIR_BYTES, TEXT_BYTES
 
 _SECTION: Final = QUEUE_KEY.size - 1
@@ -68,6 +68,10 @@ def has_ids(key: bytes) -> bool:
     return key[_SECTION] == layout.DEDUP
 
 
+def has_unique_ids(key: bytes) -> bool:
+    return key[_SECTION] == layout.UNIQUE_IDS
+
+
 def is_loose(key: bytes) -> bool:
     """Whether it has runs that are not packed."""
     return key[_SECTION] in (layout.RETURNED, layout.HELD)
@@ -87,7 +91,7 @@ def runs_of(key: bytes, value: bytes) -> list[Run]:
 
 
 def translated(key: bytes, value: bytes, translate: Callable[[Run], Run]) -> bytes:
-    if key[_SECTION] == layout.UNIQUE_IDS:
+    if has_unique_ids(key):
         return translated_page(value, translate)
     if not has_runs(key):
         return value
@@ -103,12 +107,17 @@ def translated(key: bytes, value: bytes, translate: Callable[[Run], Run]) -> byt
 
 
 def import_rows(
-    uid: int, rows: Mapping[bytes, bytes], loose: Mapping[bytes, list[Any]], ids: DigestLog
+    uid: int,
+    rows: Mapping[bytes, bytes],
+    loose: Mapping[bytes, list[Any]],
+    ids: DigestLog,
+    unique_ids: UniqueIds,
 ) -> Steps[Queue | None]:
     """None: the rows are of no such queue, or it has a message that was not copied. See `IncomingCopy`."""
     version = (layout.VERSION_KEY, bytes([layout.ROW_VERSION]))
     if QUEUE_KEY.pack(b"Q", uid, layout.HEADER) not in rows:
         return None
+    rows = {key: value for key, value in rows.items() if not has_unique_ids(key)}
     indexed = {
         layout.NUMBER_KEY.pack(b"Q", uid, layout.DEDUP, at): row
         for at, row in enumerate(ids.chunks, ids.first)
@@ -124,6 +133,10 @@ def import_rows(
         decoder=RunDecoder(loose),
     )
     queue = queues[uid]
+    if unique_ids.pages:
+        unique_ids.finish_rows()
+        queue.unique_ids = unique_ids
+        queue.saved_blocks = {**queue.saved_blocks, (layout.UNIQUE_IDS, 0): dict(unique_ids.pages)}
     if is_indexed and indexed:
         queue.dedup_window.log = ids
         queue.dedup_window.mark_saved()

@@ -102,7 +102,7 @@ class UniqueIds:
 
     def _unindex(self, number: int, records: bytes) -> None:
         """Call this when a page has lost records."""
-        buckets, page, suffix = self._buckets, self.pages[number], number.to_bytes(_NUMBER_BYTES)
+        buckets, page, suffix = self._buckets, self.pages.get(number, b""), number.to_bytes(_NUMBER_BYTES)
         tags = [records[at : at + _TAG_BYTES] for at in range(_DIGEST_AT, len(records), _RECORD_BYTES)]
         for tag in dict.fromkeys(tags):
             if _find_last(page, tag, len(page), _DIGEST_AT, _RECORD_BYTES) < 0:
@@ -206,14 +206,26 @@ class UniqueIds:
     # --- rows ---
 
     def restore(self, pages: Mapping[int, bytes]) -> Steps[None]:
-        for number in sorted(pages, key=pages.__getitem__):
-            if not (page := pages[number]) or len(page) % _RECORD_BYTES:
-                raise ValueError(f"a row of {len(page)} bytes is not a page of unique ids")
-            self._next_number = number
-            self._add_page(len(self._numbers), page)
-            self.count += len(page) // _RECORD_BYTES
+        for number, page in pages.items():
+            self.put_row(number, page)
             yield
+        self.finish_rows()
+
+    def put_row(self, number: int, page: bytes | None) -> None:
+        """Add, replace or delete a page. The invariant holds again after `finish_rows`."""
+        if page and len(page) % _RECORD_BYTES:
+            raise ValueError(f"a row of {len(page)} bytes is not a page of unique ids")
+        self._unindex(number, self.pages.pop(number, b""))
+        if page:
+            self.pages[number] = page
+            self._index(number, page)
+
+    def finish_rows(self) -> None:
+        pages = self.pages
+        self._numbers = sorted(pages, key=pages.__getitem__)
+        self._floors = [pages[number][:_DIGEST_AT] for number in self._numbers]
         self._next_number = max(pages, default=-1) + 1
+        self.count = sum(map(len, pages.values())) // _RECORD_BYTES
 
     def all_records(self) -> bytes:
         """They are equal on all replicas."""
