@@ -47,6 +47,7 @@ from node.session.clients.withheld_output import WithheldOutput
 from node.session.context import SessionContext, SessionOptions
 from node.session.delivery.chunk_reader import ChunkReader
 from node.session.delivery.fanouts import Fanouts
+from node.session.delivery.surplus import return_surplus
 from node.session.flow_control import charges
 from node.session.flow_control.held_input import HeldInput
 from node.session.flow_control.memory_guard import Room
@@ -261,6 +262,8 @@ class Frontend:
         context.windows.tick()
         if context.consumers.is_busy:
             context.consumers.tick()
+            if context.consumers.blocked:
+                return_surplus(context.consumers)
         self._fanouts.tick()
         context.locator.tick()
         if context.requests.readable.waits:

@@ -51,8 +51,9 @@ def make_order_commands(rng: random.Random, ts: int, index: int, offset: int, *,
     made += commands.enqueue(1, commands.targets([uid]), COUNT, records)
     for consumer in (uid, uid + 1):
         made += commands.attach(
-            1, consumer, consumer, uid, prefetch=2, no_ack=False, exclusive=False, priority=0
-        )
+            1, consumer, consumer, uid, prefetch=2, no_ack=False, exclusive=False, priority=0,
+            is_closed=consumer > uid and rng.random() < 0.3,
+        )  # fmt: skip
     steps = [
         commands.settle(uid, [(1, 2)]),
         commands.requeue(uid, [(2, 3)], failed=True),

@@ -138,6 +138,17 @@ def test_its_consumer_takes_the_given_name():
     assert [row["consumer_tag"] for each in sessions for row in each.rows("consumers")] == ["mover"]
 
 
+def test_a_limited_source_is_not_taken_for_empty():
+    site = Site()
+    site.here.queue("in", *numbered(3), delivery_rate="1/8s")
+    site.here.queue("out")
+    site.shovel(src_delete_after="queue-length")
+    site.wait(10)
+    assert site.row["remaining"] == 1
+    site.wait(10)
+    assert (site.metadata.parameters.get(*NAMES), site.here.bodies("out")) == (None, numbered(3))
+
+
 def test_the_count_lasts_through_a_pause():
     site = Site()
     client = site.here.queue("in", *numbered(5))

@@ -97,15 +97,13 @@ def _start_consumer(
     session, reading = channel.session, None
     if name == direct_reply.QUEUE:
         group, uid = _open_reply_queue(channel, tag, no_ack=options.no_ack)
-        priority, timeout_ms, is_single_active = 0, 0, False
+        priority, timeout_ms, is_single_active, is_scheduled = 0, 0, False, False
     else:
         yield from require_access(channel, "read", "queue", name)
         record = yield from find_queue(channel, name, is_deferred=True)
-        if record.exclusive and (
-            error := (yield from decided(channel, session, partial(consume_error, session, name)))
-        ):
-            raise error
-        is_single_active = record.settings.single_active
+        if record.exclusive:
+            yield from _check_exclusive(channel, name)
+        is_single_active, is_scheduled = record.settings.single_active, record.settings.is_scheduled
         if options.exclusive and is_single_active:
             raise rejection_error(session, Rejection.EXCLUSIVE_USE, name)
         group, uid = record.group, record.uid
@@ -133,6 +131,7 @@ def _start_consumer(
         prefetch=channel.prefetch,
         uid=uid,
     )
+    consumer.may_be_scheduled = is_scheduled
     session.context.windows.begin(consumer)
     if isinstance(consumer, LinkConsumer):
         value = yield from _attach_link(channel, consumer, options.link, priority)
@@ -154,6 +153,11 @@ def _start_consumer(
         revocation.watch(session)
     _register(channel, consumer, name, options, is_single_active=is_single_active)
     _check_start(channel, consumer, reading)
+
+
+def _check_exclusive(channel: ClientChannel, name: str) -> Script:
+    if error := (yield from decided(channel, channel.session, partial(consume_error, channel.session, name))):
+        raise error
 
 
 def _check_start(channel: ClientChannel, consumer: ClientConsumer, reading: Reading | None) -> None:
@@ -254,6 +258,7 @@ def _attach_in_turn(
         consumer=consumer.id,
         prefetch=consumer.capped_window,
         no_ack=consumer.no_ack,
+        is_closed=consumer.may_be_scheduled and isinstance(channel.limit, ClientCredit),
     )
     successions = channel.session.context.successions
     with successions.arriving(consumer.id) as newcomer:

@@ -3,6 +3,9 @@
 A group counts unsettled messages instead. So this node enforces the credit, and keeps the consumer's window at what the
 client holds plus its credit. Each resize ends the read-ahead. So the window grows at once, and shrinks only at a poll:
 a client that soon renews its credit costs the group nothing, and the window of one that does not is closed.
+
+A queue with limits or keys counts each message that it assigns, also one that the node returns unsent. There the window
+is exact: it begins closed, and shrinks before each settlement.
 """
 
 from collections.abc import Generator
@@ -50,13 +53,14 @@ class ClientCredit:
     """The `limit` of a channel with one consumer. Call `start` when that is attached, and `update` after each flow.
 
     Attributes:
+        is_exact: its queue has limits or keys.
         presettled: the ids of the slice that is being written, if the client will not settle it. For the group such a
             consumer uses acks too, because only then can its window change.
     """
 
     __slots__ = (
         "_consumer", "_drain_polls", "_drain_rounds", "_flows", "_had_credit", "_is_syncing", "_link", "_peak",
-        "_session", "presettled", "timer_due_ms",
+        "_session", "is_exact", "presettled", "timer_due_ms",
     )  # fmt: skip
 
     def __init__(self, session: ClientSession, link: CreditedReceiver) -> None:
@@ -68,12 +72,13 @@ class ClientCredit:
         self._had_credit = False  # after the last flow or delivery
         self._drain_rounds = self._drain_polls = 0
         self._is_syncing = False  # a round of the drain waits for the group
+        self.is_exact = False
         self.presettled: tuple[int, int] | None = None
         self.timer_due_ms = NEVER_MS
 
     @property
     def prefetch(self) -> int:
-        """The first window. A consumer cannot attach with a closed one."""
+        """The first window, unless that is exact."""
         return min(max(self._link.credit, 1), ASSIGNED_MAX)
 
     @property
@@ -86,6 +91,8 @@ class ClientCredit:
 
     def start(self, consumer: ClientConsumer) -> None:
         self._consumer, self._had_credit = consumer, True
+        if consumer.may_be_scheduled:
+            consumer.close_window()
         self.update()
 
     def update(self) -> None:
@@ -93,6 +100,10 @@ class ClientCredit:
         self._flows += 1
         self._drain_rounds = self._drain_polls = 0
         consumer = self._live_consumer()
+        if consumer is not None and consumer.may_be_scheduled:
+            self.is_exact = consumer.settings.is_scheduled
+        if self.is_exact:
+            self.before_settling(0)
         if consumer is not None and self._had_credit and not self._link.credit:
             consumer.close_window()
         self.resume()
@@ -110,14 +121,25 @@ class ClientCredit:
             consumer.submit_blocking_acks()
         self._advance(consumer)
 
-    def sent(self, _consumer: int, _count: int, /) -> None:
+    def sent(self, _consumer: int, count: int, /) -> None:
         if (consumer := self._live_consumer()) is None:
             return
         self._peak = max(self._peak, consumer.unacked)
+        if self.is_exact:
+            self.before_settling(0 if self.presettled is None else count)
         if self.presettled is not None:
             consumer.ack(*self.presettled)
         self._widen(consumer)
         self._advance(consumer)
+
+    def before_settling(self, count: int) -> None:
+        """Keep an exact window: the group must not fill the places of these messages."""
+        if (consumer := self._live_consumer()) is None:
+            return
+        if self._link.credit:
+            consumer.narrow(consumer.unacked - count + self._link.credit)
+        else:
+            consumer.close_window()
 
     def settled(self, _consumer: int, _count: int, /) -> None:
         """That gives no credit."""
@@ -134,6 +156,7 @@ class ClientCredit:
     def on_timer(self, _now_ms: int) -> None:
         if (consumer := self._live_consumer()) is None:
             return
+        self.is_exact = consumer.may_be_scheduled and consumer.settings.is_scheduled
         self._widen(consumer)
         peak, self._peak = self._peak, 0
         if not peak:
@@ -200,8 +223,25 @@ class ClientCredit:
         elif pending is Pending.HELD and self._drain_polls < DRAIN_POLLS_MAX:
             self._drain_polls += 1
             self._poll()
+        elif self.is_exact:
+            yield from self._end_exact_drain(task, consumer)
         else:
             self._end_drain(consumer)
+
+    def _end_exact_drain(self, task: Task, consumer: ClientConsumer) -> Script:
+        """A rate may release a message until the group has closed the window. The credit must last until then."""
+        flows, self._is_syncing = self._flows, True
+        yield from task.ask(
+            consumer.group, lambda request_id: consumer.closing() + commands.sync_point(request_id)
+        )
+        self._is_syncing = False
+        if consumer.writer is None:
+            return
+        if flows == self._flows and self._link.is_draining and not consumer.read_ahead.count:
+            self._end_drain(consumer)
+        else:
+            self._session.node.submit(consumer.group, commands.resize(consumer.id, consumer.open_window))
+            self._advance(consumer)
 
     def _query_pending(self, task: Task, consumer: ClientConsumer) -> Generator[None, Any, Pending]:
         return Pending((yield from task.ask(consumer.group, query_pending, consumer.id)))

@@ -17,6 +17,7 @@ from typing import ClassVar, Final, Literal, Protocol
 
 from cluster.interfaces import LostEntry, RepairPending
 from node.broker.effects import PartlyLost, Recall, Slice
+from node.broker.queue_arguments import Settings
 from node.broker.queues import commands
 from node.broker.version import Behaviour
 from node.errors import InternalError
@@ -78,6 +79,9 @@ class SharedCredit(Protocol):
 
     @property
     def credit(self) -> int: ...
+
+    @property
+    def prefetch(self) -> int: ...
 
     def sent(self, consumer: int, count: int, /) -> None: ...
 
@@ -179,6 +183,7 @@ class Consumers:
     Attributes:
         stalled: gets the connections whose deliveries continue in the next turn.
         awaiting: consumers, or requests, whose next message must come from another node.
+        blocked: consumers that lack shared credit, with their `sent_count` at the last tick; see `surplus.py`.
         due: consumers whose messages wait only for their turn; see `fanouts.py`.
         resting: those that become due with a tick.
         fed: consumers that were assigned messages since the last tick.
@@ -187,7 +192,7 @@ class Consumers:
     """
 
     __slots__ = (
-        "ack_batcher", "awaiting", "by_id", "due", "faults", "fed", "getters", "locator", "node", "notes",
+        "ack_batcher", "awaiting", "blocked", "by_id", "due", "faults", "fed", "getters", "locator", "node", "notes",
         "output_budget", "resting", "stalled", "stopwatch", "waiting",
     )  # fmt: skip
 
@@ -212,6 +217,7 @@ class Consumers:
         self.notes = notes
         self.ack_batcher = AckBatcher(node, notes)
         self.awaiting: dict[int, Flushable] = {}
+        self.blocked: dict[ClientConsumer, int | None] = {}
         self.due: dict[ClientConsumer, None] = {}
         self.resting: dict[ClientConsumer, None] = {}
         self.fed: dict[ClientConsumer, None] = {}
@@ -222,7 +228,12 @@ class Consumers:
     def is_busy(self) -> bool:
         """Whether `tick` has anything to do."""
         return bool(
-            self.waiting or self.getters or self.awaiting or self.resting or self.ack_batcher.by_group
+            self.waiting
+            or self.blocked
+            or self.getters
+            or self.awaiting
+            or self.resting
+            or self.ack_batcher.by_group
         )
 
     def tick(self) -> None:
@@ -255,6 +266,8 @@ class Consumers:
         """Return messages that a consumer was not sent, because other consumers could have them, or nobody may."""
         consumer_id, needs_reply, is_all = effect
         consumer = self.by_id.get(consumer_id) or self.getters.get(consumer_id)
+        if is_all and isinstance(consumer, ClientConsumer):
+            consumer.may_be_scheduled, self.blocked[consumer] = True, None
         if consumer is not None:
             consumer.return_read_ahead(needs_reply=needs_reply, is_all=is_all)
         elif needs_reply:  # the consumer has gone, so there is nothing to return
@@ -277,13 +290,14 @@ class ClientConsumer:
         unacked: number of messages that were sent to the client and that it has not settled.
         read_ahead: messages that are assigned to the consumer and not sent yet.
         is_ordered: see `Deliver`.
+        may_be_scheduled: its queue has had limits or keys, or may have got them. Only then are `settings` looked up.
         cap: the group assigns it no more than so many messages, whatever its window; see flow_control/windows.py.
     """
 
     __slots__ = (
         "_ack_rate", "_batched_acks", "_consumers", "_large_id", "_low_water", "_rewinds", "_runs",
-        "_settled_count", "cap", "depth", "group", "head", "id", "is_ordered", "no_ack", "prefetch", "progress",
-        "read_ahead", "state", "tag", "uid", "unacked", "window", "writer",
+        "_settled_count", "cap", "depth", "group", "head", "id", "is_ordered", "may_be_scheduled", "no_ack",
+        "prefetch", "progress", "read_ahead", "state", "tag", "uid", "unacked", "window", "writer",
     )  # fmt: skip
 
     reads_ahead: ClassVar[bool] = True
@@ -319,7 +333,7 @@ class ClientConsumer:
         self._large_id = 0  # of a delivery that is too large for any portion
         self._runs = 0  # it held no more at the last `count_runs`
         self.unacked = 0
-        self.is_ordered = False
+        self.is_ordered = self.may_be_scheduled = False
         self.read_ahead = ReadAheadBuffer()
         self.progress = Progress(consumers.stopwatch)
         self.depth = 0  # of the read-ahead, as last submitted to the group
@@ -338,6 +352,16 @@ class ClientConsumer:
     def assigned_count(self) -> int:
         """How many messages it has got from its group and not rewound."""
         return self._settled_count + self.unacked + self.read_ahead.count
+
+    @property
+    def sent_count(self) -> int:
+        return self._settled_count + self.unacked
+
+    @property
+    def settings(self) -> Settings:
+        """Those of its queue, as far as this node knows."""
+        record = self._consumers.node.metadata.topology.queue_by_uid(self.uid)
+        return Settings() if record is None else record.settings
 
     @property
     def capped_window(self) -> int:
@@ -364,6 +388,8 @@ class ClientConsumer:
         buffer.add(slices)
         self.flush()
         self._low_water = buffer.count // 2
+        if self.may_be_scheduled and buffer.count:
+            self._consumers.blocked.setdefault(self)
         if self.no_ack:
             return
         node = self._consumers.node
@@ -618,6 +644,26 @@ class ClientConsumer:
             self._transition("resize")
             self.window = window
             self._submit_window(window or commands.UNLIMITED_WINDOW)
+
+    def full_window(self, *, is_scheduled: bool) -> int | None:  # noqa: ARG002 - for subclasses
+        """Its window while there is shared credit. None: leave the window as it is."""
+        assert self.writer is not None
+        assert self.writer.limit is not None
+        if self.reads_stream:
+            return None
+        return commands.NO_ACK_WINDOW if self.no_ack else window_of(self.prefetch, self.writer.limit.prefetch)
+
+    def fit(self, window: int) -> None:
+        """Like `resize`, but it also returns what was on its way here when the window last shrank."""
+        self.resize(window)
+        if window and self.read_ahead.count > (kept := max(window - self.unacked, 0)):
+            self._submit(self._rewind(kept))
+
+    def narrow(self, window: int) -> None:
+        """Submit a smaller window, and keep what the group has assigned."""
+        if self.state is ACTIVE and 0 < window < self.window and not self.depth:
+            self.window = window
+            self._submit(commands.resize(self.id, self.capped_window))
 
     def set_cap(self, cap: int) -> None:
         """What the group has assigned within the window stays. One without credit gets its cap with its next window."""

@@ -99,7 +99,8 @@ class SharedPrefetch:
     def on_timer(self, _now_ms: int) -> None:
         """Called once a second while there is no credit: return messages that have waited since the last call.
 
-        The client is busy for long, and others may take these messages.
+        The client is busy for long, and others may take these messages. Under a rate a message stays, because it has
+        used up its turn: a client that is nearly always busy would never get one.
         """
         next_ids, self._next_ids = self._next_ids, {}
         if self.credit > 0:
@@ -107,7 +108,9 @@ class SharedPrefetch:
         for consumer in self._consumers.values():
             if not consumer.read_ahead.count or consumer.no_ack:
                 continue
-            if next_ids.get(consumer.id) == consumer.read_ahead.next_id:
+            if next_ids.get(consumer.id) == consumer.read_ahead.next_id and not (
+                consumer.may_be_scheduled and _has_rate(consumer)
+            ):
                 consumer.shrink_window()
                 self._without_credit.append(consumer)
             else:
@@ -119,3 +122,8 @@ class SharedPrefetch:
 
     def _set_timer(self) -> None:
         self._timers.after(POLL_MS, self)
+
+
+def _has_rate(consumer: ClientConsumer) -> bool:
+    settings = consumer.settings
+    return bool(settings.delivery_rate or settings.key_delivery_rate)

@@ -47,6 +47,7 @@ def attach(
     timeout_ms: int = 0,
     in_turn: bool = False,
     is_pinned: bool = False,
+    is_closed: bool = False,
 ) -> Parts:
     """Start a consumer. The reply is None or a `Rejection`.
 
@@ -61,8 +62,9 @@ def attach(
         in_turn: if it has a predecessor, refuse it and challenge that one's node (`Behaviour.RELEASE_0_5`).
         is_pinned: a stream replies with its incarnations, packed, and cancels the reader before it begins another
             (`Behaviour.RELEASE_1_0`).
+        is_closed: it gets nothing until a `resize` (`Behaviour.RELEASE_1_1`).
     """
-    flags = pack_flags(no_ack, exclusive, in_turn, is_pinned)
+    flags = pack_flags(no_ack, exclusive, in_turn, is_pinned, is_closed)
     prefetch, priority = min(prefetch, _PREFETCH_MAX), clamped_priority(priority)
     body = ATTACH.pack(request_id, session, consumer, uid, prefetch, flags, priority, timeout_ms)
     return frame(CommandKind.ATTACH, body)

@@ -22,7 +22,7 @@ def attach(engine: Engine, meta: Meta, data: bytes, body: int, end: int, *, star
     request_id, session, number, uid, prefetch, flags, priority, timeout_ms = decode_exact(
         ATTACH, data, body, end
     )
-    no_ack, exclusive, in_turn, is_pinned = unpack_flags(flags, 4)
+    no_ack, exclusive, in_turn, is_pinned, is_closed = unpack_flags(flags, 5)
     key = (meta.origin, number)
     queue = engine.queues.get(uid)
     if queue is None:
@@ -39,6 +39,8 @@ def attach(engine: Engine, meta: Meta, data: bytes, body: int, end: int, *, star
         if no_ack:
             is_capped = window < commands.NO_ACK_WINDOW and engine.version >= Behaviour.RELEASE_1_0
             window = window if is_capped else commands.NO_ACK_WINDOW
+        if is_closed and engine.version >= Behaviour.RELEASE_1_1:
+            window = 0
         consumer = Consumer(
             key,
             (meta.origin, session),

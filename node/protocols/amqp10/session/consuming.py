@@ -83,6 +83,8 @@ class ConsumingLink(LinkChannel):
         self.handle(Request(self.wire, _Retire(work, event)))
 
     def settle(self, event: Settle) -> None:
+        if self._credit.is_exact:
+            self._credit.before_settling(sum([last - first + 1 for _, first, last in event.deliveries]))
         super().settle(event)
         if event.outcome in RETURNS:
             self._credit.returned()

@@ -120,8 +120,14 @@ class SessionConsumer(QueueConsumer):
         if self._reads[-1:] != (read_after,):
             self._reads += (read_after,)
 
+    def full_window(self, *, is_scheduled: bool) -> int | None:
+        """Inherited deliveries must keep their packet ids, so they never go back."""
+        if not 0 < self.first_new_id <= self.read_ahead.next_id:
+            return None
+        return super().full_window(is_scheduled=is_scheduled)
+
     def takes_shared(self) -> bool:
-        return True
+        return not self._rewinds
 
     def write_shared(self, _consumer: ClientConsumer, piece: Slice, records: SharedRecords) -> bool:
         """Whatever may hold a message back or drop it is left to `write`."""

@@ -3,7 +3,6 @@
 from collections.abc import Callable
 from typing import Final
 
-from node.broker.effects import Slice
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.mqtt.commands import hand_over
@@ -75,9 +74,8 @@ class ShareConsumer(QueueConsumer):
         self._withheld.append((first, last))
         self._withheld_count += last - first + 1
 
-    def deliver(self, slices: list[Slice], *, is_late: bool) -> None:
-        if not self._rewinds:  # otherwise the group is about to take these messages back, too
-            super().deliver(slices, is_late=is_late)
+    def full_window(self, *, is_scheduled: bool) -> int | None:
+        return None if self._extra_window else super().full_window(is_scheduled=is_scheduled)
 
     def flush(self, count_max: int = UNLIMITED) -> bool:
         """The window grows by doubling, so that a few rounds lead past many forbidden messages."""

@@ -1,0 +1,53 @@
+"""The limits and the fairness of a queue reach the subscribers of every protocol, also those that are there already."""
+
+import pytest
+
+from node.broker.metadata import changes
+from tests.contract.broker import VHOST, WITNESS, Broker
+from tests.contract.client import Client
+
+
+@pytest.fixture(params=["before", "after"])
+def subscriber_under(request: pytest.FixtureRequest, broker: Broker):
+    """Sets a policy before or after the client subscribes."""
+
+    def subscriber_under(definition: dict[str, object]) -> Client:
+        if not broker.dialect.has_topics or broker.dialect.variant == "clean":
+            pytest.skip("the subscription has no queue")
+        subscriber = broker.subscriber() if request.param == "after" else None
+        broker.change(changes.set_policy(0, VHOST, "limits", pattern="", definition=definition))
+        broker.wait(1_000)
+        return subscriber or broker.subscriber()
+
+    return subscriber_under
+
+
+def test_rate_spaces_the_deliveries(broker: Broker, subscriber_under, sees) -> None:
+    subscriber = subscriber_under({"delivery-rate": "1/s"})
+    broker.client(WITNESS).publish(count=5)
+    for count in (1, 2, 3):
+        assert len(subscriber.messages) == count
+        broker.wait(1_000)
+    sees("`x-delivery-rate` holds messages back", subscriber)
+
+
+def test_acks_make_room_within_the_limit(broker: Broker, subscriber_under, sees) -> None:
+    subscriber = subscriber_under({"max-unacked": 2})
+    broker.client(WITNESS).publish(count=5)
+    for count in (2, 4, 5):
+        assert len(subscriber.messages) == count
+        subscriber.ack()
+    sees("`x-max-unacked` holds messages back", subscriber)
+
+
+@pytest.mark.parametrize("limit", [{"key-max-unacked": 1}, {"key-delivery-rate": "1/m"}], ids=str)
+def test_key_at_its_limit_lets_others_pass(broker: Broker, subscriber_under, sees, limit) -> None:
+    has_headers = broker.dialect.column != "MQTT 3.1.1"
+    subscriber = subscriber_under({"fair-by": "header:tenant" if has_headers else "routing-key", **limit})
+    if not has_headers:
+        subscriber.subscribe("u")
+    publisher = broker.client(WITNESS)
+    publisher.publish(body=b"busy", count=5, headers={"tenant": "a"})
+    publisher.publish("t" if has_headers else "u", b"quiet", headers={"tenant": "b"})
+    assert subscriber.bodies == [b"busy", b"quiet"]
+    sees("another key is at its limit", subscriber, with_messages=True)
