@@ -4,6 +4,7 @@ from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Container, Iterable
 from functools import partial
+from operator import itemgetter
 from typing import Final
 
 from cluster.replication.state_machine import Meta
@@ -28,11 +29,21 @@ from node.broker.effects import (
 )
 from node.broker.queues.read_ahead import is_near_timeout
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
-from node.broker.queues.state.runs import COUNT, RETURNS, Run, delivery_count_of
+from node.broker.queues.state.runs import (
+    COUNT,
+    FAILURES,
+    FIRST,
+    LOG_INDEX,
+    OFFSET,
+    RETURNS,
+    Run,
+    delivery_count_of,
+)
 from node.broker.queues.witness import Witness
 
 ReplyValue = int | Rejection | Overflowed | GetResult | QueueState | SessionOpened | bytes | Rope | None
 
+_returns_of: Final = itemgetter(RETURNS)
 _new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
 
@@ -143,6 +154,20 @@ class EffectBuffer:
         if is_ending and consumer.read_ahead:
             effects.append(Recall(number, needs_reply=True))
 
+    def deliver_all(
+        self, consumer: Consumer, runs: list[Run], first_id: int, *, counts_attempts: bool, is_ordered: bool
+    ) -> None:
+        """Like `deliver` for each of the runs that a consumer has just been given. Neighbours share a slice."""
+        uid, key = consumer.queue_uid, consumer.key
+        is_plain = runs[1:] and uid not in self.witness.followed and not any(map(_returns_of, runs))
+        for run in runs[:1] if is_plain else runs:
+            self.deliver(consumer, run, first_id, run[FAILURES] if counts_attempts else 0, is_ordered)
+            first_id += run[COUNT]
+        if is_plain:
+            self.delivered[key[0]][uid] += consumer.next_id - first_id
+            if key in self.deliveries:
+                _extend(self.deliveries[key], runs[1:])
+
     def deliver_many(self, node: int, consumers: list[Consumer], slices: list[Slice], count: int) -> None:
         """These consumers of a node have just been given the same `count` messages, none of which is followed."""
         if node == self.local_node or node in self.relayed:
@@ -171,3 +196,16 @@ class EffectBuffer:
     def recall(self, keys: Iterable[ConsumerKey], *, needs_reply: bool, is_all: bool = False) -> None:
         for origin, number in sorted(keys):
             self.add(origin, Recall(number, needs_reply, is_all))
+
+
+def _extend(slices: list[Slice], runs: list[Run]) -> None:
+    """Add runs that were never delivered, as the last slice was not."""
+    index, offset, first, count, first_id = slices.pop()[:5]
+    for run in runs:
+        if run[FIRST] == first + count and run[LOG_INDEX] == index and run[OFFSET] == offset:
+            count += run[COUNT]
+        else:
+            slices += (_new(Slice, (index, offset, first, count, first_id, False, 0, 0)),)
+            first_id += count
+            index, offset, first, count, _, _, _ = run
+    slices += (_new(Slice, (index, offset, first, count, first_id, False, 0, 0)),)

@@ -24,14 +24,12 @@ from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import (
     COUNT,
     EXPIRES_AT,
-    FAILURES,
     SIZE,
     TRAITS,
     Run,
     count_of,
     has_expired,
     key_of,
-    stretches,
 )
 
 MESSAGE_COST: Final = 4
@@ -186,11 +184,9 @@ def _assign(queue: Queue, consumer: Consumer, runs: list[Run], effects: EffectBu
     awaits_acks = bool(
         settings.order_by or settings.unacked_max or settings.key_unacked_max or settings.is_unique
     )
-    for run in stretches(runs) if runs[1:] else runs:
-        effects.deliver(
-            consumer, run, first_id, run[FAILURES] if settings.counts_attempts else 0, awaits_acks
-        )
-        first_id += run[COUNT]
+    effects.deliver_all(
+        consumer, runs, first_id, counts_attempts=settings.counts_attempts, is_ordered=awaits_acks
+    )
     queue.consumers.end_turn(consumer)
 
 

@@ -4,18 +4,20 @@ All ready messages are parked or returned, so each key's are at hand. Turns go r
 a few cursors are stored, and a replica that builds the indexes anew decides as the others do.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
+from functools import partial
 from heapq import heapify, heappop, heappush
+from itertools import filterfalse
+from sys import getsizeof
 from typing import Final
 
 from node.broker.queues.ordering.key_order import KeyOrder
 from node.broker.queues.ordering.limits import Limits
 from node.broker.queues.state.lane import Lane
+from node.broker.queues.state.parked_loops import loops
+from node.broker.queues.state.parked_reference import BUSY_SHIFT, ROUND, Ranks
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import (
-    COUNT,
-    EXPIRES_AT,
-    KEY_SHIFT,
     PRIORITY,
     PRIORITY_MASK,
     TRAITS,
@@ -30,31 +32,25 @@ CURSORS_MAX: Final = 64
 """Among keys with more messages in work, the lowest hash goes first. One message more hardly changes their shares."""
 STALE_MIN = 256
 """So many outdated items may stay in an index, and as many more as it has valid ones."""
-_ROUND: Final = 1 << 32
-_KEY_MASK: Final = _ROUND - 1
-_BUSY_SHIFT: Final = 96
+EXPIRED_MAX: Final = 256
+"""After so many expired messages at once, the keys that have met one lose their turn."""
 
 
 class FairOrder(KeyOrder):
     """Invariant: a key with ready messages is throttled, or at its limit of unacked ones, or has a rank.
 
-    A rank is the key's messages in work, its round, and the key. Messages also expire or are dropped, and nobody
-    reports that. So each item of an index is checked when it is next.
+    Messages also expire or are dropped, and nobody reports that. So each item of an index is checked when it is next.
     """
 
-    __slots__ = (
-        "_cursors", "_heap", "_limits", "_ranks", "_refills", "_returned", "_returned_count", "_throttled",
-    )  # fmt: skip
+    __slots__ = ("_limits", "_ranks", "_refills", "_returned", "_returned_count", "_throttled")
 
     def __init__(self, limits: Limits, *, is_ordered: bool) -> None:
         super().__init__(is_ordered=is_ordered)
         self._limits = limits
-        self._cursors: dict[int, int] = {}  # by messages in work, the rank that was served last
-        self._clear()
+        self._clear({})
 
-    def _clear(self) -> None:
-        self._ranks: dict[int, int] = {}
-        self._heap: list[int] = []  # of ranks
+    def _clear(self, cursors: dict[int, int]) -> None:
+        self._ranks = Ranks({}, [], cursors)
         self._throttled: set[int] = set()
         self._refills: list[tuple[int, int]] = []  # a heap: when each of those has a token, and the key
         self._returned: dict[int, list[Run]] = {}  # a heap for each key
@@ -67,28 +63,26 @@ class FairOrder(KeyOrder):
     # --- what happens to messages ---
 
     def index(self, queue: Queue) -> None:
-        super().index(queue)
-        self._index_returned(queue)
+        self.is_counting = True
+        loops.count_keys(self.busy, queue.outstanding_runs(with_retries=self.is_ordered), 1)
+        self._index_ready(queue)
 
-    def _index_returned(self, queue: Queue) -> None:
+    def _index_ready(self, queue: Queue) -> None:
+        self._list_all(self.parked.by_key.keys)
         for lane in queue.in_order:
             self.returned(lane.returned[::-1])
 
     def park(self, runs: list[Run]) -> None:
-        self.parked.extend(runs)
-        self._list_all({run[TRAITS][PRIORITY] >> KEY_SHIFT for run in runs}.difference(self._ranks))
+        self._list_all(set(self.parked.extend(runs)).difference(self._ranks.by_key))
 
     def delivered(self, run: Run, now: int) -> None:
         self.delivered_all([run], now)
 
     def delivered_all(self, runs: list[Run], now: int) -> None:
         """With limits for keys, each run is one message."""
-        busy, keys = self.busy, [run[TRAITS][PRIORITY] >> KEY_SHIFT for run in runs]
-        for key, run in zip(keys, runs, strict=True):
-            if self.is_ordered:
-                super().delivered(run, now)
-            else:
-                busy[key] = busy.get(key, 0) + run[COUNT]
+        keys = list(map(key_of, runs)) if self.is_ordered else loops.count_keys(self.busy, runs, 1)
+        for run in runs if self.is_ordered else ():
+            super().delivered(run, now)
         for key in keys if self._limits.key_rate else ():
             self._limits.charge_key(key)
         self._list_all(keys)
@@ -101,15 +95,8 @@ class FairOrder(KeyOrder):
     def unlock(self, runs: Iterable[Run]) -> None:
         if self.is_ordered or not self.is_counting:
             super().unlock(runs)
-            return
-        busy, keys = self.busy, set()
-        for run in runs:
-            keys.add(key := run[TRAITS][PRIORITY] >> KEY_SHIFT)
-            if left := busy[key] - run[COUNT]:
-                busy[key] = left
-            else:
-                del busy[key]
-        self._list_all(keys)
+        else:
+            self._list_all(loops.count_keys(self.busy, runs, -1))
 
     def returned(self, runs: list[Run]) -> None:
         if self.is_counting:
@@ -122,46 +109,41 @@ class FairOrder(KeyOrder):
     def _list(self, key: int) -> None:
         self._list_all((key,))
 
-    def _list_all(self, keys: Iterable[int]) -> None:
+    def _list_all(self, keys: Collection[int]) -> None:
         """Restore the invariant for some keys."""
-        limits, ranks, parked, returned = self._limits, self._ranks, self.parked.by_key.keys, self._returned
-        states = limits.buckets.states
-        for key in keys if ranks or parked or returned else ():
-            before = ranks.pop(key, -1)
-            if key not in parked and key not in returned:
-                continue
-            if states and states.get(key, 0) > limits.now_ns:
-                if key not in self._throttled:
-                    self._throttled.add(key)
-                    heappush(self._refills, (states[key], key))
-            elif (count := self.busy.get(key, 0)) < limits.key_unacked_max:
-                last = self._cursors.get(count) or count << _BUSY_SHIFT
-                rank = ranks[key] = last + (key - last & _KEY_MASK or _ROUND)
-                if rank != before:
-                    heappush(self._heap, rank)
+        limits, states, waiting = self._limits, self._limits.buckets.states, self.parked.by_key.keys
+        if self._returned or states:
+            ready = {key for key in keys if key in waiting or key in self._returned}
+            waiting = {key for key in ready if states.get(key, 0) <= limits.now_ns}
+            for key in ready - waiting - self._throttled:
+                self._throttled.add(key)
+                heappush(self._refills, (states[key], key))
+        loops.rank_keys(self._ranks, keys, waiting, self.busy, limits.key_unacked_max)
 
     def refresh(self, queue: Queue) -> None:
         """Rank the keys that have a token again, and bound the indexes."""
         super().refresh(queue)
+        (ranks, heap, cursors), refilled = self._ranks, []
         while self._refills and self._refills[0][0] <= self._limits.now_ns:
-            self._throttled.remove(key := heappop(self._refills)[1])
-            self._list(key)
-        if len(self._heap) > 2 * len(self._ranks) + STALE_MIN:
-            self._heap = list(self._ranks.values())
-            heapify(self._heap)
+            refilled.append(heappop(self._refills)[1])
+        if refilled:
+            self._throttled.difference_update(refilled)
+            self._list_all(refilled)
+        if len(heap) > 2 * len(ranks) + STALE_MIN:
+            heap[:] = ranks.values()
+            heapify(heap)
         valid = len(self.parked.by_key) + 2 * sum([len(lane.returned) for lane in queue.in_order])
-        if len(self._ranks) + len(self._throttled) + self._returned_count > 2 * valid + STALE_MIN:
-            self._clear()
-            self._index_returned(queue)
-            self._list_all(self.parked.by_key)
+        if len(ranks) + len(self._throttled) + self._returned_count > 2 * valid + STALE_MIN:
+            self._clear(cursors)
+            self._index_ready(queue)
 
     # --- whose turn it is ---
 
     def has_turn(self, queue: Queue) -> bool:
         """Whether a message may go. Its key then has the first rank in the heap."""
-        heap, ranks = self._heap, self._ranks
+        ranks, heap, _ = self._ranks
         while heap:
-            if ranks.get(key := heap[0] & _KEY_MASK) == heap[0]:
+            if ranks.get(key := heap[0] % ROUND) == heap[0]:
                 if self._is_waiting(queue, key):
                     return True
                 del ranks[key]
@@ -169,40 +151,38 @@ class FairOrder(KeyOrder):
         return False
 
     def take_turns(self, queue: Queue, count_max: int, now: int, expired: list[Run]) -> list[Run]:
-        """Take the messages that go next, and count them. `count_max` includes those that it adds to `expired`."""
+        """Take the messages that go next, and count them. Expired ones go to `expired`, which is empty."""
         runs: list[Run] = []
-        while (left := count_max - len(runs) - len(expired)) and self.has_turn(queue):
-            equals = self._take_equals(queue, left, now, expired)
-            self.delivered_all(equals, now)
-            runs += sorted(equals)  # the order of the log is the quickest to read
+        while len(runs) < count_max and len(expired) < EXPIRED_MAX and self.has_turn(queue):
+            index = self.parked.by_key
+            is_exact = index.are_keys_exact and not self._returned
+            is_waiting = index.keys.__contains__ if is_exact else partial(self._is_waiting, queue)
+            turns = loops.pop_equals(self._ranks, count_max - len(runs), is_waiting)
+            if (last := next(reversed(turns.values()))) >> BUSY_SHIFT < CURSORS_MAX:
+                self._ranks.cursors[last >> BUSY_SHIFT] = last
+            runs += self._take_firsts(queue, list(turns), now, expired)
         queue.ready_count -= len(runs) + len(expired)
         queue.ready_bytes -= size_of(runs + expired)
         return runs
 
-    def _take_equals(self, queue: Queue, left: int, now: int, expired: list[Run]) -> list[Run]:
-        """One message for each of the next keys that have equally many in work."""
-        heap, ranks, parked, runs = self._heap, self._ranks, self.parked, []
-        count = heap[0] >> _BUSY_SHIFT
-        end = count + 1 << _BUSY_SHIFT
-        while left and heap and (rank := heap[0]) < end:
-            if ranks.get(key := rank & _KEY_MASK) == rank:
-                if key in self._returned and (place := self._first_returned(queue, key)):
-                    run = place[0].take_returned(place[1])
-                elif (position := parked.by_key.first_of(key)) >= 0:
-                    run = parked.take_at(position)
-                else:
-                    del ranks[key]
-                    continue
-                left -= 1
-                if run[TRAITS][EXPIRES_AT] and has_expired(run, now):
-                    expired.append(run)
-                    continue
-                runs.append(run)
-                del ranks[key]
-                if count < CURSORS_MAX:
-                    self._cursors[count] = rank
-            heappop(heap)
-        return runs
+    def _take_firsts(self, queue: Queue, keys: list[int], now: int, expired: list[Run]) -> list[Run]:
+        """One message for each key. Parked ones come in their order, in which the log is quickest to read."""
+        taken: list[Run] = []
+        while keys and len(expired) < EXPIRED_MAX:
+            returned = {
+                key: place[0].take_returned(place[1])
+                for key in filter(self._returned.__contains__, keys)
+                if (place := self._first_returned(queue, key))
+            }
+            runs = [*returned.values(), *self.parked.take_firsts(filterfalse(returned.__contains__, keys))]
+            late = [run for run in runs if has_expired(run, now)] if queue.is_timed else []
+            taken += [run for run in runs if not has_expired(run, now)] if late else runs
+            expired += late
+            keys = [key for key in map(key_of, late) if self._is_waiting(queue, key)]
+        self.delivered_all(taken, now)
+        if keys:
+            self._list_all(keys)
+        return taken
 
     def next_refill_ns(self, queue: Queue) -> int:
         """When the next key with ready messages gets a token. 0: none waits for one."""
@@ -231,13 +211,18 @@ class FairOrder(KeyOrder):
     @property
     def cursors(self) -> dict[int, int]:
         """By messages in work, the key that was served last."""
-        return {count: rank & _KEY_MASK for count, rank in sorted(self._cursors.items())}
+        return {count: rank % ROUND for count, rank in sorted(self._ranks.cursors.items())}
 
     def restore_cursors(self, cursors: dict[int, int]) -> None:
-        self._cursors = {count: count << _BUSY_SHIFT | key for count, key in cursors.items()}
+        self._clear({count: count << BUSY_SHIFT | key for count, key in cursors.items()})
 
     @property
     def memory_bytes(self) -> int:
-        numbers = len(self._ranks) + len(self._heap) + len(self._cursors) + self._returned_count
+        numbers = sum(map(len, self._ranks)) + self._returned_count
         pairs = len(self._refills) + len(self._returned)
-        return super().memory_bytes + NUMBER_BYTES * numbers + PAIR_BYTES * pairs
+        return (
+            super().memory_bytes
+            + sum(map(getsizeof, self._ranks))
+            + NUMBER_BYTES * numbers
+            + PAIR_BYTES * pairs
+        )

@@ -1,15 +1,14 @@
 """Reads the ordering keys of messages. The machine keeps only their hashes; keys with the same hash count as one."""
 
 from collections.abc import Sequence
-from itertools import compress, repeat
-from operator import ne, sub
 from zlib import crc32
 
 from node.broker.queue_arguments import BY_HEADER, BY_ROUTING_KEY
 from node.broker.queues.commands.framing import HEAD
 from node.broker.queues.commands.hollow import kept_parts
 from node.broker.queues.commands.publishing import enqueue_layout
-from node.broker.queues.state.runs import KEY_SHIFT, PRIORITY_MASK, Run
+from node.broker.queues.state.parked_loops import loops
+from node.broker.queues.state.runs import COUNT, FIRST, Run
 from node.message import codec
 from node.message.content_header import find_app_id
 from node.message.reference import RECORD_HEAD
@@ -64,12 +63,6 @@ def read_all_hashes(order_by: str, data: bytes, command_offset: int) -> list[int
 def by_key(runs: list[Run], hashes: Sequence[int], base: int) -> list[Run]:
     """Cut runs into parts of one key, and record it in their traits. `hashes` begin with the record `base`."""
     parts: list[Run] = []
-    for index, offset, first, count, returns, failures, (priority, expires_at, size) in runs:
-        # Iterators instead of a loop: this runs for each message on each replica.
-        keys, priority_bits = hashes[first - base : first - base + count], priority & PRIORITY_MASK
-        are_firsts = [True, *map(ne, keys, keys[1:])]
-        firsts = list(compress(range(first, first + count), are_firsts))
-        counts = map(sub, [*firsts[1:], first + count], firsts)
-        traits = [(key << KEY_SHIFT | priority_bits, expires_at, size) for key in compress(keys, are_firsts)]
-        parts += zip(repeat(index), repeat(offset), firsts, counts, repeat(returns), repeat(failures), traits)
+    for run in runs:
+        parts += loops.cut_by_key(run, list(hashes[run[FIRST] - base : run[FIRST] - base + run[COUNT]]))
     return parts

@@ -9,7 +9,7 @@ from node.broker.queues.ordering.fair_order import FairOrder
 from node.broker.queues.ordering.key_order import KeyOrder, Rekeying
 from node.broker.queues.ordering.limits import Limits
 from node.broker.queues.state import columns, packed
-from node.broker.queues.state.parked import Block
+from node.broker.queues.state.parked_reference import Block
 from node.broker.queues.state.queue import Queue
 
 HEAD, SINCE, PARKED_RUNS, PARKED_SLOTS, KEY_SPANS, KEY_SEGMENTS = [(ORDER, part) for part in range(6)]

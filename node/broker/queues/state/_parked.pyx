@@ -3,8 +3,18 @@
 
 from cpython.buffer cimport PyBUF_SIMPLE, PyBUF_WRITABLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
+from cpython.long cimport PyLong_AsUnsignedLongLongMask as low_bits
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint64_t
 from libc.string cimport memchr, memcpy, memmove
+
+import heapq
+
+from node.broker.queues.state import parked_reference, runs as run_fields
+
+cdef object heappop = heapq.heappop, heappush = heapq.heappush, new_tuple = tuple.__new__
+cdef object Block = parked_reference.Block, BUSY_SHIFT = parked_reference.BUSY_SHIFT
+cdef uint64_t KEY_MASK = parked_reference.ROUND - 1, PRIORITY_MASK = run_fields.PRIORITY_MASK
+cdef int KEY_SHIFT = run_fields.KEY_SHIFT
 
 cdef enum:  # of a block of runs; see columns.py
     FIELDS = 9
@@ -26,7 +36,39 @@ cdef inline uint64_t big_endian(const uint8_t *at, int width) noexcept:
     return value
 
 
-def take_run(bytes runs not None, bytes slots not None, uint8_t slot):
+def cut_by_key(tuple run not None, list keys not None):
+    cdef int64_t first, start = 0, at
+    cdef uint64_t priority
+    cdef list parts = []
+    index, offset, first, _, returns, failures, (priority, expires_at, size) = run
+    for at in range(1, len(keys) + 1):
+        if at == len(keys) or <uint64_t>keys[at] != <uint64_t>keys[start]:
+            traits = (<uint64_t>keys[start] << KEY_SHIFT | priority & PRIORITY_MASK, expires_at, size)
+            parts.append((index, offset, first + start, at - start, returns, failures, traits))
+            start = at
+    return parts
+
+
+def take_runs(blocks, dict tail not None, list positions not None, int64_t size):
+    cdef int64_t position
+    cdef object number
+    cdef list taken = []
+    for position in positions:
+        number = position // size
+        if number not in blocks:
+            taken.append(tail.pop(position % size))
+            continue
+        block = blocks[number]
+        run, rest = take_run(<bytes?>block[0], <bytes?>block[1], position % size)
+        taken.append(run)
+        if rest[1]:
+            blocks[number] = new_tuple(Block, rest)
+        else:
+            del blocks[number]
+    return taken
+
+
+cdef tuple take_run(bytes runs, bytes slots, uint8_t slot):
     cdef const uint8_t *block = runs
     cdef const char *first_slot = slots
     cdef Py_ssize_t count = len(slots), record_bytes = 0, at, field, width
@@ -53,7 +95,7 @@ def take_run(bytes runs not None, bytes slots not None, uint8_t slot):
         to += (count - 1) * width
         column += count * width
     run = (values[0], values[1], values[2], values[3], values[4], values[5], (values[6], values[7], values[8]))
-    return run, (rest if count > 1 else b"", <bytes>first_slot[:at] + <bytes>first_slot[at + 1 : count])
+    return run, (rest, <bytes>first_slot[:at] + <bytes>first_slot[at + 1 : count])
 
 
 cdef Segment segment_of(keys, slots, int flags) except *:
@@ -119,3 +161,50 @@ def remove_records(keys, slots, dict records not None):
     for number in range(1, len(places)):
         move(segment, <Py_ssize_t>places[number - 1] + 1, places[number], -number)
     del keys[segment.count - len(records) :], slots[segment.count - len(records) :]
+
+
+def count_keys(dict busy not None, runs, int64_t sign):
+    cdef int64_t count
+    cdef uint64_t priority
+    cdef object key
+    cdef list keys = []
+    for _, _, _, count, _, _, (priority, _, _) in runs:
+        key = priority >> KEY_SHIFT
+        keys.append(key)
+        count = <int64_t>busy.get(key, 0) + sign * count
+        if count:
+            busy[key] = count
+        else:
+            del busy[key]
+    return keys
+
+
+def rank_keys(ranks, keys, waiting, dict busy not None, busy_max):
+    cdef dict by_key, cursors
+    by_key, heap, cursors = ranks
+    for key in keys:
+        count = busy.get(key, 0)
+        if key in waiting and count < busy_max:
+            last = cursors.get(count) or count << BUSY_SHIFT
+            rank = last + <uint64_t>((<uint64_t>key - low_bits(last) - 1 & KEY_MASK) + 1)
+            if rank != by_key.get(key):
+                by_key[key] = rank
+                heappush(heap, rank)
+        else:
+            by_key.pop(key, None)
+
+
+def pop_equals(ranks, Py_ssize_t count_max, is_waiting):
+    cdef dict by_key, found = {}
+    cdef list heap
+    cdef object key
+    by_key, heap, _ = ranks
+    end = (heap[0] >> BUSY_SHIFT) + 1 << BUSY_SHIFT if heap else 0
+    while heap and heap[0] < end and len(found) < count_max:
+        rank = heappop(heap)
+        key = low_bits(rank) & KEY_MASK
+        if by_key.get(key) == rank:
+            del by_key[key]
+            if is_waiting(key):
+                found[key] = rank
+    return found

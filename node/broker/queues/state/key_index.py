@@ -15,7 +15,7 @@ from sys import getsizeof
 from typing import Final
 
 from cluster.replication.steps import Steps
-from node.broker.queues.state.parked_loops import add_records, find_slot, remove_records
+from node.broker.queues.state.parked_loops import loops
 from node.sizes import NUMBER_BYTES, PAIR_BYTES, shallow_bytes
 
 SEGMENT_POSITIONS = 32_768
@@ -56,6 +56,11 @@ class KeyIndex:
     def keys(self) -> Collection[int]:
         """The same keys, without a copy."""
         return self._firsts
+
+    @property
+    def are_keys_exact(self) -> bool:
+        """Whether each of them has messages, and knows its first."""
+        return self._pruned >= self._start
 
     def room(self, keys_max: int, wanted: int) -> int:
         """How many of `wanted` more keys it can take, if at most `keys_max` may have messages."""
@@ -115,23 +120,41 @@ class KeyIndex:
             self._lasts[key] = at
         while keys:
             number, slot = divmod(position, SEGMENT_POSITIONS)
-            add_records(*self._open(number), keys[: SEGMENT_POSITIONS - slot], slot)
+            loops.add_records(*self._open(number), keys[: SEGMENT_POSITIONS - slot], slot)
             keys, position = keys[SEGMENT_POSITIONS - slot :], position + SEGMENT_POSITIONS - slot
 
     def remove(self, key: int, position: int) -> None:
-        number, is_first = position // SEGMENT_POSITIONS, position == self._firsts[key]
-        if (taken := self._taken.get(number)) is None:
-            taken = self._taken[number] = {}
-        taken[position % SEGMENT_POSITIONS] = key
-        if not is_first or len(taken) >= TAKEN_MAX:
+        if position == self._firsts[key]:
+            self.pop_firsts((key,))
+        else:
+            number, slot = divmod(position, SEGMENT_POSITIONS)
+            self._taken.setdefault(number, {})[slot] = key
             self._remove_taken([number])
-        if is_first:
-            self._seek(key, position + 1)
+
+    def pop_firsts(self, keys: Iterable[int]) -> list[int]:
+        """Remove the oldest message of each key, and return their positions."""
+        firsts, lasts, find_slot, positions = self._firsts, self._lasts, loops.find_slot, []
+        base, numbers = -SEGMENT_POSITIONS, set()
+        for key in keys:
+            positions.append(position := firsts[key])
+            if not 0 <= (slot := position - base) < SEGMENT_POSITIONS:
+                number, slot = divmod(position, SEGMENT_POSITIONS)
+                base, taken, segment = position - slot, self._taken.setdefault(number, {}), self._open(number)
+                numbers.add(number)
+            taken[slot] = key
+            if position == lasts[key]:
+                del firsts[key], lasts[key]
+            elif (slot := find_slot(segment[0], segment[1], key, slot + 1)) >= 0:
+                firsts[key] = base + slot
+            else:
+                self._seek(key, base + SEGMENT_POSITIONS)
+        self._remove_taken([number for number in numbers if len(self._taken[number]) >= TAKEN_MAX])
+        return positions
 
     def _remove_taken(self, numbers: list[int]) -> None:
         for number in numbers:
             keys, slots = self._open(number)
-            remove_records(keys, slots, self._taken.pop(number))
+            loops.remove_records(keys, slots, self._taken.pop(number))
             if not keys:
                 del self._segments[number], self._numbers[bisect_left(self._numbers, number)]
 
@@ -149,7 +172,7 @@ class KeyIndex:
         while position <= last and at < len(numbers) and (base := numbers[at] * SEGMENT_POSITIONS) <= last:
             segment = self._segments[numbers[at]]
             keys, slots = _columns_of(segment) if isinstance(segment, bytes) else segment
-            slot: int = find_slot(keys, slots, key, position - base)
+            slot = loops.find_slot(keys, slots, key, position - base)
             if slot >= 0:
                 self._firsts[key] = base + slot
                 return base + slot
@@ -204,6 +227,7 @@ class KeyIndex:
         self._firsts = dict(zip(keys, values[count : 2 * count], strict=True))
         self._lasts = dict(zip(keys, values[2 * count :], strict=True))
         self._segments, self._numbers, self._start = dict(segments), sorted(segments), start
+        self._pruned = start if min(self._firsts.values(), default=start) >= start else 0
 
     def build(self, blocks: Iterable[tuple[Sequence[int], Sequence[int]]]) -> None:
         """Like `extend` for the keys and positions of each block, in an empty index, but faster."""

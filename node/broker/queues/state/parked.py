@@ -5,13 +5,14 @@ a key. Each is a run of its own and has a position, which also names its block. 
 """
 
 from collections import OrderedDict
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from operator import attrgetter
-from typing import Final, NamedTuple
+from typing import Final
 
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.key_index import KeyIndex
-from node.broker.queues.state.parked_loops import take_run
+from node.broker.queues.state.parked_loops import loops
+from node.broker.queues.state.parked_reference import Block
 from node.broker.queues.state.rewrite import Rewrite
 from node.broker.queues.state.runs import (
     COUNT,
@@ -26,14 +27,6 @@ from node.broker.queues.state.runs import (
 from node.sizes import NUMBER_BYTES, PAIR_BYTES, shallow_bytes
 
 BLOCK_POSITIONS: Final = 256
-_new: Final = tuple.__new__  # makes a named tuple in a third of the time
-
-
-class Block(NamedTuple):
-    """Packed runs, and for each a byte with its position in the block."""
-
-    runs: bytes
-    slots: bytes
 
 
 class ParkedRuns:
@@ -55,10 +48,11 @@ class ParkedRuns:
         self.by_key = KeyIndex()
         self._tail: dict[int, Run] = {}  # by slot
 
-    def extend(self, runs: list[Run]) -> None:
+    def extend(self, runs: list[Run]) -> list[int]:
+        """Returns the key of each message."""
         if sum(map(count_of, runs)) > len(runs):
             runs = [each for run in runs for each in ((run,) if run[COUNT] == 1 else _singles(run))]
-        self.by_key.extend([run[TRAITS][PRIORITY] >> KEY_SHIFT for run in runs], self.end)
+        self.by_key.extend(keys := [run[TRAITS][PRIORITY] >> KEY_SHIFT for run in runs], self.end)
         self.count += len(runs)
         start = self.end
         while part := runs[
@@ -69,27 +63,31 @@ class ParkedRuns:
             self.end += len(part)
             if not self.end % BLOCK_POSITIONS:
                 self.packed[number], self._tail = self._packed_tail(), {}
+        return keys
 
     def run_at(self, position: int) -> Run:
         number, slot = divmod(position, BLOCK_POSITIONS)
-        run: Run = take_run(*self.packed[number], slot)[0] if number in self.packed else self._tail[slot]
-        return run
+        if number not in self.packed:
+            return self._tail[slot]
+        runs, slots = self.packed[number]
+        return packed.run_of(columns.record(runs, slots.index(slot)))
 
     def take_at(self, position: int) -> Run:
-        number, slot = position // BLOCK_POSITIONS, position % BLOCK_POSITIONS
-        if (block := self.packed.get(number)) is None:
-            run = self._tail.pop(slot)
-        else:
-            run, rest = take_run(block[0], block[1], slot)
-            if rest[1]:
-                self.packed[number] = _new(Block, rest)
-            else:
-                del self.packed[number]
-        self.by_key.remove(run[TRAITS][PRIORITY] >> KEY_SHIFT, position)
-        self.count -= 1
+        by_key = self.by_key
+        (run,) = self._take([position])
+        by_key.remove(run[TRAITS][PRIORITY] >> KEY_SHIFT, position)
+        return run
+
+    def take_firsts(self, keys: Iterable[int]) -> list[Run]:
+        """The oldest message of each key, in their order of parking. `KeyIndex.first_of` must have found them."""
+        return self._take(sorted(self.by_key.pop_firsts(keys)))
+
+    def _take(self, positions: list[int]) -> list[Run]:
+        runs = loops.take_runs(self.packed, self._tail, positions, BLOCK_POSITIONS)
+        self.count -= len(runs)
         if not self.count:
             self.clear()
-        return run
+        return runs
 
     # --- the oldest messages; see `Lane` ---
 

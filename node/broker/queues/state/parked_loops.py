@@ -1,12 +1,13 @@
-"""The loops over the bytes of parked messages: the compiled ones if they were built, else `parked_reference.py`."""
+"""The loops over parked messages and their keys: the compiled ones if they were built, else `parked_reference.py`."""
 
-try:
-    from node.broker.queues.state._parked import add_records, find_slot, remove_records, take_run
+from contextlib import suppress
+from typing import TYPE_CHECKING
 
-    COMPILED = True
-except ImportError:  # installed without a compiler
-    from node.broker.queues.state.parked_reference import add_records, find_slot, remove_records, take_run
+from node.broker.queues.state import parked_reference
 
-    COMPILED = False
+loops = parked_reference
+if not TYPE_CHECKING:
+    with suppress(ImportError):  # installed without a compiler
+        from node.broker.queues.state import _parked as loops
 
-__all__ = ["COMPILED", "add_records", "find_slot", "remove_records", "take_run"]
+__all__ = ["loops"]

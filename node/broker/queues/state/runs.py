@@ -144,14 +144,3 @@ def joined(runs: list[Run]) -> list[Run]:
         else:
             result.append(run)
     return result
-
-
-def stretches(runs: list[Run]) -> list[Run]:
-    """Join the neighbours that were never delivered and differ only in their traits. Each keeps those of its first."""
-    result, head, end = [], runs[0], runs[0][FIRST] + runs[0][COUNT]
-    for run in runs[1:]:
-        if run[FIRST] != end or run[RETURNS] or head[RETURNS] or run[:FIRST] != head[:FIRST]:
-            result.append(head if end == head[FIRST] + head[COUNT] else first_part(head, end - head[FIRST]))
-            head = run
-        end = run[FIRST] + run[COUNT]
-    return [*result, first_part(head, end - head[FIRST])]

@@ -67,7 +67,7 @@ def test_dropped_keys_leave_nothing_behind():
         scene.publish(" ".join(map(chr, range(first, first + 8))))
     scene.attach(1)
     scene.publish("a")
-    assert len(scene.queue.kind.order._ranks) < 8
+    assert len(scene.queue.kind.order._ranks.by_key) < 8
 
 
 def test_deliveries_go_on_while_the_keys_are_read():

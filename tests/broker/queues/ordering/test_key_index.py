@@ -113,11 +113,19 @@ def test_compiled_loops_agree_with_their_reference(seed: int) -> None:
             yield keys[:], slots[:], loops.find_slot(keys, slots, draw.choice(KEYS), draw.randint(-99, 400))
         widths = draw.choices((0, 8, 16, 32, 63), k=packed.FIELDS)
         runs = [packed.run_of([7 + draw.getrandbits(bits) for bits in widths]) for _ in range(256)]
-        block = (packed.pack(runs), bytes(range(256)))
-        for slot in draw.sample(range(256), 256):
-            run, block = loops.take_run(*block, slot)
-            assert run == runs[slot]
-            yield block
+        blocks, tail = {0: parked_reference.Block(packed.pack(runs), bytes(range(256)))}, {0: runs[0]}
+        for position in draw.sample(range(257), 257):
+            assert loops.take_runs(blocks, tail, [position], 256) == [runs[position % 256]]
+            yield dict(blocks)
+        hashes, busy, ranks = (0, 1, 5, 77, (1 << 32) - 1), {}, parked_reference.Ranks({}, [], {})
+        for _ in range(20):
+            runs = loops.cut_by_key((1, 2, 3, 6, 0, 0, (259, 4, 5)), draw.choices(hashes, k=6))
+            loops.rank_keys(
+                ranks, [9, *loops.count_keys(busy, runs, 1)], [9, *draw.sample(hashes, 4)], busy, 3
+            )
+            turns = loops.pop_equals(ranks, 2, draw.choice(hashes).__ne__)
+            ranks.cursors.update({rank >> parked_reference.BUSY_SHIFT: rank for rank in turns.values()})
+            yield runs, turns, dict(ranks.by_key), dict(busy), loops.count_keys(busy, runs, -1), dict(busy)
 
-    assert parked_loops.COMPILED
-    assert list(outcomes(parked_loops)) == list(outcomes(parked_reference))
+    assert parked_loops.loops is not parked_reference
+    assert list(outcomes(parked_loops.loops)) == list(outcomes(parked_reference))
