@@ -34,7 +34,7 @@ COMMAND_BYTES_MAX = BATCH_BYTES_MAX // 2
 """The last span or row of a command may exceed it."""
 COMMAND_SPANS_MAX = 1024
 BLOCK_COST_BYTES: Final = 8192
-"""To translate a row with runs takes the target longer than its bytes say."""
+"""To translate a row with runs, or to index one with ids, takes the target longer than its bytes say."""
 WINDOW_BYTES = 1 << 20
 """After so many, the sender waits for the target."""
 STEP_RUNS_MAX: Final = 1024
@@ -248,7 +248,7 @@ class CopySender:
     def _send_rows(self, changed: list[Row]) -> Script:
         start = size_bytes = 0
         for stop, (key, value) in enumerate(changed, 1):
-            size_bytes += len(key) + (len(value) + BLOCK_COST_BYTES * rows.has_runs(key) if value else 0)
+            size_bytes += len(key) + (len(value) + BLOCK_COST_BYTES * rows.is_costly(key) if value else 0)
             if size_bytes >= COMMAND_BYTES_MAX:
                 yield from self._send_some_rows(changed[start:stop], size_bytes)
                 start, size_bytes = stop, 0

@@ -81,6 +81,11 @@ def has_runs(key: bytes) -> bool:
     return key.startswith(_WITH_BLOCKS, _SECTION) or is_loose(key)
 
 
+def is_costly(key: bytes) -> bool:
+    """Whether the target works on each item in it."""
+    return has_runs(key) or has_ids(key)
+
+
 def runs_of(key: bytes, value: bytes) -> list[Run]:
     """Of a row that `has_runs`."""
     if key[_SECTION] == layout.RETURNED:
