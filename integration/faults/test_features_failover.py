@@ -90,6 +90,35 @@ def test_duplicate_is_known(scenario: Scenario) -> Steps:
 
 
 @across_leaders
+def test_unique_job_and_id_in_its_window_are_known(scenario: Scenario) -> Steps:
+    """The job may come again when it has left the queue, and the id may not."""
+    declare(scenario.first, "unique", message_deduplication=True, dedup_window="1h")
+    job, once = {"x-deduplication-header": "report"}, {"x-dedup-id": "order-1"}
+    send(scenario.first, "unique", "a", headers=job | once)
+    yield
+    channel = scenario.verifier()
+    send(channel, "unique", "b", headers=job)
+    assert drain(channel, "unique") == ["a"]
+    send(channel, "unique", "c", headers=once)
+    send(channel, "unique", "d", headers=job)
+    assert drain(channel, "unique") == ["d"]
+
+
+@across_leaders
+def test_rates_stay_spent(scenario: Scenario) -> Steps:
+    """A new leader gives neither the queue nor a key a second burst, and serves the other keys."""
+    declare(scenario.first, "rate", delivery_rate="1/h")
+    declare(scenario.first, "fair", fair_by="header:tenant", key_delivery_rate="1/h")
+    for queue in ("rate", "fair"):
+        send(scenario.first, queue, "a", "b", headers={"tenant": "busy"})
+        assert drain(scenario.first, queue) == ["a"]
+        send(scenario.first, queue, "c", headers={"tenant": "quiet"})
+    yield
+    channel = scenario.verifier()
+    assert (drain(channel, "rate"), drain(channel, "fair")) == ([], ["c"])
+
+
+@across_leaders
 def test_transaction_is_done_or_not(scenario: Scenario) -> Steps:
     """A commit that was answered stays; what was not committed on a node that died is not there."""
     declare(scenario.first, "tx")
