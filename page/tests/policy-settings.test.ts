@@ -14,6 +14,8 @@ test("numbers become numbers, and what is none goes to the node as it is", () =>
 test("true and false become booleans", () => {
   const values = ["true", "false", ""].map((text) => definitionOf(SETTINGS, { "message-deduplication": text }, {})["message-deduplication"]);
   assert.deepEqual(values, [true, false, undefined]);
+  const off = definitionOf(SETTINGS, { "message-deduplication": "false" }, { "x-message-deduplication": true });
+  assert.deepEqual(off, { "message-deduplication": false });
 });
 
 test("the default exchange has a name in the form only", () => {

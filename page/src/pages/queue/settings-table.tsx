@@ -26,7 +26,7 @@ export function Settings({ queue, onChange }: { queue: Queue; onChange: () => vo
                 <td><code>{JSON.stringify(setting.value)}</code> <small class="hint">{humanized(name, setting.value)}</small></td>
                 <td class="hint">
                   <Source vhost={queue.vhost} of={setting} />
-                  {setting.no_effect && <div><strong>{texts.noEffect}</strong> <span lang="en">{setting.no_effect}</span></div>}
+                  {setting.no_effect && <div class="named"><strong>{texts.noEffect}</strong> <span lang="en">{setting.no_effect}</span></div>}
                 </td>
               </tr>
             ))}

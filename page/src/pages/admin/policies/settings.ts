@@ -40,6 +40,7 @@ export function settingsFor(kind: PolicyKind, applyTo: string): PolicySetting[] 
 /** A definition's value as input text. */
 export function toFieldText({ kind }: PolicySetting, value: unknown): string {
   if (value === undefined) return "";
+  if (kind === "boolean") return String(/^(true|1)$/i.test(String(value)));
   return kind === "exchange" && value === "" ? DEFAULT_EXCHANGE : String(value);
 }
 
@@ -47,7 +48,8 @@ export function toFieldText({ kind }: PolicySetting, value: unknown): string {
 export function definitionOf(
   settings: readonly PolicySetting[], form: Readonly<Record<string, string>>, before: Readonly<Record<string, unknown>>,
 ): Record<string, unknown> {
-  const others = Object.entries(before).filter(([key]) => !SETTINGS.some((each) => each.key === key));
+  // RabbitMQ's deduplication plugin spells its key with "x-". A value in the form replaces that too.
+  const others = Object.entries(before).filter(([key]) => !SETTINGS.some((each) => each.key === key || (`x-${each.key}` === key && form[each.key])));
   const entries = settings.filter(({ key }) => (form[key] ?? "") !== "").map((each) => [each.key, valueOf(each, form[each.key]!)]);
   return Object.fromEntries([...others, ...entries]);
 }
