@@ -31,6 +31,7 @@ from node.broker.queues.commands import CommandKind, MalformedCommand, Marks, fr
 from node.broker.queues.commands.forgetting import Remembered
 from node.broker.queues.commands.special_ids import AUDIT_UIDS
 from node.broker.queues.consumer_summary import ConsumerSummary, summarize
+from node.broker.queues.dedup_summary import DedupSummary
 from node.broker.queues.effect_buffer import EffectBuffer, by_queue, new_counts
 from node.broker.queues.engine import STEP_TIMERS_MAX, Engine
 from node.broker.queues.handlers import admin, gets, reconfigure
@@ -47,7 +48,7 @@ from node.broker.queues.replay.summary import HistorySummary, summarize_history
 from node.broker.queues.state.books import Departure, Exit
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.dead_letter_outbox import DeadLetter
-from node.broker.queues.state.dedup import NO_IDS, DedupSummary
+from node.broker.queues.state.dedup import NO_IDS
 from node.broker.queues.state.history import History
 from node.broker.queues.state.queue import TIME_MAX, Queue
 from node.broker.queues.state.refcounts import EntryRefCounts, LiveSnapshot

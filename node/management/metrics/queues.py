@@ -8,10 +8,10 @@ from operator import attrgetter, itemgetter
 from typing import Any, Final, NamedTuple, TypeVar
 
 from node.broker.metadata.records import QueueRecord
+from node.broker.queues.dedup_summary import DedupSummary
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.ordering.summary import OrderSummary
 from node.broker.queues.replay.summary import HistorySummary
-from node.broker.queues.state.dedup import DedupSummary
 from node.core import NodeCore
 from node.management.metrics.exposition import Column, Parts, label, series
 from node.management.stats.replicas import read_oldest_s

@@ -10,9 +10,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from hashlib import blake2s
 from itertools import compress
-from typing import Final, NamedTuple
+from typing import Final
 
 from node.broker.queue_arguments import Settings, age_ms
+from node.broker.queues.dedup_summary import IDS_MAX, TIMED_IDS_MAX, DedupSummary
 from node.broker.queues.state.digest_log import (
     CHUNK_IDS,
     CHUNK_SHIFT,
@@ -23,9 +24,6 @@ from node.broker.queues.state.digest_log import (
     DigestLog,
 )
 
-IDS_MAX = 8192
-TIMED_IDS_MAX = 1_000_000
-"""The default of x-dedup-max, if there is an x-dedup-window."""
 TIMER_STEP_MS: Final = 1000
 """The timers of all queues fire together. They only free memory: a publish does not wait for them."""
 
@@ -60,17 +58,6 @@ class IdLimits:
     evicted: int = 0
     evicted_ms: int = 0
     lasted_ms: int = 0
-
-
-class DedupSummary(NamedTuple):
-    """See `IdLimits`. The times are those of the shard, and only a queue with a window has any."""
-
-    ids: int = 0
-    max_ids: int = 0
-    oldest_at_ms: int | None = None
-    evicted_early: int = 0
-    evicted_early_at_ms: int | None = None
-    lasted_ms: int | None = None
 
 
 class DedupWindow:

@@ -13,9 +13,9 @@ from cluster.roster import node_name_of
 from cluster.types import owner_of
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.books_summary import BooksSummary
+from node.broker.queues.dedup_summary import DedupSummary
 from node.broker.queues.ordering.summary import FairSummary, OrderSummary
 from node.broker.queues.replay.summary import HistorySummary, ReplayProgress
-from node.broker.queues.state.dedup import DedupSummary
 from node.management.api.rate_details import show_lengths
 from node.management.api.request import ApiRequest, ManagedNode
 from node.management.api.resources.config.policies import queue_policy_fields

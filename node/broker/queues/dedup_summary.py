@@ -1,0 +1,18 @@
+"""What the management knows of a queue's deduplication ids."""
+
+from typing import NamedTuple
+
+IDS_MAX = 8192
+TIMED_IDS_MAX = 1_000_000
+"""The default of x-dedup-max, if there is an x-dedup-window."""
+
+
+class DedupSummary(NamedTuple):
+    """See `IdLimits`. The times are those of the shard, and only a queue with a window has any."""
+
+    ids: int = 0
+    max_ids: int = 0
+    oldest_at_ms: int | None = None
+    evicted_early: int = 0
+    evicted_early_at_ms: int | None = None
+    lasted_ms: int | None = None
