@@ -18,6 +18,7 @@ from node.broker.metadata.policies.lookup import PolicyLookup, VhostPolicies
 from node.broker.metadata.policies.policy import Policy, first_matching
 from node.broker.metadata.records import ExchangeRecord, QueueRecord
 from node.broker.queue_arguments import NEVER_REACHED_BYTES, Settings, age_ms, interval_ns
+from node.broker.queues.dedup_summary import IDS_MAX, TIMED_IDS_MAX
 from node.broker.queues.replay.summary import HistorySummary
 from node.broker.regex.compiler import compile_pattern
 from node.broker.version import Behaviour
@@ -262,10 +263,13 @@ def _of_deduplication(old: Settings, new: Settings) -> Iterator[_Finding]:
     elif old.is_unique and not new.is_unique:
         yield Effect.ADMITS_DUPLICATES, "message-deduplication ends: the same job can be queued several times"
     forgotten = "ids may be forgotten sooner, and a message that is sent again after that is stored twice"
-    if age_ms(new.dedup_window) < age_ms(old.dedup_window):
-        yield Effect.ADMITS_DUPLICATES, f"dedup-window {new.dedup_window or 'ends'}: {forgotten}"
-    if new.dedup_ids_max < old.dedup_ids_max:
-        yield Effect.ADMITS_DUPLICATES, f"dedup-max {new.dedup_ids_max or 'ends'}: {forgotten}"
+    if 0 < age_ms(new.dedup_window) < age_ms(old.dedup_window):
+        yield Effect.ADMITS_DUPLICATES, f"dedup-window {new.dedup_window}: {forgotten}"
+    was, now = [
+        each.dedup_ids_max or (TIMED_IDS_MAX if each.dedup_window else IDS_MAX) for each in (old, new)
+    ]
+    if now < was:
+        yield Effect.ADMITS_DUPLICATES, f"dedup-max falls to {now:,}: {forgotten}"
 
 
 def _of_length(old: Settings, new: Settings, held: QueueStats | None, fate: str) -> Iterator[str]:
