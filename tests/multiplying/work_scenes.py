@@ -292,6 +292,7 @@ SHARD_SCENES = (
     _scene("dead letters", "backlog", _publish, x_max_length=1, x_dead_letter_exchange="x", **_COUNTED),
     _scene("ordered", "backlog", _publish, **_ORDERED),
     _scene("parked", "backlog", _held, x_message_ttl=HOUR_MS, **_ORDERED, **_COUNTED),
+    _scene("fair", "backlog", _held, x_fair_by="routing-key", x_key_delivery_rate="1/s", x_key_max_unacked=1),
     _scene("retaining", "backlog", _acked, x_retain_acked="1h", **_COUNTED),
     _scene("stream", "backlog", _one_by_one, x_max_age="1h", **_STREAM),
     _scene("unacked", "deliveries", _held, **_COUNTED),
