@@ -9,6 +9,7 @@ from collections.abc import Iterable, Sequence
 from typing import ClassVar, Generic, TypeVar
 
 from cluster.replication.state_machine import Meta
+from cluster.replication.steps import Steps
 from node.broker.effects import Pending, QueueFlow, Rejection
 from node.broker.queue_arguments import Settings
 from node.broker.queues.commands import MessageOptions, Range
@@ -240,8 +241,9 @@ class Kind(Generic[Q, E]):
         """Its rows that are saved like the blocks of a lane."""
         return {}
 
-    def restore_blocks(self, queue: Q) -> None:
+    def restore_blocks(self, queue: Q) -> Steps[None]:
         """Read those from `Queue.saved_blocks`, and build its indexes. The queue has all its other state."""
+        yield from ()
 
 
 class EndedKind(Kind[Q, E]):

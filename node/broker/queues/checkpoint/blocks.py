@@ -114,7 +114,7 @@ def restore(queue: Queue) -> Steps[None]:
             yield
     if queue.unique_ids is not None:
         yield from queue.unique_ids.restore(saved.get((UNIQUE_IDS, 0), {}))
-    queue.kind.restore_blocks(queue)
+    yield from queue.kind.restore_blocks(queue)
 
 
 def checked(block: bytes, fields: int) -> bytes:

@@ -123,6 +123,10 @@ class FairOrder(KeyOrder):
     def refresh(self, queue: Queue) -> None:
         """Rank the keys that have a token again, and bound the indexes."""
         super().refresh(queue)
+        if not (queue.ready_count or self.busy):  # an emptied dict keeps its room
+            self.busy.clear()
+            self._clear(self._ranks.cursors)
+            return
         (ranks, heap, cursors), refilled = self._ranks, []
         while self._refills and self._refills[0][0] <= self._limits.now_ns:
             refilled.append(heappop(self._refills)[1])

@@ -4,6 +4,7 @@ from dataclasses import replace
 from itertools import chain
 
 from cluster.replication.state_machine import Meta
+from cluster.replication.steps import Steps
 from node.broker.effects import Pending, QueueFlow
 from node.broker.queue_arguments import Settings
 from node.broker.queues.engine import Engine
@@ -152,8 +153,8 @@ class KeyedKind(FifoKind):
         values = rows.values_of(self.order, self.limits)
         return values | rows.index_of(self.order) if version >= Behaviour.RELEASE_1_0 else values
 
-    def restore_blocks(self, queue: Queue) -> None:
-        rows.restore(queue, self.order, self.limits)
+    def restore_blocks(self, queue: Queue) -> Steps[None]:
+        yield from rows.restore(queue, self.order, self.limits)
         self._index(queue)
 
     def count_memory(self, uid: int, sizes: Sizes) -> None:

@@ -1,7 +1,6 @@
 """The limits on the deliveries of a queue and of each of its keys: rates, and messages in work at once."""
 
 from collections import OrderedDict
-from collections.abc import Mapping
 from typing import Final
 
 from cluster.token_bucket import UNLIMITED, Rate
@@ -62,13 +61,13 @@ class KeyBuckets:
     def pack(self) -> dict[int, bytes]:
         return {**self._blocks, **self._packed_tail()}
 
-    def restore(self, blocks: Mapping[int, bytes]) -> None:
-        for number, block in sorted(blocks.items()):
-            self.states.update(records := _records_of(block))
-            if len(records) == BLOCK_RECORDS:
-                self._blocks[number] = block
-            else:
-                self._tail = records
+    def restore(self, number: int, block: bytes) -> None:
+        """Take the next of the blocks that `pack` has returned."""
+        self.states.update(records := _records_of(block))
+        if len(records) == BLOCK_RECORDS:
+            self._blocks[number] = block
+        else:
+            self._tail = records
 
     def _packed_tail(self) -> dict[int, bytes]:
         number, tail = next(reversed(self._blocks), -1) + 1, self._tail

@@ -2,6 +2,7 @@
 
 import struct
 
+from cluster.replication.steps import Steps
 from node.broker.queues.checkpoint.blocks import checked, count_ready
 from node.broker.queues.checkpoint.layout import ORDER
 from node.broker.queues.kind import Blocks
@@ -50,7 +51,7 @@ def index_of(order: KeyOrder) -> Blocks:
     return {KEY_SPANS: {0: spans}, KEY_SEGMENTS: segments}
 
 
-def restore(queue: Queue, order: KeyOrder, limits: Limits) -> None:
+def restore(queue: Queue, order: KeyOrder, limits: Limits) -> Steps[None]:
     saved = queue.saved_blocks
     for value in saved.get(HEAD, {}).values():
         order.parked.end, rekeying = HEAD_VALUE.unpack(value)
@@ -60,10 +61,13 @@ def restore(queue: Queue, order: KeyOrder, limits: Limits) -> None:
         order.restore_cursors(_decode_table(saved.get(CURSORS)))
     for value in saved.get(CLOCK, {}).values():
         limits.now_ns, limits.served_ts, limits.state = CLOCK_VALUE.unpack(value)
-    limits.buckets.restore({number: checked(block, 2) for number, block in saved.get(BUCKETS, {}).items()})
+    for number, block in sorted(saved.get(BUCKETS, {}).items()):
+        limits.buckets.restore(number, checked(block, 2))
+        yield
     runs, slots = saved.get(PARKED_RUNS, {}), saved.get(PARKED_SLOTS, {})
     for block in runs.values():
         count_ready(queue, checked(block, packed.FIELDS))
+        yield
     if any(columns.length(runs[number]) != len(slots.get(number, b"")) for number in runs):
         raise ValueError(f"queue {queue.uid} has parked runs without their positions")
     index = (saved[KEY_SPANS][0], saved[KEY_SEGMENTS]) if KEY_SPANS in saved else None

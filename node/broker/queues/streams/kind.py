@@ -6,6 +6,7 @@ from itertools import chain
 from typing import Any, Final
 
 from cluster.replication import incarnations
+from cluster.replication.steps import Steps
 from node.broker.effects import Rejection
 from node.broker.queues import retention
 from node.broker.queues.checkpoint.layout import PUBLISHER, QUEUE_KEY, STORED_OFFSET
@@ -233,8 +234,9 @@ class StreamKind(Kind[Queue, Engine]):
         else:
             self.stream.offsets.restore(name, StoredOffset(*_OFFSET_VALUE.unpack(value)))
 
-    def restore_blocks(self, queue: Queue) -> None:
+    def restore_blocks(self, queue: Queue) -> Steps[None]:
         groups.index(queue, self.stream)
+        yield
 
     def count_memory(self, uid: int, sizes: Sizes) -> None:
         stream = self.stream
