@@ -57,6 +57,7 @@ from node.control.usage_reports import DiskGauges, UsageReports
 from node.relay.endpoint import RelayEndpoint
 from node.relay.frames import FrameCodec
 from node.session.context import SessionOptions
+from node.session.delivery.consumer_ids import first_consumer_id
 from node.session.delivery.outlines import Outlines
 from node.session.frontend import Frontend
 from node.session.interfaces import Output
@@ -668,11 +669,3 @@ class NodeCore:
                 del self._forwarded[group]
             if replies:
                 self.frontend.on_effects(group, replies)
-
-
-def first_consumer_id(boot: int) -> int:
-    """Each process counts from a place of its own, because boot epochs rise by random steps.
-
-    The ids lie above those of release 1.0, which counts from 1, and below 2**53, so that JSON keeps them exact.
-    """
-    return (1 << 52) + (boot << 27) % (1 << 51)

@@ -17,7 +17,7 @@ from node.broker.effects import Cancelled, Challenged, Followed, Recall, Reply, 
 from node.broker.queues.commands.special_ids import UNWARNED
 from node.broker.version import NEWEST
 from node.control.usage_reports import DiskGauges
-from node.core import NodeCore, first_consumer_id
+from node.core import NodeCore
 from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.session.session import AmqpSession
 from node.protocols.mqtt.session.service import MqttService
@@ -25,6 +25,7 @@ from node.protocols.mqtt.session.session import MqttSession
 from node.runtime.protocols.mqtt import mqtt_services
 from node.session.access.token_scopes import Identity
 from node.session.context import SessionOptions
+from node.session.delivery.consumer_ids import RANGE_IDS, first_consumer_id
 from node.session.frontend import Frontend
 from node.session.interfaces import (
     CheckLogin,
@@ -287,7 +288,7 @@ class SimCluster:
             disk=DiskGauges(),
         )
         core.frontend.__class__ = WatchedFrontend
-        core.consumer_ids = range(first_consumer_id(sim.boot), first_consumer_id(sim.boot) + (1 << 27))
+        core.consumer_ids = range(first_consumer_id(sim.boot), first_consumer_id(sim.boot) + RANGE_IDS)
         core.metadata_checks = self.metadata_checks  # type: ignore[attr-defined]
         self.metadata_checks.watch(core)
         self.cores[sim.id] = core

@@ -33,6 +33,7 @@ from node.management.stats.replicas import ShardCursors
 from node.management.stats.sole_clients import SoleClients, find_sole_clients
 from node.management.stats.streams import Cursor
 from node.session.clients.client import Kind, Row
+from node.session.delivery.consumer_ids import shown_id
 from node.session.monitoring.stats import STATES
 from node.system.cooperative import filter_cooperatively, map_cooperatively
 
@@ -305,9 +306,9 @@ def _show_consumer(
     last = {name: row[name] for name in _LAST_FIELDS if name in row}
     row = {name: value for name, value in row.items() if name not in last}
     if queue is None:
-        return {**row, "consumer_timeout": 0, **last}
+        return {**with_shown_id(row), "consumer_timeout": 0, **last}
     timeout_ms = row["arguments"].get("x-consumer-timeout") or queue.settings.consumer_timeout_ms
-    shown = {**row, "consumer_timeout": timeout_ms}
+    shown = {**with_shown_id(row), "consumer_timeout": timeout_ms}
     active = clients[queue.uid].consumer if queue.uid in clients else None
     if active is not None and "consumer_id" in row:
         is_active = (request.node.names.get(active[0]), active[1]) == _key_of(row)
@@ -317,6 +318,10 @@ def _show_consumer(
         if cursor.is_standby:
             shown |= {"active": False, "activity_status": "waiting"}
     return shown | last
+
+
+def with_shown_id(row: Row) -> Row:
+    return {**row, "consumer_id": shown_id(row["consumer_id"])} if "consumer_id" in row else row
 
 
 def _queue_of(request: ApiRequest, consumer: Row) -> QueueRecord | None:

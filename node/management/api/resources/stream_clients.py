@@ -6,7 +6,7 @@ from typing import Any
 from node.management.api import errors
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
-from node.management.api.resources.connections import (
+from node.management.api.resources.connections import with_shown_id, (
     client_rows,
     close_connection,
     cursors_of,
@@ -118,9 +118,9 @@ async def _with_lags(request: ApiRequest, rows: Sequence[Row]) -> list[Row]:
         details = row["connection_details"]
         cursor: Cursor | None = cursors.get((details.get("process", details["node"]), row["consumer_id"]))
         if cursor is None:
-            return row
+            return with_shown_id(row)
         return {
-            **row,
+            **with_shown_id(row),
             "offset": row["offset"] if row["consumed"] else cursor.offset,
             "offset_lag": cursor.lag,
         }

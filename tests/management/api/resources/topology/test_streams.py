@@ -246,6 +246,7 @@ def test_consumers_show_their_lag_and_a_standby_is_not_active(api: ApiDriver) ->
     api.alone.wait(100)
     api("POST", f"{LOG}/truncate", {"before_offset": 4})
     consumers = sorted(api("GET", "consumers").json, key=lambda each: each["consumer_id"])
+    assert all(0 < each["consumer_id"] < 1000 for each in consumers)
     assert [(each["active"], each["activity_status"], each["stream"]) for each in consumers] == [
         (True, "up", {"offset": 7, "lag": 3, "missed": 0}),
         (False, "waiting", {"offset": 7, "lag": 3, "missed": 0}),
