@@ -328,7 +328,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
                 traffic.redeliver += count
 
     def write_shared(self, consumer: ClientConsumer, piece: Slice, records: SharedRecords) -> bool:
-        if self.limit is not None or self.session.vhost in self.session.context.firehose.vhosts:
+        if self.session.vhost in self.session.context.firehose.vhosts:
             return False
         self.write_records(records.data, 0, piece, consumer.head, 0 if consumer.no_ack else consumer.id)
         for traffic in self.holders[consumer.id].traffic:
@@ -336,6 +336,8 @@ class ClientChannel(Sequencer[ChannelEvent]):
                 traffic.deliver_no_ack += records.count
             else:
                 traffic.deliver += records.count
+            if piece.redelivered:
+                traffic.redeliver += records.count
         return True
 
     def _adapt(self, consumer: ClientConsumer, piece: Slice, data: bytes, offset: int) -> tuple[bytes, int]:

@@ -13,6 +13,7 @@ done. Its states: `TRANSITIONS`.
 """
 
 from enum import Enum, auto
+from itertools import chain
 from typing import ClassVar, Final, Literal, Protocol
 
 from cluster.interfaces import LostEntry, RepairPending
@@ -25,7 +26,7 @@ from node.session.clients.connection import ClientConnection, Flushable
 from node.session.delivery.locator import Locator
 from node.session.delivery.progress import Progress, Stopwatch
 from node.session.delivery.read_ahead import AckRate, ReadAheadBuffer
-from node.session.delivery.shared_slices import SharedRecords
+from node.session.delivery.shared_slices import JOINED_BYTES_MAX, SharedRecords, join
 from node.session.faults import Faults
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX, OutputBudget
 from node.session.interfaces import NodeInterface
@@ -424,6 +425,8 @@ class ClientConsumer:
         has_room = session.writable and session.budget_bytes > 0 and consumers.output_budget.may_send(session)
         if not has_room or shared is None or self.id in consumers.notes.by_holder:
             return False
+        if type(self) is ClientConsumer and writer.limit is not None:  # it was set after `takes_shared`
+            return False
         piece = _new(Slice, (shared.slices[0][0], 0, 0, count, buffer.end_id - count, False, 0, 0))
         buffer.shared, buffer.count, self._low_water = None, 0, 0
         if not writer.write_shared(self, piece, records):
@@ -465,11 +468,16 @@ class ClientConsumer:
             credit = min(credit, limit.credit, count_max)
         elif self.reads_stream:
             credit = min(credit, count_max)
-        consumers, has_sent, now_ms = self._consumers, False, 0
+        consumers, has_sent, now_ms, may_join = self._consumers, False, 0, portion == UNLIMITED
         while credit > 0 and buffer.count and session.budget_bytes > 0 and session.writable:
             piece, held = buffer.take(credit if credit < portion else portion), self.unacked
+            may_join = may_join and (self.may_be_scheduled or piece.redelivered) and piece.count < credit
             try:
-                writer.write(self, piece)
+                if may_join and buffer.count and (joined := self._write_joined(writer, piece, credit)):
+                    (piece, waits), due_ms = joined, 0
+                else:
+                    writer.write(self, piece)
+                    may_join, waits, due_ms = False, 0, consumers.locator.due_ms
             except LostEntry:  # settle these messages, so that those behind them go on
                 consumers.node.submit(self.group, commands.settle(self.id, [piece.ids]))
                 continue
@@ -497,12 +505,38 @@ class ClientConsumer:
             elif limit is not None:
                 limit.sent(self.id, count)
             now_ms = now_ms or consumers.stopwatch.now_ms()
-            self.progress.sent(self.uid, piece, self.unacked - held, consumers.locator.due_ms, now_ms)
+            self.progress.sent(self.uid, piece, self.unacked - held, due_ms, now_ms, waits)
         if credit > 0 and buffer.count:
             self._stall(session)
         elif session.stalled:
             session.stalled.pop(self.id, None)
         return has_sent
+
+    def _write_joined(self, writer: DeliveryWriter, first: Slice, credit: int) -> tuple[Slice, int] | None:
+        """Write a slice that was taken, and those behind it, as one. Keys and redeliveries make many small slices.
+
+        Returns a slice with all their ids, and their times in the queue. None: nothing has happened.
+        """
+        consumers, buffer, stopwatch = self._consumers, self.read_ahead, self._consumers.stopwatch
+        if type(self) is not ClientConsumer or self.id in consumers.notes.by_holder:
+            return None  # these need the place of each message
+        slices, bytes_max = (
+            chain((first,), buffer.peek(credit)),
+            min(writer.session.budget_bytes, JOINED_BYTES_MAX),
+        )
+        cluster_ms = stopwatch.now_ms() - stopwatch.clock.ahead_ms
+        records = join(consumers.locator, self.group, slices, credit, bytes_max, cluster_ms)
+        if records.count <= first.count:
+            return None
+        piece, others = (
+            _new(Slice, (*first[:3], records.count, *first[4:])),
+            buffer.take_slices(records.count - first.count),
+        )
+        if writer.write_shared(self, piece, records):
+            return piece, records.waits
+        for each in reversed(others):
+            buffer.put_back(each)
+        return None
 
     def _portion(self, session: ClientConnection) -> int:
         """How many messages it may write while the output budget is used up."""

@@ -156,6 +156,19 @@ class ReadAheadBuffer:
         self.count -= count
         return piece
 
+    def take_slices(self, count: int) -> list[Slice]:
+        """Remove and return the slices that hold exactly the next `count` messages."""
+        slices, taken = self._slices, list[Slice]()
+        self.count -= count
+        if not self.count:
+            self._slices = []
+            return list(slices)
+        while count:
+            taken.append(slices[0])
+            count -= slices[0].count
+            del slices[0]
+        return taken
+
     def put_back(self, piece: Slice) -> None:
         """Undo the last `take`, because the slice cannot be sent yet."""
         self._slices.insert(0, piece)

@@ -1,6 +1,6 @@
 """Messages that many consumers get alike. They wait as one object, and are located and decoded once in a turn."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any, Final, TypeVar
 
 from cluster.interfaces import LostEntry, RepairPending
@@ -36,24 +36,41 @@ class SharedSlices:
 
     def read(self, locator: Locator, now_ms: int, ahead_ms: int) -> "SharedRecords | None":
         """None: each consumer must take them slice by slice, and deal with what the locator raises."""
-        records, waits, size_bytes = [], 0, 0
-        for piece in self.slices:
-            try:
-                data, offset = locator.locate(self.group, piece)
-            except (RepairPending, LostEntry, PartlyLost, InternalError):
-                return None
-            end = codec.skip(data, offset, piece.count)
-            size_bytes += end - offset
-            if size_bytes > JOINED_BYTES_MAX:
-                return None
-            records.append(data[offset:end])
-            if locator.due_ms:
-                waits += pack_times(IN_QUEUE, now_ms - ahead_ms - locator.due_ms, piece.count)
-        return SharedRecords(b"".join(records), self.count, waits)
+        records = join(locator, self.group, self.slices, self.count, JOINED_BYTES_MAX, now_ms - ahead_ms)
+        return records if records.count == self.count else None
+
+
+def join(  # noqa: PLR0917 - what to read, then its bounds
+    locator: Locator, group: int, slices: Iterable[Slice], count_max: int, bytes_max: int, cluster_ms: int
+) -> "SharedRecords":
+    """The records of the first slices, as far as they can be read, fit the bounds, and can be written as one."""
+    records, total, expected = list[bytes](), 0, None
+    by_due: dict[int, int] = {}
+    for piece in slices:
+        _, _, _, count, first_id, is_redelivered, _, delivery_count = piece
+        traits = (first_id - total, is_redelivered, delivery_count)
+        if total + count > count_max or traits != (expected := expected or traits):
+            break
+        try:
+            data, offset = locator.locate(group, piece)
+        except (RepairPending, LostEntry, PartlyLost, InternalError):
+            break
+        end = codec.skip(data, offset, count)
+        bytes_max -= end - offset
+        if bytes_max < 0:
+            break
+        records += (data[offset:end],)
+        total += count
+        if (due_ms := locator.due_ms) and not is_redelivered:
+            by_due[due_ms] = by_due[due_ms] + count if due_ms in by_due else count
+    waits = 0
+    for due_ms in by_due:  # noqa: PLC0206 - it saves a call
+        waits += pack_times(IN_QUEUE, cluster_ms - due_ms, by_due[due_ms])
+    return SharedRecords(b"".join(records), total, waits)
 
 
 class SharedRecords:
-    """The records of `SharedSlices`, joined. They hold only for the turn in which they were read, as the leases do.
+    """The records of several slices, joined. They hold only for the turn in which they were read, as the leases do.
 
     Args:
         waits: their times in the queue, as `Latencies.add` takes them.

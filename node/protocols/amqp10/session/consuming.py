@@ -22,6 +22,7 @@ from node.session.channels.settle import RETURNS
 from node.session.clients.client import ClientSession
 from node.session.delivery.client_credit import ClientCredit
 from node.session.delivery.consumer import ClientConsumer
+from node.session.delivery.shared_slices import SharedRecords
 from node.session.pending_requests import Script
 from node.session.topology.lookup import query_state
 
@@ -100,6 +101,12 @@ class ConsumingLink(LinkChannel):
                 raise PartlyLost(piece, piece.count // 2) from None
             consumer.read_ahead.put_back(piece)
             self.fail(error)
+
+    def write_shared(self, consumer: ClientConsumer, piece: Slice, records: SharedRecords) -> bool:
+        try:
+            return super().write_shared(consumer, piece, records)
+        except ContentTooLarge:
+            return False
 
     def write_records(self, data: bytes, offset: int, piece: Slice, head: bytes, holder: int) -> None:  # noqa: ARG002 - an override
         wire = self.wire

@@ -314,11 +314,13 @@ def test_consumer_timeout_detaches_and_requeues(site: Site) -> None:
 
 
 @pytest.mark.parametrize(("mode", "left"), [(p.SEND_MIXED, [0, 1, 2, 3]), (p.SEND_SETTLED, [2, 3])])
+@pytest.mark.parametrize("is_fair", [False, True])
 def test_message_above_the_clients_size_ends_the_link_and_stays(
-    site: Site, mode: int, left: list[int]
+    site: Site, mode: int, left: list[int], is_fair: bool
 ) -> None:
-    site.declare()
-    site.fill(numbered(0), numbered(1), numbered(2, 2000), numbered(3))
+    site.declare({"x-fair-by": "routing-key"} if is_fair else None)
+    site.fill(numbered(0))
+    site.fill(numbered(1), numbered(2, 2000), numbered(3))
     link = site.receiver(9, max_message_size=1000, snd_settle_mode=mode)
     assert (numbers(link), link.error.condition) == ([0, 1], "amqp:link:message-size-exceeded")
     assert numbers(site.receiver(9)) == left
