@@ -431,12 +431,14 @@ def _getter_of(channel: ClientChannel, record: QueueRecord) -> Getter:
         )
     getter = channel.getters.get(record.uid)
     if getter is not None and getter.group == record.group and not getter.has_moved:
+        getter.is_urgent = settings.is_unique
         return getter
     if getter is None and (refusal := session.context.memory.take(session, charges.GETTER)):
         raise ResourceError(refusal)
     getter = channel.getters[record.uid] = Getter(
         session.context.consumers, record.group, record.uid, channel.id
     )
+    getter.is_urgent = settings.is_unique
     traffic = (channel.traffic, session.context.counters.queue(record.uid), session.traffic)
     channel.holders[getter.id] = Holder(
         record.group, record.uid, name, traffic, ConsumerOptions({}), getter.progress, getter
