@@ -1,4 +1,4 @@
-"""The ids of consumers. Each process counts in a range of its own, because a shard may name one of its predecessor's."""
+"""The ids of consumers. Each process counts in a range of its own, for a shard may still name earlier ones."""
 
 from typing import Final
 

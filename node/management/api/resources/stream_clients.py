@@ -6,11 +6,12 @@ from typing import Any
 from node.management.api import errors
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
-from node.management.api.resources.connections import with_shown_id, (
+from node.management.api.resources.connections import (
     client_rows,
     close_connection,
     cursors_of,
     find_connection,
+    with_shown_id,
 )
 from node.management.api.responses.pagination import Listing
 from node.management.stats.stream_clients import Role, StreamClients
