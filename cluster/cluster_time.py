@@ -117,8 +117,10 @@ class Clock:
         }
         clocks = sorted((by_node | {self._own_name: 0}).values())
         reached = clocks[max(0, len(clocks) - self._majority)]
-        self._set_skew(-reached if abs(reached) > CLOSE_MS else 0)
-        self._is_skewed = max(clocks[-1], -clocks[0]) > CLOSE_MS
+        # Without hysteresis, a clock at the threshold would make its logs leap by a second and wait, again and again.
+        close_ms = CLOSE_MS // 2 if self.ahead_ms else CLOSE_MS
+        self._set_skew(-reached if abs(reached) > close_ms else 0)
+        self._is_skewed = bool(self.ahead_ms) or max(clocks[-1], -clocks[0]) > CLOSE_MS
 
     def _set_skew(self, ahead_ms: int) -> None:
         if ahead_ms and not self.ahead_ms:

@@ -62,7 +62,7 @@ class Alarms:
         clock = host.clock
         if self._health.stalls.stands_still(host.node):
             return  # the clocks that it reads are old by then
-        if clock.ahead_ms and clock.now_ms - clock.ahead_since_ms > CLOCK_MS_MAX:
+        if abs(clock.ahead_ms) > CLOSE_MS and clock.now_ms - clock.ahead_since_ms > CLOCK_MS_MAX:
             side = "ahead of" if clock.ahead_ms > 0 else "behind"
             text = (
                 f"the clock of this node is {abs(clock.ahead_ms) // 1000} s {side} the other nodes' clocks, "

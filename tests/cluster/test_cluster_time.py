@@ -84,6 +84,15 @@ def test_paused_node_does_not_take_its_pause_for_an_error() -> None:
     assert (clock.ts, clock.ahead_ms) == (NOW + 10_000, 0)
 
 
+def test_clock_that_was_wrong_is_believed_again_only_when_it_is_much_closer() -> None:
+    clock = received(CLOSE_MS + 1, 0, 0)
+    for error_ms, ahead_ms in ((CLOSE_MS, CLOSE_MS), (600, 600), (500, 0), (CLOSE_MS, 0)):
+        for node in (2, 3):
+            clock.observe(node, clock.now_ms - error_ms)
+        clock.advance(clock.now_ms)
+        assert clock.ahead_ms == ahead_ms
+
+
 def test_difference_of_clocks_is_counted_from_its_begin() -> None:
     """An alarm tells since when."""
     clock = received(HOUR, 0, 0)
