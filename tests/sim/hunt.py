@@ -20,6 +20,7 @@ from tests.sim.mutants import (
     backups,
     books,
     clocks,
+    delivery_limits,
     disks,
     divergence,
     general,
@@ -82,6 +83,7 @@ MUTANTS = {
         *tracing.MUTANTS,
         *memory.SWARM_MUTANTS,
     ],
+    "limits": delivery_limits.MUTANTS,
     "links": links.MUTANTS,
     "mqtt": mqtt.MUTANTS,
     "mqtt-lag": mqtt.SLOW_LINK_MUTANTS,
@@ -163,14 +165,14 @@ def _replica_failure(seed: int) -> str:
 
 
 RUNS = {
-    "swarm": _failure_of("swarm"),
+    "swarm": lambda seed: swarm.run_without_limits(seed).failure,
     "cluster": _failure_of("fixed"),
     "liveness": _failure_of("fixed", "liveness"),
     "members": _failure_of("queues"),
     **{name: lambda seed, script=script: script(seed).execute().failure for name, script in SCRIPTS.items()},
     **{
         name: _failure_of(name)
-        for name in ("streams", "groups", "links", "mqtt", "recovery", "rollbacks", "standby")
+        for name in ("streams", "groups", "limits", "links", "mqtt", "recovery", "rollbacks", "standby")
     },
     "mqtt-lag": _slow_link_failure,
     "relay": _relay_failure,

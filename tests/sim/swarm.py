@@ -13,6 +13,7 @@ from itertools import combinations
 from tests.sim import features, pace
 from tests.sim.backups import Backups, Relay
 from tests.sim.fanout import WideFanout
+from tests.sim.features.delivery_limits import DeliveryLimits
 from tests.sim.features.key_order import KeyOrder
 from tests.sim.features.late_commits import LateCommits
 from tests.sim.features.replay import Replays
@@ -105,6 +106,7 @@ FEATURES: dict[str, Row] = {
     "STOMP": Row(0.2, "stomp deliveries"),
     "MQTT": Row(0.17, "MQTT arrivals"),
     **{name: Row(0.13, evidence) for name, (_, evidence) in QUEUE_FEATURES.items()},
+    "delivery limits": Row(0.9, "limited: assignments"),
     "stranded letters": Row(0, "stranded: expired"),
     "purges": Row(0.15, "purged"),
     "exclusive queues": Row(0.15, "deliveries of exclusive queues"),
@@ -201,6 +203,8 @@ def staged(seed: int, names: Set[str]) -> Run:
     slowness = 1 if run.has_fixed_members else 2  # a change of members takes seconds
     run.limits.actor_ms = max(len(run.parts), 3) * rng.choice(ACTOR_MS) * slowness
     run.limits.fault_ms = rng.choice((40, 100, 200))
+    if "delivery limits" in names:
+        run.parts.append(DeliveryLimits(run, random.Random(f"delivery limits of {seed}")))
     run.parts += _of_operators(run, rng, names)
     shift_ms = TOUR_SHIFT_MS if "tour" in names and not run.is_upgraded else 0
     run.parts.append(Play(run, ms=PLAY_MS * slowness - shift_ms, quiet_ms=quiet_ms + shift_ms))
@@ -269,6 +273,11 @@ def run(seed: int, *, keep_trace: bool = False) -> Report:
     report = staged(seed, drawn(seed)).execute(keep_trace=keep_trace)
     counts = {name for name, count in (*report.changes.items(), *report.faults.items()) if count}
     return replace(report, features={name for name, each in FEATURES.items() if counts & {*each.evidence}})
+
+
+def run_without_limits(seed: int) -> Report:
+    """For the recorded seeds of other features. Nearly all seeds draw delivery limits, which change their stories."""
+    return staged(seed, drawn(seed) - {"delivery limits"}).execute()
 
 
 def coverage(runs: Iterable[Set[str]]) -> list[str]:

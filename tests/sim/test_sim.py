@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.sim import swarm
 from tests.sim.hunt import PLANTED, hunt
 from tests.sim.scripts import SCRIPTS
 from tests.sim.trace import digest
@@ -61,7 +62,7 @@ def test_nothing_is_violated_in_a_scripted_run(script: str, seed: int) -> None:
 
 @pytest.mark.parametrize("case", sweep(RECORDED, sample=RECORDED[:1]), ids=str)
 def test_bugs_found_once_stay_away(case: Case) -> None:
-    report = case.run()
+    report = swarm.run_without_limits(case.seed) if case.workload == "swarm" else case.run()
     assert not report.failure, f"{report.failure}\n{report.where}"
 
 

@@ -114,6 +114,12 @@ def groups(seed: int, mode: str = "safety") -> Run:
     return run
 
 
+def limits(seed: int, mode: str = "safety") -> Run:
+    """A seed of the swarm with its faults and operators, but without the queues of other features."""
+    names = swarm.drawn(seed) - (swarm.NOT_ON_TOUR - {*swarm.OCCASIONS}) - {"stream protocol", *swarm.TOURED}
+    return swarm.staged(seed, names | {"delivery limits"})
+
+
 def links(seed: int, mode: str = "safety") -> Run:
     """The clusters fail seldom enough for the links to get somewhere between their own faults."""
     rng = random.Random(f"links of {seed}")
@@ -151,6 +157,7 @@ WORKLOADS: dict[str, Workload] = {
         "streams, order by key and replay, with backups; every fifth seed changes its members", streams
     ),
     "groups": _mix("the stream protocol: named publishers, and single active consumers", groups),
+    "limits": _mix("delivery rates, limits and fairness, with the faults and operators of the swarm", limits),
     "links": _mix("a chain of shovels in two clusters", links),
     "backups": _mix("backups during the faults, and their restores", backups),
     "standby": Workload(

@@ -1,5 +1,6 @@
 """What must hold of every replica's queues after every event, and of the rows that their bodies are read from."""
 
+import math
 import zlib
 from collections import Counter
 from typing import Any
@@ -11,6 +12,7 @@ from cluster.types import Entry
 from node.broker.queues import read_ahead
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves.marks import MoveMarks
+from node.broker.queues.ordering.key_order import Rekeying
 from node.broker.queues.ordering.kind import order_of
 from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.queues.state.queue import Queue
@@ -152,7 +154,7 @@ def audit(who: str, machine: QueueMachine) -> None:
     _balance(who, machine)
     for uid, queue in machine._engine.stored.items():
         seen: set[tuple[int, int, int]] = set()
-        ready = _place(who, uid, _ready(queue), seen)
+        ready = _place(who, uid, ready_runs(queue), seen)
         delayed = _place(who, uid, [run for _, run in queue.delayed], seen)
         _place(who, uid, [dead_letter.run for _, dead_letter in queue.outbox], seen)
         if delayed != queue.delayed.count:
@@ -182,7 +184,7 @@ def audit(who: str, machine: QueueMachine) -> None:
         everything = [run for _, run in queue.delayed] + [dead_letter.run for _, dead_letter in queue.outbox]
         if size_of(everything) != queue.delayed.size_bytes + queue.outbox.size_bytes:
             raise Violation("counts", f"{who} queue {uid}: {size_of(everything)} bytes delayed or dead")
-        everything += _ready(queue)
+        everything += ready_runs(queue)
         for consumer in queue.consumers.by_key.values():
             everything += [run for chunk in consumer.chunks.values() for _, run in chunk]
         everything += kept
@@ -208,24 +210,33 @@ def _balance(who: str, machine: QueueMachine) -> None:
         raise Violation("books", f"{who} {wrong}")
 
 
-def _ready(queue: Queue) -> list[Run]:
+def ready_runs(queue: Queue) -> list[Run]:
     parked = [run for each in queue.kind.parked for _, run in each.items()]
     return parked + [run for lane in queue.in_order for run in (*lane.runs(), *lane.returned)]
 
 
 def _keys(who: str, machine: QueueMachine, queue: Queue) -> None:
-    """The busy keys are those that are out, and no consumer with credit waits beside a message with another key."""
-    if (order := order_of(queue)) is None or order.is_rekeying:
+    """The busy keys are those that are out, and no consumer with credit waits beside a message with another key.
+
+    Keys count as soon as a backfill is ahead of the deliveries. `LimitChecks` judges the service under other limits.
+    """
+    if (order := order_of(queue)) is None or order.rekeying in (Rekeying.PAUSED, Rekeying.AS_ONE_KEY):
         return
-    out = [run for _, run in queue.delayed if run[RETURNS]]
+    settings = queue.settings
+    out = [run for _, run in queue.delayed if run[RETURNS] and settings.order_by]
     out += [
         run for each in queue.consumers.by_key.values() for chunk in each.chunks.values() for _, run in chunk
     ]
     busy = Counter(key_of(run) for run in out for _ in range(run[COUNT]))
     if dict(busy) != order.busy:
         raise Violation("busy keys", f"{who}: {order.busy}, not {dict(busy)}")
+    if settings.delivery_rate or settings.key_delivery_rate or settings.unacked_max:
+        return
+    first_unread = queue.backfill_pending[0] if order.is_rekeying else math.inf
     is_idle = queue.consumers.with_credit and not (queue.base.returned or machine.leader_tasks().unfinished)
-    if is_idle and any(key_of(run) not in busy for run in _ready(queue)):
+    if is_idle and any(
+        key_of(run) not in busy and run[LOG_INDEX] < first_unread for run in ready_runs(queue)
+    ):
         raise Violation("service", f"{who}: a free key waits")
 
 
@@ -247,7 +258,7 @@ def _history(who: str, queue: Queue) -> list[Run]:
 def _rules(who: str, queue: Queue) -> None:
     """What the arguments of a queue allow."""
     settings = queue.settings
-    ready = _ready(queue)
+    ready = ready_runs(queue)
     for lane in queue.in_order:
         if any(run[6][0] & PRIORITY_MASK != lane.priority for run in (*lane.runs(), *lane.returned)):
             raise Violation("lanes", f"{who}: lane {lane.priority}")

@@ -30,6 +30,7 @@ class Clocks:
         self.wrong = list(nodes) if self.are_all_wrong else [rng.choice(nodes)]
         error_ms = 0 if run.is_calm else rng.choice(ERRORS_MS)
         self.walls_ms = {node: error_ms if node in self.wrong else 0 for node in nodes}
+        self.steps = 0  # how often the clock of a running process has leapt
 
     def jump(self, jump_ms: int) -> None:
         """Somebody sets the clock of a node. Its process follows slowly, but may as well miss time."""
@@ -39,7 +40,14 @@ class Clocks:
         sim.wall_ms += jump_ms
         if jump_ms > 0:
             sim.clock_ms += jump_ms
+            self.steps += 1
             self._run.cluster.metadata_checks.on_clock_step()
+
+    def set_wrong(self, jump_ms: int) -> None:
+        """The time server of all wrong clocks jumps. A process follows slowly, or at once when it restarts."""
+        for node in self.wrong:
+            self._run.world.note(f"n{node}", "clock is set", jump_ms)
+            self._run.world.machines[node].wall_ms += jump_ms
 
     def check(self, group: int, ts: int) -> None:
         """An entry with this time is known to be committed: no clock but the wrong one can have gone so far.

@@ -66,6 +66,13 @@ class KeyOrder(Plain):
         run, key = self.run, self.keys[message]
         run.changes["deliveries by key"] += 1
         run.changes["redeliveries by key"] += event.method.redelivered
+        queues = [
+            each.machine._queues.get(run.uids[self.name])
+            for each in run.cluster.replicas(consumer.group).values()
+        ]
+        run.changes["deliveries by key during a backfill"] += any(
+            each and each.kind.is_rekeying for each in queues
+        )
         of_key = [each for each in self.model.arrivals if self.keys.get(each) == key]
         at = of_key.index(message)
         if unsettled := [each for each in of_key[:at] if (self.name, each) not in run.history.acked]:
