@@ -1,0 +1,93 @@
+"""The program of docs/guide/celery.md, with workers as people start them."""
+
+import os
+import re
+import shlex
+import signal
+import subprocess
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from integration.docs.test_guide import ENVIRONMENT, block
+from integration.harness import HOST, Cluster, wait_for
+from integration.limits.tenants import BURST_MS, channel_at, flood
+
+WAIT_S_MAX = 60
+PREFETCH = 2
+_, PUBLISH, WORK = map(shlex.split, block("celery", "sh").splitlines())
+
+pytestmark = [pytest.mark.timeout(300), pytest.mark.filterwarnings("ignore:BlockingConnection")]
+
+
+class Shop:
+    def __init__(self, cluster: Cluster, folder: Path) -> None:
+        self._folder, self._log = folder, folder / "workers.log"
+        program = block("celery", "python")
+        for shown, node in enumerate(cluster.nodes, 5672):
+            program = program.replace(f"localhost:{shown}", f"{HOST}:{node.amqp}")
+        assert "localhost" not in program
+        (folder / "shop.py").write_text(program)
+
+    def run(self, *command: str) -> None:
+        subprocess.run(command, cwd=self._folder, env=ENVIRONMENT, check=True)
+
+    @contextmanager
+    def worker(self, *options: str) -> Iterator[None]:
+        with self._log.open("ab") as log:
+            process = subprocess.Popen(
+                [*WORK, *options], cwd=self._folder, env=ENVIRONMENT, stdout=log, stderr=log, process_group=0
+            )
+        try:
+            yield
+        finally:
+            os.killpg(process.pid, signal.SIGKILL)
+            process.wait()
+
+    def printed(self, word: str, count_min: int = 0) -> list[str]:
+        """What follows this word in the output of tasks, once there are so many lines."""
+        line = re.compile(rf"\] {word} (.*)\n")
+        is_done = wait_for(lambda: len(line.findall(self._log.read_text())) >= count_min, WAIT_S_MAX)
+        assert is_done, self._log.read_text()
+        return line.findall(self._log.read_text())
+
+
+@pytest.fixture
+def shop(cluster: Cluster, tmp_path: Path) -> Iterator[Shop]:
+    yield Shop(cluster, tmp_path)
+    with channel_at(cluster.nodes[0]) as channel:
+        for queue in ("partner", "imports", "reports"):
+            channel.queue_delete(queue)
+
+
+def test_two_workers_share_the_rate_and_build_one_report(cluster: Cluster, shop: Shop) -> None:
+    node = cluster.nodes[0]
+    shop.run(*PUBLISH)
+    node.change_queue("partner", {"x-delivery-rate": "1/h"})
+    with shop.worker("-n", "first"), shop.worker("-n", "second"):
+        assert "bob 0" in shop.printed("imported", 31)
+        shop.printed("built", 1)
+        assert wait_for(lambda: node.api("GET", "queues/%2F/partner")["consumers"] == 2, WAIT_S_MAX)
+        assert shop.printed("called", 1) == ["for 0"]
+        began = time.monotonic()
+        node.change_queue("partner", {"x-delivery-rate": None})
+        calls = shop.printed("called", 30)[1:]
+        assert len(calls) <= 1 + 10 * (time.monotonic() - began + BURST_MS / 1000)
+        assert wait_for(lambda: cluster.counts("reports", node) == (0, 0), WAIT_S_MAX)
+        assert shop.printed("built") == ["monday"]
+
+
+@pytest.mark.parametrize("count", [2_000, pytest.param(200_000, marks=pytest.mark.long)])
+def test_quiet_customer_comes_within_one_prefetch(cluster: Cluster, shop: Shop, count: int) -> None:
+    """The flood repeats one message of Celery, which would take minutes to publish so many."""
+    send = "import shop; shop.import_row.apply_async(('{0}', 0), headers={{'customer': '{0}'}})"
+    shop.run("python", "-c", send.format("ann"))
+    with channel_at(cluster.nodes[0]) as channel:
+        _, properties, body = channel.basic_get("imports", auto_ack=True)
+    flood(cluster.nodes[0], "imports", [(properties, count)], body)
+    shop.run("python", "-c", send.format("bob"))
+    with shop.worker("--pool", "solo"):  # it starts the tasks in the order of their delivery
+        assert "bob 0" in shop.printed("imported", PREFETCH)[:PREFETCH]
