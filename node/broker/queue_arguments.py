@@ -413,8 +413,18 @@ class Settings:
     @cached_property
     def schedule(self) -> tuple[str | int, ...]:
         """The settings for keys and for limits on deliveries."""
-        limits = (self.delivery_rate, self.unacked_max, self.key_delivery_rate, self.key_unacked_max)
-        return (self.order_by, self.fair_by, *limits)
+        return (*self.key_schedule, self.delivery_rate, self.unacked_max)
+
+    @cached_property
+    def key_schedule(self) -> tuple[str | int, ...]:
+        return (self.order_by, self.fair_by, self.key_delivery_rate, self.key_unacked_max)
+
+    @cached_property
+    def is_merely_fair(self) -> bool:
+        """Whether nothing but fairness keeps it from being `is_plain_fifo`."""
+        return replace(self, fair_by="").is_plain_fifo and not (
+            self.key_delivery_rate or self.key_unacked_max
+        )
 
     @cached_property
     def is_fair(self) -> bool:

@@ -11,6 +11,7 @@ from node.broker.queues.commands import MessageOptions, Range
 from node.broker.queues.commands.special_ids import LINKED, NUMBERED
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.uniqueness import unique_parts
+from node.broker.queues.ordering.dispatch import MESSAGE_COST
 from node.broker.queues.ordering.keys import by_key, read_hashes
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.dedup import digests_of
@@ -74,6 +75,9 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
         runs = by_key(
             runs, read_hashes(settings.key_by, data, run[OFFSET], run[FIRST], run[COUNT]), run[FIRST]
         )
+    if settings.is_scheduled and engine.version >= Behaviour.RELEASE_1_1:
+        # Or a length limit could drop what only the budget has kept from a consumer.
+        engine.slices_left = max(engine.slices_left, (MESSAGE_COST + 1) * run[COUNT])
     rejected: list[Range] = []
     can_refuse = settings.can_refuse and is_warned
     if last_due > now or can_refuse or settings.is_unique:

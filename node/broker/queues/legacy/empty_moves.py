@@ -25,7 +25,7 @@ def import_queue(uid: int, exported: bytes) -> Queue:
     queue = finish(machine_rows.restore(rows, kind_for, in_blocks=True))[0].get(uid)
     if queue is None:
         raise MalformedCommand
-    queue.saved_pause = None
+    queue.saved_pause, queue.saved_blocks = None, {}
     for key, consumer in queue.consumers.by_key.items():
         consumer.saved_chunks = queue.consumers.dirty[key] = None
     queue.dirty_sources = dict.fromkeys(queue.sources)

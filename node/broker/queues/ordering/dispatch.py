@@ -165,7 +165,9 @@ def _take_head(queue: Queue, schedule: Schedule, count: int, now: int, expired: 
         count = max(queue.ready_count - others, 1)
     runs: list[Run] = []
     while count and (queue.by_priority or queue.base.returned):
-        runs.append(queue.take(count))
+        # With order, what has come back goes first, whatever priorities the queue has had.
+        returned = [lane for lane in queue.in_order if lane.returned and schedule.order.is_ordered]
+        runs.append(queue.take_from(returned[0] if returned else queue.top(), count))
         count -= runs[-1][COUNT]
     runs += queue.take_stretch(queue.base, count)
     expired += [run for run in runs if run[TRAITS][EXPIRES_AT] and has_expired(run, now)]

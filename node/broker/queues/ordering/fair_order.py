@@ -96,15 +96,17 @@ class FairOrder(KeyOrder):
         if self.is_ordered or not self.is_counting:
             super().unlock(runs)
         else:
-            self._list_all(loops.count_keys(self.busy, runs, -1))
+            keys = loops.count_keys(self.busy, runs, -1)
+            self._list_all(set(keys) - self._throttled if self._throttled else keys)
 
     def returned(self, runs: list[Run]) -> None:
         if self.is_counting:
-            super().returned(runs)
-            for run in runs:
-                heappush(self._returned.setdefault(key_of(run), []), run)
+            if self.is_ordered:
+                super().returned(runs)
+            for key, run in zip(keys := list(map(key_of, runs)), runs, strict=True):
+                heappush(self._returned.setdefault(key, []), run)
             self._returned_count += len(runs)
-            self._list_all(set(map(key_of, runs)))
+            self._list_all(set(keys).difference(self._ranks.by_key) - self._throttled)
 
     def _list(self, key: int) -> None:
         self._list_all((key,))
@@ -130,6 +132,10 @@ class FairOrder(KeyOrder):
         (ranks, heap, cursors), refilled = self._ranks, []
         while self._refills and self._refills[0][0] <= self._limits.now_ns:
             refilled.append(heappop(self._refills)[1])
+            if len(refilled) > STALE_MIN + len(self._refills) // 8:  # then a look at each is faster
+                refilled += [key for at_ns, key in self._refills if at_ns <= self._limits.now_ns]
+                self._refills = [each for each in self._refills if each[0] > self._limits.now_ns]
+                heapify(self._refills)
         if refilled:
             self._throttled.difference_update(refilled)
             self._list_all(refilled)

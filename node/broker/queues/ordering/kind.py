@@ -1,6 +1,5 @@
 """The kind of a queue with keys or delivery limits: a FIFO queue that holds some messages back."""
 
-from dataclasses import replace
 from itertools import chain
 
 from cluster.replication.state_machine import Meta
@@ -28,13 +27,13 @@ class KeyedKind(FifoKind):
 
     def __init__(self, settings: Settings, before: FifoKind | None = None) -> None:
         super().__init__(before)
-        self.limits, is_ordered = Limits(settings), bool(settings.order_by)
+        self.limits: Limits = before.limits if isinstance(before, KeyedKind) else Limits(settings)
+        is_ordered = bool(settings.order_by)
         is_fair = settings.fair_by or settings.key_delivery_rate
         self.order = (
             FairOrder(self.limits, is_ordered=is_ordered) if is_fair else KeyOrder(is_ordered=is_ordered)
         )
         self.order.is_counting = bool(settings.key_by)
-        self._is_merely_fair = replace(settings, fair_by="").is_plain_fifo and not self.limits.has_key_limit
         self.parked = (self.order.parked,)
 
     def begin_replay(self, replay: Replay) -> None:
@@ -84,7 +83,7 @@ class KeyedKind(FifoKind):
 
     def flow(self, queue: Queue, settled: int) -> QueueFlow | None:
         """Only a fair queue without limits has one: its backlog waits for nothing but the consumers."""
-        if self.replay.remaining or not self._is_merely_fair:
+        if self.replay.remaining or not queue.settings.is_merely_fair:
             return None
         return QueueFlow(settled, queue.ready_count, bool(queue.consumers.with_credit))
 
@@ -185,13 +184,15 @@ def reschedule(queue: Queue, before: Settings, now: int, version: int, *, has_me
     if not isinstance(old, FifoKind):
         return
     has_same_keys = settings.key_by == before.key_by
+    if isinstance(old, KeyedKind):
+        old.limits.follow(settings, has_same_keys=has_same_keys)
+        if settings.is_scheduled and settings.key_schedule == before.key_schedule:
+            return
     for parked in () if has_same_keys else old.parked:
         if blocks := [block.runs for block in parked.all_blocks().values()]:
             next((lane for lane in queue.in_order if not lane.is_empty), queue.base).prepend(blocks)
     if settings.is_scheduled:
         queue.kind = new = KeyedKind(settings, old)
-        if isinstance(old, KeyedKind):
-            new.limits.succeed(old.limits, has_same_keys=has_same_keys)
         if isinstance(old, KeyedKind) and has_same_keys:
             new.keep_keys(old.order)
         elif settings.key_by and has_messages:

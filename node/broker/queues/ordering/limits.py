@@ -97,21 +97,24 @@ class Limits:
     )  # fmt: skip
 
     def __init__(self, settings: Settings) -> None:
-        self.rate, self.key_rate = _rate_of(settings.delivery_rate), _rate_of(settings.key_delivery_rate)
-        self.unacked_max = settings.unacked_max or UNLIMITED
-        self.key_unacked_max = 1 if settings.order_by else settings.key_unacked_max or UNLIMITED
-        self.has_key_limit = bool(self.key_rate) or self.key_unacked_max < UNLIMITED
+        self.rate: Rate | None = None
+        self.key_rate: Rate | None = None
         self.now_ns, self.served_ts, self.state = BURST_NS, 0, 0
         self.buckets = KeyBuckets()
+        self.follow(settings, has_same_keys=True)
 
-    def succeed(self, before: "Limits", *, has_same_keys: bool) -> None:
-        """Keep the buckets of the rates that have not changed."""
-        if self.rate or self.key_rate:
-            self.now_ns, self.served_ts = before.now_ns, before.served_ts
-        if self.rate == before.rate:
-            self.state = before.state
-        if self.key_rate == before.key_rate and has_same_keys:
-            self.buckets = before.buckets
+    def follow(self, settings: Settings, *, has_same_keys: bool) -> None:
+        """Only the buckets of unchanged rates stay."""
+        rate, key_rate = _rate_of(settings.delivery_rate), _rate_of(settings.key_delivery_rate)
+        if rate != self.rate:
+            self.rate, self.state = rate, 0
+        if key_rate != self.key_rate or not has_same_keys:
+            self.key_rate, self.buckets = key_rate, KeyBuckets()
+        if not (rate or key_rate):
+            self.now_ns, self.served_ts = BURST_NS, 0
+        self.unacked_max = settings.unacked_max or UNLIMITED
+        self.key_unacked_max = 1 if settings.order_by else settings.key_unacked_max or UNLIMITED
+        self.has_key_limit = bool(key_rate) or self.key_unacked_max < UNLIMITED
 
     def advance(self, ts: int) -> None:
         """Only a queue with a rate needs this."""

@@ -77,12 +77,14 @@ def next_place(queue: Queue, schedule: Schedule) -> Place | None:
         return Source.HEAD, queue.base, 0
     if replay.remaining:
         held = order if type(order) is FairOrder else order.busy
-        extents = [] if order.rekeying else feeding.pending(replay, LOOK_AHEAD_RUNS)
+        extents = feeding.pending(replay, LOOK_AHEAD_RUNS)
         for extent in extents:
+            if order.rekeying and awaits_backfill(queue, extent.run):
+                return None
             if extent.run[TRAITS][PRIORITY] >> KEY_SHIFT not in held:
                 place = (Source.REPLAYED, queue.base, extent.start)
                 return _place_in_replay(queue, schedule, held, extent) if order.is_ordered else place
-        if order.is_ordered and len(extents) in (0, LOOK_AHEAD_RUNS):  # any key may have a message further on
+        if order.is_ordered and len(extents) == LOOK_AHEAD_RUNS:  # any key may have a message further on
             return None
     return _next_turn(queue, order) if type(order) is FairOrder else _oldest_free(queue, order)
 

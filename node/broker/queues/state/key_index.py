@@ -134,7 +134,8 @@ class KeyIndex:
     def pop_firsts(self, keys: Iterable[int]) -> list[int]:
         """Remove the oldest message of each key, and return their positions."""
         firsts, lasts, find_slot, positions = self._firsts, self._lasts, loops.find_slot, []
-        base, numbers = -SEGMENT_POSITIONS, set()
+        base, numbers, taken = -SEGMENT_POSITIONS, set(), dict[int, int]()
+        segment: tuple[Sequence[int], Sequence[int]] = ((), ())
         for key in keys:
             positions.append(position := firsts[key])
             if not 0 <= (slot := position - base) < SEGMENT_POSITIONS:

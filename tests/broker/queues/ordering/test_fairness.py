@@ -79,6 +79,24 @@ def test_deliveries_go_on_while_the_keys_are_read():
     assert [scene.ack("a2"), scene.ack("b1"), scene.read_keys(), scene.ack("a3")] == ["b1", "a4", "", "c1"]
 
 
+@pytest.mark.parametrize("rule", [{"x_max_length": 2}, {"x_message_ttl": 0}])
+@pytest.mark.parametrize("schedule", [FAIR, FAIR | {"x_key_max_unacked": 9}, {"x_order_by": "routing-key"}])
+def test_budget_of_an_entry_drops_nothing_that_a_consumer_could_take(rule, schedule):
+    scene = Scene(**{"x_order_by": ""} | schedule | rule)
+    scene.attach(1)
+    assert len(scene.publish(" ".join("abcdefghijklmnopqrst")).split()) == 20
+
+
+def test_replay_goes_on_while_the_keys_are_read():
+    scene = Scene("", x_retain_acked="1h")
+    scene.attach(1, 1)
+    for name in ("a1", "a2", "a3"):
+        scene.ack(scene.publish(name))
+    assert [scene.do(start_replay(0, UID, Period())), scene.change(x_retain_acked="1h", **FAIR)] == ["a1", ""]
+    scene.do(scene.next_backfill(UID, 2))
+    assert [scene.publish("a4"), scene.ack("a1"), scene.ack("a2"), scene.read_keys()] == ["", "a2", "", "a3"]
+
+
 def _act(scene, rng, step):
     choice, held = rng.randrange(12), list(scene.held)
     if choice < 3:

@@ -60,6 +60,12 @@ def test_order_turns_priorities_off_for_new_messages():
     assert [scene.read_keys(), scene.attach(1), scene.ack("a1"), scene.ack("a2")] == ["", "a1", "a2", "a3"]
 
 
+def test_returned_message_goes_before_a_former_priority_while_the_keys_are_unread():
+    scene = Scene("", x_max_priority=5)
+    assert [scene.attach(1, 1), scene.publish("a1"), scene.publish("a2", priority=3)] == ["", "a1", ""]
+    assert [scene.change(x_order_by="routing-key", x_max_priority=5), scene.nack("a1")] == ["", "a1"]
+
+
 def test_leader_reads_a_bounded_number_of_keys_for_one_command(monkeypatch):
     monkeypatch.setattr(reconfigure, "RUNS_MAX", 6)
     scene = Scene("")
