@@ -46,6 +46,7 @@ from tests.sim.mutants import (
     standby,
     streams,
     tracing,
+    unique,
 )
 from tests.sim.run import Run
 from tests.sim.scripts import SCRIPTS
@@ -84,6 +85,7 @@ MUTANTS = {
         *memory.SWARM_MUTANTS,
     ],
     "limits": delivery_limits.MUTANTS,
+    "unique": unique.MUTANTS,
     "links": links.MUTANTS,
     "mqtt": mqtt.MUTANTS,
     "mqtt-lag": mqtt.SLOW_LINK_MUTANTS,
@@ -166,6 +168,7 @@ def _replica_failure(seed: int) -> str:
 
 RUNS = {
     "swarm": lambda seed: swarm.run_without_limits(seed).failure,
+    "unique": lambda seed: swarm.staged(seed, {"unique jobs"}).execute().failure,
     "cluster": _failure_of("fixed"),
     "liveness": _failure_of("fixed", "liveness"),
     "members": _failure_of("queues"),

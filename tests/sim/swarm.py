@@ -18,6 +18,7 @@ from tests.sim.features.key_order import KeyOrder
 from tests.sim.features.late_commits import LateCommits
 from tests.sim.features.replay import Replays
 from tests.sim.features.stranded import StrandedLetters
+from tests.sim.features.unique import UniqueJobs
 from tests.sim.links.hops import (
     Bridge,
     DeadLetters,
@@ -84,6 +85,7 @@ QUEUE_FEATURES: dict[str, tuple[type[features.Feature], str]] = {
     "order by key": (KeyOrder, "deliveries by key"),
     "replay": (Replays, "replayed"),
     "late commits": (LateCommits, "late: rolled back"),
+    "unique jobs": (UniqueJobs, "unique: dropped"),
 }
 CLIENTS: dict[str, type[Part]] = {"AMQP 0-9-1": Amqp091, "AMQP 1.0": Amqp10, "STOMP": Stomp}
 """They share `Queues`."""
@@ -181,7 +183,7 @@ def drawn(seed: int) -> set[str]:
     if seed % TOUR_EVERY in TOUR_RESTS:
         names = names - NOT_ON_TOUR | _draw_tour(seed)
     if "upgrade" in names:  # no older release has them
-        names -= {"stream protocol", "late commits"}
+        names -= {"stream protocol", "late commits", "unique jobs"}
     return names if "links" in names else names - CHAINS.keys()
 
 
@@ -276,8 +278,8 @@ def run(seed: int, *, keep_trace: bool = False) -> Report:
 
 
 def run_without_limits(seed: int) -> Report:
-    """For the recorded seeds of other features. Nearly all seeds draw delivery limits, which change their stories."""
-    return staged(seed, drawn(seed) - {"delivery limits"}).execute()
+    """For the recorded seeds of other features, whose stories delivery limits and unique jobs would change."""
+    return staged(seed, drawn(seed) - {"delivery limits", "unique jobs"}).execute()
 
 
 def coverage(runs: Iterable[Set[str]]) -> list[str]:
