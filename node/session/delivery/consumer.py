@@ -494,10 +494,9 @@ class ClientConsumer:
             except Exception as error:  # noqa: BLE001 - it is this client's fault, whoever has called
                 consumers.faults.contain(session, error)
                 return False
-            count = piece.count
+            count, has_sent = piece.count, True
             credit -= count
             self.unacked += count
-            has_sent = True
             if self.id in consumers.notes.by_holder:
                 consumers.notes.sent(session, self.id, self.tag, piece)
             if self.no_ack:
