@@ -41,7 +41,7 @@ def test_quiet_tenant_waits_for_one_prefetch(cluster: Cluster, channel: Any, cou
         flood(cluster.nodes[2], "jobs", [(of_tenant("quiet"), 1)])
         waits.append(worker.work_until("quiet"))
     print(f"behind {count} messages, with a prefetch of {PREFETCH}: after {waits} others")
-    assert max(waits) <= PREFETCH + 1  # if all acks arrive together, the tenants are equal and take turns
+    assert max(waits) <= PREFETCH
 
 
 @pytest.mark.long

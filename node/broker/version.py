@@ -46,6 +46,7 @@ class Behaviour(IntEnum):
     With x-message-deduplication, a queue drops a message while another with its id is there.
     A stream takes any number of names, and an attach counts as a use of a stored offset.
     The commands of a commit depend on its deliveries, and its acks on its messages. It suspends consumer timeouts.
+    A queue can limit deliveries and serve its keys fairly, and goes on delivering while their backfill runs.
     A consumer can attach with a closed window.
     Many consumers share one effect and one ack, and a new message that need not wait is assigned beyond any budget.
     The clock of a shard stands still while the cluster is retired.

@@ -176,7 +176,7 @@ class FairOrder(KeyOrder):
         return runs
 
     def _take_firsts(self, queue: Queue, keys: list[int], now: int, expired: list[Run]) -> list[Run]:
-        """One message for each key. Parked ones come in their order, in which the log is quickest to read."""
+        """One message for each key."""
         taken: list[Run] = []
         while keys and len(expired) < EXPIRED_MAX:
             returned = {

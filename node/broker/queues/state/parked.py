@@ -79,8 +79,12 @@ class ParkedRuns:
         return run
 
     def take_firsts(self, keys: Iterable[int]) -> list[Run]:
-        """The oldest message of each key, in their order of parking. `KeyIndex.first_of` must have found them."""
-        return self._take(sorted(self.by_key.pop_firsts(keys)))
+        """The oldest message of each key. `KeyIndex.first_of` must have found them.
+
+        The newest of them comes first, as it is most likely of a quiet key. The others keep the order of the log.
+        """
+        positions = sorted(self.by_key.pop_firsts(keys))
+        return self._take(positions[-1:] + positions[:-1])
 
     def _take(self, positions: list[int]) -> list[Run]:
         runs = loops.take_runs(self.packed, self._tail, positions, BLOCK_POSITIONS)

@@ -23,6 +23,13 @@ def test_lone_key_gets_all_consumers_and_a_quiet_one_the_next_free_place():
     assert [scene.ack("a1"), scene.ack("b1"), scene.nack("a2")] == ["b1", "a4", "a2"]
 
 
+def test_quiet_key_is_first_when_all_acks_come_together():
+    scene = Scene("", **FAIR)
+    scene.publish(names("a", 9))
+    assert [scene.attach(1, 2), scene.publish("b1")] == ["a1 a2", ""]
+    assert scene.do(commands.settle(1, [(1, 2)])) == "b1 a3"
+
+
 @pytest.mark.parametrize("prefetch", [1, 3, 7])
 def test_busy_keys_take_turns(prefetch):
     scene, served = Scene("", **FAIR), Counter()
