@@ -4,18 +4,22 @@
 """
 
 import random
-from contextlib import AbstractContextManager
+from collections.abc import Iterator
+from contextlib import contextmanager
 from itertools import product
 from typing import TYPE_CHECKING
 
+import pytest
+
 from cluster.backup.restore import FOUNDER
-from cluster.types import METADATA_GROUP
+from cluster.types import METADATA_GROUP, UncachedEntry
 from node.broker.metadata import changes
 from node.broker.queues.handlers import reconfigure
 from node.broker.queues.ordering import fair_order, limits
 from node.broker.version import Behaviour
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
+from node.session.delivery import outlines
 from node.session.topology.queue_creation import arguments_command
 from tests.amqp_client import Received
 from tests.sim.backups import Taken
@@ -24,6 +28,7 @@ from tests.sim.checks.delivery_limits import BURST_MS, LimitChecks, Rules
 from tests.sim.checks.history import Message, require
 from tests.sim.clients.actors import CHANNEL, Actor, Consumer
 from tests.sim.cluster import SimClient, SimCluster
+from tests.sim.disk import Disk
 from tests.sim.faults.clocks import ERRORS_MS
 from tests.sim.features.base import FeaturePublisher, Plain
 from tests.sim.features.key_order import HEADERS
@@ -37,6 +42,7 @@ RATE, KEY_RATE = "x-delivery-rate", "x-key-delivery-rate"
 NO_LIMITS: Table = dict.fromkeys(
     (RATE, KEY_RATE, "x-max-unacked", "x-key-max-unacked", "x-fair-by", "x-order-by")
 )
+SMALL_OUTLINES = {"BLOCK_BYTES": 64, "ENTRY_BYTES_MIN": 0, "READS_MIN": 1, "DATA_BYTES_MAX": 500}
 TENANTS = 4
 FLOODER = 0
 BACKLOG = 24
@@ -75,8 +81,15 @@ class DeliveryLimits(Plain):
             drawn["x-key-max-unacked"] = choose((None, 1, 2))
         return {name: value for name, value in drawn.items() if value}
 
-    def patches(self) -> AbstractContextManager[object]:
-        return self._assignments.watching()
+    @contextmanager
+    def patches(self) -> Iterator[None]:
+        with self._assignments.watching(), pytest.MonkeyPatch.context() as patch:
+            if self.run.seed % 2:  # messages are read as those of a deep backlog are
+                read = Disk.entry_nowait
+                patch.setattr(Disk, "entry_nowait", lambda *place: UncachedEntry(*read(*place)))
+                for name, value in SMALL_OUTLINES.items():
+                    patch.setattr(outlines, name, value)
+            yield
 
     def arguments(self) -> Table:
         """The limits are not declared, so that they can be taken away."""
