@@ -225,6 +225,8 @@ class DedupWindow:
             self._stamps_bytes -= len(self.stamps.pop(self.log.first, b""))
             self.log.drop_chunk()
             del self._whole[:1]
+            if self.stamps.__sizeof__() > 4 * OBJECT_BYTES * (1 + len(self.stamps)):  # a dict does not shrink
+                self.stamps = dict(self.stamps)
 
     def next_due(self) -> int:
         """When there is more to forget or to free, by the shard's clock. 0: never."""
