@@ -20,6 +20,7 @@ from tests.sim.mutants import (
     backups,
     books,
     clocks,
+    dedup,
     delivery_limits,
     disks,
     divergence,
@@ -86,6 +87,7 @@ MUTANTS = {
     ],
     "limits": delivery_limits.MUTANTS,
     "unique": unique.MUTANTS,
+    "window": dedup.MUTANTS,
     "links": links.MUTANTS,
     "mqtt": mqtt.MUTANTS,
     "mqtt-lag": mqtt.SLOW_LINK_MUTANTS,
@@ -169,6 +171,7 @@ def _replica_failure(seed: int) -> str:
 RUNS = {
     "swarm": lambda seed: swarm.run_without_limits(seed).failure,
     "unique": lambda seed: swarm.staged(seed, {"unique jobs"}).execute().failure,
+    "window": lambda seed: swarm.staged(seed, {"dedup window"}).execute().failure,
     "cluster": _failure_of("fixed"),
     "liveness": _failure_of("fixed", "liveness"),
     "members": _failure_of("queues"),

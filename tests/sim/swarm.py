@@ -13,6 +13,7 @@ from itertools import combinations
 from tests.sim import features, pace
 from tests.sim.backups import Backups, Relay
 from tests.sim.fanout import WideFanout
+from tests.sim.features.dedup_window import DedupLimits
 from tests.sim.features.delivery_limits import DeliveryLimits
 from tests.sim.features.key_order import KeyOrder
 from tests.sim.features.late_commits import LateCommits
@@ -74,6 +75,7 @@ QUEUE_FEATURES: dict[str, tuple[type[features.Feature], str]] = {
     "delivery limit": (features.Retries, "retry: delivery_limit"),
     "delays": (features.Delays, "delay: delivered"),
     "deduplication": (features.Dedup, "dedup: repeated"),
+    "dedup window": (DedupLimits, "window: dropped"),
     "consumer timeout": (features.Timeouts, "slow: timed out"),
     "queue expiry": (features.Expiring, "brief: expired"),
     "transactions": (features.Transactions, "tx: committed"),
@@ -183,7 +185,7 @@ def drawn(seed: int) -> set[str]:
     if seed % TOUR_EVERY in TOUR_RESTS:
         names = names - NOT_ON_TOUR | _draw_tour(seed)
     if "upgrade" in names:  # no older release has them
-        names -= {"stream protocol", "late commits", "unique jobs"}
+        names -= {"stream protocol", "late commits", "dedup window", "unique jobs"}
     return names if "links" in names else names - CHAINS.keys()
 
 
@@ -278,8 +280,8 @@ def run(seed: int, *, keep_trace: bool = False) -> Report:
 
 
 def run_without_limits(seed: int) -> Report:
-    """For the recorded seeds of other features, whose stories delivery limits and unique jobs would change."""
-    return staged(seed, drawn(seed) - {"delivery limits", "unique jobs"}).execute()
+    """For the recorded seeds of other features, whose stories these three would change."""
+    return staged(seed, drawn(seed) - {"delivery limits", "unique jobs", "dedup window"}).execute()
 
 
 def coverage(runs: Iterable[Set[str]]) -> list[str]:
