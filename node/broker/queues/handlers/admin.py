@@ -18,7 +18,6 @@ from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import message_ops, numbered, reconfigure
 from node.broker.queues.kinds import kind_for
 from node.broker.queues.state.consumer_set import Pause
-from node.broker.queues.state.dedup import NO_IDS
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.streams import forgetting
 from node.broker.queues.streams.kind import stream_of
@@ -89,7 +88,7 @@ def _change(engine: Engine, queue: Queue, revision: int, arguments: bytes, meta:
     )
     if engine.version >= Behaviour.RELEASE_1_0:
         queue.kind.follow_settings(queue, before)
-    if queue.dedup_window is not NO_IDS:
+    if queue.dedup_window or queue.dedup_window.limits is not None:  # no other survives a restore
         queue.dedup_window.follow(queue.settings, engine.now)
         engine.id_timers.rearm(queue)
     # What was not sent must follow the new rules.

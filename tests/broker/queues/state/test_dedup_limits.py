@@ -85,6 +85,16 @@ def test_the_ids_agree_with_a_model_through_changes_and_restarts(
     assert not [key for key in driver.store if key.startswith(b"Q")]
 
 
+def test_a_restored_replica_agrees_when_a_queue_that_has_forgotten_its_ids_gets_a_window() -> None:
+    driver = with_queue()
+    stored(driver, [b"a"])
+    driver.run(forget(1, 7, Remembered.DEDUP_IDS))
+    driver.checkpoint()
+    driver.machines[1] = driver.restored()
+    change(driver, 10)
+    assert state_bytes(driver.machine) == state_bytes(driver.machines[2])
+
+
 def test_an_idle_queue_frees_the_ids_that_it_had_before_its_window_and_then_sleeps() -> None:
     driver = with_queue()
     stored(driver, ids := uuids(600))
