@@ -187,6 +187,15 @@ def test_the_shortcuts_for_many_queues_and_acks_take_and_free_ids():
     assert (shard.ids(), shard.dropped, shard.machine.counts(UID + 1)[0]) == ("a", 1, 3)
 
 
+def test_replicas_agree_if_a_fanout_pushes_out_a_message_that_only_one_has_packed():
+    shard, uids = Shard(x_max_length=2), range(UID, UID + 9)
+    shard.run(jobs("a"))
+    shard.checkpoint()
+    shard.run(jobs("bc", uids), jobs("da", uids))
+    assert shard.ids() == "da"
+    assert state_bytes(shard.machine) == state_bytes(shard.machines[2])
+
+
 def test_a_number_is_its_digits_and_an_empty_value_is_no_id():
     shard = Shard()
     shard.run(jobs([12, "12", "", "", None, None, "-", "-"]))

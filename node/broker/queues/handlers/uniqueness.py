@@ -39,6 +39,8 @@ def unique_parts(queue: Queue, whole: Run, runs: list[Run], engine: Engine, data
     """
     ids = queue.unique_ids
     assert ids is not None
+    if ids.left_runs or ids.left_blocks:  # a fanout admits several commands, and replicas differ in these
+        finish(queue.sweep_unique_ids())
     digests = digests_of(read_keys(_ID_BY, data, *whole[OFFSET:RETURNS]))
     duplicates: list[Run] = []
     for run in runs:
@@ -50,7 +52,7 @@ def unique_parts(queue: Queue, whole: Run, runs: list[Run], engine: Engine, data
             if is_taken and start < at:
                 yield _part(run, start, at)
                 start = at
-            if is_taken and (queue.is_limited or ids.left_runs or ids.left_blocks):
+            if is_taken and queue.is_limited:
                 engine.follow_up(queue)
                 finish(queue.sweep_unique_ids())
                 is_taken = _is_taken(queue.uid, ids, digest, engine, run[OFFSET])
