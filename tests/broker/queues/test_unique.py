@@ -168,6 +168,14 @@ def test_an_expired_message_behind_the_head_has_no_id_and_frees_no_other():
     assert (shard.ids(), shard.dropped) == ("ba", 1)
 
 
+def test_an_operator_who_delays_an_expired_message_does_not_revive_it_beside_its_successor():
+    shard = Shard()
+    shard.run(jobs("b"), jobs("a", ttl_ms=50))
+    shard.run(shard.later(50), jobs("a"))
+    shard.run(shard.operate(MessageAction.DELAY, shard.ts + 100, at=1))
+    check_records(shard)
+
+
 def test_only_the_transaction_that_settles_a_message_may_repeat_its_id():
     shard = Shard()
     shard.run(jobs("abc"))

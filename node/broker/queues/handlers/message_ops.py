@@ -47,7 +47,9 @@ def apply_action(
             due = max(value, now)
             for was_due, run in items:
                 later = _later(run, due - was_due)
-                if queue.unique_ids is not None and later != run:
+                if queue.unique_ids is not None and 0 < expiry_of(run) <= now:
+                    later = run  # it stays expired, because another message may have taken its id
+                elif queue.unique_ids is not None and later != run:
                     queue.unique_ids.retime(later)
                 if due > now:
                     queue.delay(later, due)
