@@ -5,10 +5,11 @@ from typing import Any
 
 import pytest
 
-from cluster.cluster_time import LogTime
+from cluster.cluster_time import Clock
 from node.broker.queues.moves import rows as moved_rows
-from node.broker.queues.ordering import selection
+from node.broker.queues.ordering import fair_order, selection
 from node.broker.queues.ordering.fair_order import FairOrder
+from node.broker.queues.ordering.key_order import KeyOrder
 from node.broker.queues.ordering.kind import KeyedKind
 from node.broker.queues.ordering.limits import Limits
 from tests.sim.backups import RestoredCluster
@@ -73,13 +74,8 @@ def a_key_has_one_unacked_too_many(patch: Patch) -> None:
 
 
 @found_as("key out of order")
-def a_turn_takes_parked_messages_before_returned_ones(patch: Patch) -> None:
-    original = FairOrder._first_returned
-
-    def first_returned(order: FairOrder, queue: Any, key: int) -> Any:
-        return None if order.parked.by_key.first_of(key) >= 0 else original(order, queue, key)
-
-    patch.setattr(FairOrder, "_first_returned", first_returned)
+def returned_messages_get_no_turn(patch: Patch) -> None:
+    patch.setattr(FairOrder, "returned", KeyOrder.returned)
 
 
 @found_as("unfair")
@@ -89,13 +85,15 @@ def a_flood_hides_the_keys_behind_it(patch: Patch) -> None:
 
 @found_as("key is passed over")
 def equal_keys_take_no_turns(patch: Patch) -> None:
-    _after(patch, FairOrder, "take_turns", lambda order: order._ranks.cursors.clear())
+    patch.setattr(fair_order, "CURSORS_MAX", 0)
 
 
 @found_as("consumer idles")
 def one_throttled_key_holds_back_all(patch: Patch) -> None:
     original = FairOrder.has_turn
-    patch.setattr(FairOrder, "has_turn", lambda order, queue: not order._throttled and original(order, queue))
+    patch.setattr(
+        FairOrder, "has_turn", lambda order, queue: not order.next_refill_ns(queue) and original(order, queue)
+    )
 
 
 @found_as("consumer idles")
@@ -109,10 +107,11 @@ def a_backfill_stops_the_deliveries(patch: Patch) -> None:
 def _set_pace(patch: Patch, percent: int) -> None:
     """Of each log, which stays behind the clocks for a minute, where no other check minds it."""
 
-    def now(time: LogTime) -> int:
-        return max(time.last_ts, START_MS - 60_000 + (time._clock.ts - START_MS) * percent // 100)
+    def distort(clock: Clock) -> None:
+        clock.ts = START_MS - 60_000 + (clock.ts - START_MS) * percent // 100
 
-    patch.setattr(LogTime, "now", now)
+    _after(patch, Clock, "__init__", distort)
+    _after(patch, Clock, "advance", distort)
 
 
 @found_as("too fast in true time")
@@ -128,7 +127,9 @@ def logs_run_a_tenth_too_slowly(patch: Patch) -> None:
 @found_as("limits after a restore", "backups")
 def a_restored_backup_has_no_rates(patch: Patch) -> None:
     def forget(cluster: RestoredCluster) -> None:
-        for queue in [each for shard in cluster.cores[1].shards.values() for each in shard._queues.values()]:
+        for queue in [
+            each for shard in cluster.cores[1].shards.values() for each in shard.stored_queues().values()
+        ]:
             if isinstance(queue.kind, KeyedKind):
                 queue.kind.limits.rate = None
 
@@ -141,7 +142,7 @@ MUTANTS = [
     (buckets_of_keys_go_before_they_are_full, 34),
     (a_queue_has_one_unacked_too_many, 4),
     (a_key_has_one_unacked_too_many, 62),
-    (a_turn_takes_parked_messages_before_returned_ones, 62),
+    (returned_messages_get_no_turn, 62),
     (a_flood_hides_the_keys_behind_it, 74),
     (equal_keys_take_no_turns, 15),
     (one_throttled_key_holds_back_all, 35),

@@ -73,7 +73,7 @@ def parked_messages_go_back_in_reverse(patch: Patch) -> None:
 MUTANTS = [
     (busy_keys_are_served, 3),
     (parked_messages_go_before_returned_ones, 3),
-    (a_retry_frees_its_key, 11),
+    (a_retry_frees_its_key, 6),
     (a_lost_consumer_keeps_its_keys, 2),
     (parked_messages_are_not_saved, 3),
     (a_backlog_keeps_its_old_keys, 3),
