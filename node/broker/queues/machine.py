@@ -389,6 +389,10 @@ class QueueMachine:
         queue = self._readable(uid)
         return None if queue is None or queue.dedup_window is NO_IDS else queue.dedup_window.summary()
 
+    def evicting_ids(self) -> Iterator[tuple[int, DedupSummary]]:
+        """With their uids; see `IdTimers.evicting`."""
+        return ((uid, self._queues[uid].dedup_window.summary()) for uid in self._engine.id_timers.evicting)
+
     def consumers_above(self, uid: int, priority: int) -> ConsumerSummary | None:
         queue = self._queues.get(uid)
         return summarize(queue, priority) if queue is not None else None
