@@ -44,7 +44,8 @@ def join(  # noqa: PLR0917 - what to read, then its bounds
     locator: Locator, group: int, slices: Iterable[Slice], count_max: int, bytes_max: int, cluster_ms: int
 ) -> "SharedRecords":
     """The records of the first slices, as far as they can be read, fit the bounds, and can be written as one."""
-    records, total, expected = list[bytes](), 0, None
+    records, total = list[bytes](), 0
+    expected: tuple[int, ...] = ()
     by_due: dict[int, int] = {}
     for piece in slices:
         _, _, _, count, first_id, is_redelivered, _, delivery_count = piece

@@ -16,7 +16,7 @@ from typing import Final
 
 from cluster.replication.steps import Steps
 from node.broker.queues.state import packed
-from node.broker.queues.state.dedup import DIGEST_BYTES
+from node.broker.queues.state.digest_log import DIGEST_BYTES
 from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET, PLAIN, Run, expiry_of
 from node.sizes import NUMBER_BYTES, TEXT_BYTES, shallow_bytes
 
