@@ -331,8 +331,9 @@ class ClientChannel(Sequencer[ChannelEvent]):
         if self.session.vhost in self.session.context.firehose.vhosts:
             return False
         self.write_records(records.data, 0, piece, consumer.head, 0 if consumer.no_ack else consumer.id)
-        for traffic in self.holders[consumer.id].traffic:
-            if consumer.no_ack:
+        holder = self.holders[consumer.id]
+        for traffic in holder.traffic:
+            if holder.options.no_ack:
                 traffic.deliver_no_ack += records.count
             else:
                 traffic.deliver += records.count

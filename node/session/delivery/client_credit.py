@@ -151,7 +151,9 @@ class ClientCredit:
             consumer.close_window()
 
     def flush(self) -> None:
-        """It follows `settled`, so no more can be sent."""
+        """It follows `settled`, so no more can be sent. A transaction has settled without `before_settling`."""
+        if self.is_exact:
+            self.before_settling(0)
 
     def on_timer(self, _now_ms: int) -> None:
         if (consumer := self._live_consumer()) is None:

@@ -365,6 +365,12 @@ class ClientConsumer:
         return Settings() if record is None else record.settings
 
     @property
+    def has_rate(self) -> bool:
+        """Then a message that goes back unsent has used up its turn."""
+        settings = self.settings
+        return bool(settings.delivery_rate or settings.key_delivery_rate)
+
+    @property
     def capped_window(self) -> int:
         """Its window in the group; 0: any number."""
         return self.window if self.cap == UNLIMITED else window_of(self.window, self.cap)
@@ -631,6 +637,8 @@ class ClientConsumer:
         self.unacked -= count
         self._settled_count += count
         if is_returned and (self.depth or not self.unacked) and self.read_ahead.count <= RETURN_BUFFER_MAX:
+            if self.may_be_scheduled and not self.depth and self.has_rate:
+                return
             # The next message must be the returned one, and not one that was read ahead.
             self._submit(self._rewind(0))
 

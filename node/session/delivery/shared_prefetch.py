@@ -109,7 +109,7 @@ class SharedPrefetch:
             if not consumer.read_ahead.count or consumer.no_ack:
                 continue
             if next_ids.get(consumer.id) == consumer.read_ahead.next_id and not (
-                consumer.may_be_scheduled and _has_rate(consumer)
+                consumer.may_be_scheduled and consumer.has_rate
             ):
                 consumer.shrink_window()
                 self._without_credit.append(consumer)
@@ -122,8 +122,3 @@ class SharedPrefetch:
 
     def _set_timer(self) -> None:
         self._timers.after(POLL_MS, self)
-
-
-def _has_rate(consumer: ClientConsumer) -> bool:
-    settings = consumer.settings
-    return bool(settings.delivery_rate or settings.key_delivery_rate)

@@ -91,3 +91,14 @@ def test_quick_gets_find_the_room_that_their_acks_have_made(no_ack: bool) -> Non
         if not no_ack:
             client.call(m.BasicGet(queue="q"), m.BasicGetEmpty)
             client.send(1, m.BasicAck(got.delivery_tag))
+
+
+def test_requeue_uses_up_one_turn_of_a_rate() -> None:
+    broker = Loopback()
+    client = broker.connect().login().open()
+    client.send(1, m.QueueDeclare(queue="q", durable=True, arguments={"x-delivery-rate": "1/s"}))
+    client.send(1, m.BasicConsume(queue="q"))
+    client.publish("q", b"job")
+    wait(broker, 1_100)
+    client.send(1, m.BasicReject(1, requeue=True))
+    assert bodies(client) == [b"job"] * 2

@@ -4,6 +4,7 @@ import pytest
 
 from node.protocols.amqp10.wire import performatives as p
 from tests.protocols.amqp10.session.simulated import Site, numbered, numbers
+from tests.protocols.amqp10.session.test_transactions import Controller
 
 
 @pytest.fixture(params=[1, 4], ids=["replica", "gateway"])
@@ -40,3 +41,27 @@ def test_client_that_polls_by_drains_gets_the_whole_rate(site: Site) -> None:
     while site.world.now_ms < end_ms:
         site.drain(link, 1)
     assert numbers(link) in (list(range(22)), list(range(23)))
+
+
+def test_commit_makes_no_room_beyond_the_credit(site: Site) -> None:
+    site.declare({"x-fair-by": "header:key", "x-key-delivery-rate": "1/h"})
+    messages = [numbered(at, application_properties={"key": at}) for at in range(8)]
+    site.fill(*messages[:2])
+    controller = Controller(site=site)
+    link, txn = controller.receiver(3), controller.declare()
+    link.session.settle(0, 1, p.TransactionalState(txn, p.ACCEPTED))
+    assert controller.discharge(txn) == "accepted"
+    site.wait()
+    site.fill(*messages[2:])
+    site.wait()
+    site.drain(link, 9)
+    assert sorted(numbers(link)) == list(range(8))
+
+
+def test_presettled_messages_that_are_written_together_count_as_such(site: Site) -> None:
+    site.declare({"x-max-unacked": 100})
+    for at in range(3):
+        site.fill(numbered(at))
+    site.drain(site.receiver(snd_settle_mode=p.SEND_SETTLED), 9)
+    traffic = site.core.frontend.context.counters.queue(site.core.metadata.topology.queue("/", "q").uid)
+    assert (traffic.deliver, traffic.deliver_no_ack) == (0, 3)
