@@ -41,9 +41,11 @@ _unacked: Final = attrgetter("unacked")
 def serve(queue: Queue, schedule: Schedule, engine: Engine) -> None:
     """Answer the basic.gets that wait, and use the credit of consumers."""
     consumers, order, now, budget = queue.consumers, schedule.order, engine.now, engine.slices_left
-    can_all_go = type(order) is FairOrder and _can_all_go(queue, schedule)
+    can_all_go = type(order) is FairOrder and _can_all_go(queue, schedule, budget)
     if type(order) is FairOrder and not can_all_go:
         budget -= _park_all(queue, order, -(-budget // 2))
+    elif type(order) is FairOrder and order.parked.count:
+        order.unpark(queue)
     while budget > 0 and (consumers.pending_gets or consumers.with_credit):
         place = selection.next_place(queue, schedule)
         if place is None:
@@ -79,10 +81,12 @@ def serve(queue: Queue, schedule: Schedule, engine: Engine) -> None:
     engine.slices_left = budget
 
 
-def _can_all_go(queue: Queue, schedule: Schedule) -> bool:
+def _can_all_go(queue: Queue, schedule: Schedule, budget: int) -> bool:
     """Whether the consumers of a fair queue keep up, so that there is nothing to choose."""
     order, limits, left = schedule.order, schedule.limits, queue.ready_count
-    if order.parked.count or order.rekeying or schedule.replay.remaining:
+    if order.rekeying or schedule.replay.remaining:
+        return False
+    if order.parked.count and (queue.by_priority or queue.base.returned or MESSAGE_COST * left > budget):
         return False
     if limits.has_key_limit or limits.allowance(queue.unacked_count) < left:
         return False

@@ -75,6 +75,11 @@ class FairOrder(KeyOrder):
     def park(self, runs: list[Run]) -> None:
         self._list_all(set(self.parked.extend(runs)).difference(self._ranks.by_key))
 
+    def unpark(self, queue: Queue) -> None:
+        """Put all parked messages back into their lane. The queue has only one, no returned run, and no key rate."""
+        queue.base.put_back(self.parked.take_all())
+        self._clear(self._ranks.cursors)
+
     def delivered(self, run: Run, now: int) -> None:
         self.delivered_all([run], now)
 

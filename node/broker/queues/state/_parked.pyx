@@ -18,6 +18,7 @@ cdef int KEY_SHIFT = run_fields.KEY_SHIFT
 
 cdef enum:  # of a block of runs; see columns.py
     FIELDS = 9
+    SLOTS_MAX = 256
     WIDTHS_AT = 5
     LOWS_AT = WIDTHS_AT + FIELDS
     COLUMNS_AT = LOWS_AT + 16 * FIELDS
@@ -36,6 +37,12 @@ cdef inline uint64_t big_endian(const uint8_t *at, int width) noexcept:
     return value
 
 
+cdef inline void put_big_endian(uint8_t *at, uint64_t value, int width) noexcept:
+    cdef int each
+    for each in range(width):
+        at[each] = <uint8_t>(value >> 8 * (width - 1 - each))
+
+
 def cut_by_key(tuple run not None, list keys not None):
     cdef int64_t first, start = 0, at
     cdef uint64_t priority
@@ -50,52 +57,97 @@ def cut_by_key(tuple run not None, list keys not None):
 
 
 def take_runs(blocks, dict tail not None, list positions not None, int64_t size):
-    cdef int64_t position
-    cdef object number
+    cdef Py_ssize_t start = 0, stop
+    cdef int64_t number
     cdef list taken = []
-    for position in positions:
-        number = position // size
-        if number not in blocks:
-            taken.append(tail.pop(position % size))
-            continue
-        block = blocks[number]
-        run, rest = take_run(<bytes?>block[0], <bytes?>block[1], position % size)
-        taken.append(run)
-        if rest[1]:
+    while start < len(positions):
+        number, stop = <int64_t>positions[start] // size, start + 1
+        while stop < len(positions) and <int64_t>positions[stop] // size == number:
+            stop += 1
+        wanted = [<int64_t>position % size for position in positions[start:stop]]
+        start, block = stop, blocks.get(number)
+        if block is None:
+            taken += [tail.pop(slot) for slot in wanted]
+        elif (rest := take_slots(<bytes?>block[0], <bytes?>block[1], wanted, taken))[1]:
             blocks[number] = new_tuple(Block, rest)
         else:
             del blocks[number]
     return taken
 
 
-cdef tuple take_run(bytes runs, bytes slots, uint8_t slot):
+cdef tuple take_slots(bytes runs, bytes slots, list wanted, list taken):
+    """Add the runs in some ascending slots to `taken`. Returns the block without them."""
     cdef const uint8_t *block = runs
-    cdef const char *first_slot = slots
-    cdef Py_ssize_t count = len(slots), record_bytes = 0, at, field, width
-    cdef const char *found = <const char *>memchr(first_slot, slot, count)
+    cdef const uint8_t *first_slot = slots
+    cdef const uint8_t *column
+    cdef Py_ssize_t count = len(slots), gone = len(wanted), record_bytes = 0, at = 0, each, field, width
+    cdef Py_ssize_t places[SLOTS_MAX + 1]
     cdef uint64_t values[FIELDS]
-    if found == NULL or len(runs) < COLUMNS_AT:
-        raise ValueError("the block has no such run")
-    for field in range(FIELDS):
+    for field in range(FIELDS if len(runs) >= COLUMNS_AT else 0):
         record_bytes += block[WIDTHS_AT + field]
-    if len(runs) != COLUMNS_AT + count * record_bytes:
+    if len(runs) != COLUMNS_AT + count * record_bytes or count > SLOTS_MAX:
         raise ValueError("the runs of a block do not fit its slots")
-    at, rest = found - first_slot, PyBytes_FromStringAndSize(NULL, len(runs) - record_bytes)
+    for each in range(gone):
+        column = <const uint8_t *>memchr(first_slot + at, <uint8_t>wanted[each], count - at)
+        if column == NULL:
+            raise ValueError("the block has no such run")
+        places[each] = at = column - first_slot
+        column = block + COLUMNS_AT
+        for field in range(FIELDS):
+            width = block[WIDTHS_AT + field]
+            values[field] = big_endian(block + LOWS_AT + 8 * field, 8) + big_endian(column + at * width, width)
+            column += count * width
+        traits = (values[6], values[7], values[8])
+        taken.append((values[0], values[1], values[2], values[3], values[4], values[5], traits))
+        at += 1
+    places[gone] = count
+    rest = PyBytes_FromStringAndSize(NULL, len(runs) - gone * record_bytes)
+    rest_slots = PyBytes_FromStringAndSize(NULL, count - gone)
+    copy_others(<uint8_t *>PyBytes_AS_STRING(rest_slots), first_slot, 1, places, gone)
     cdef uint8_t *to = <uint8_t *>PyBytes_AS_STRING(rest)
-    cdef const uint8_t *column = block + COLUMNS_AT
     memcpy(to, block, COLUMNS_AT)
-    for field in range(4):
-        to[field] = <uint8_t>((count - 1) >> 8 * (3 - field))
-    to += COLUMNS_AT
+    to[2], to[3] = (count - gone) >> 8, (count - gone) & 0xFF
+    to, column = to + COLUMNS_AT, block + COLUMNS_AT
     for field in range(FIELDS):
         width = block[WIDTHS_AT + field]
-        values[field] = big_endian(block + LOWS_AT + 8 * field, 8) + big_endian(column + at * width, width)
-        memcpy(to, column, at * width)
-        memcpy(to + at * width, column + (at + 1) * width, (count - 1 - at) * width)
-        to += (count - 1) * width
-        column += count * width
-    run = (values[0], values[1], values[2], values[3], values[4], values[5], (values[6], values[7], values[8]))
-    return run, (rest, <bytes>first_slot[:at] + <bytes>first_slot[at + 1 : count])
+        copy_others(to, column, width, places, gone)
+        to, column = to + (count - gone) * width, column + count * width
+    return rest, rest_slots
+
+
+cdef void copy_others(uint8_t *to, const uint8_t *column, int width, Py_ssize_t *places, Py_ssize_t gone) noexcept:
+    cdef Py_ssize_t each, start = 0
+    for each in range(gone + 1 if width else 0):
+        memcpy(to + (start - each) * width, column + start * width, (places[each] - start) * width)
+        start = places[each] + 1
+
+
+def pack_runs(list runs not None):
+    cdef uint64_t values[SLOTS_MAX][FIELDS]
+    cdef uint8_t block[COLUMNS_AT + 8 * FIELDS * SLOTS_MAX]
+    cdef uint64_t low, high
+    cdef uint64_t *row
+    cdef Py_ssize_t count = len(runs), end = COLUMNS_AT, at, field, width
+    if not 0 < count <= SLOTS_MAX:
+        raise ValueError(f"a block cannot have {count} runs")
+    for at in range(count):
+        row = values[at]
+        row[0], row[1], row[2], row[3], row[4], row[5], (row[6], row[7], row[8]) = runs[at]
+    put_big_endian(block, count << 8 | FIELDS, WIDTHS_AT)
+    for field in range(FIELDS):
+        low = high = values[0][field]
+        for at in range(count):
+            low, high = min(low, values[at][field]), max(high, values[at][field])
+        width = high > low
+        while 0 < width < 8 and (high - low) >> 8 * width:
+            width *= 2
+        block[WIDTHS_AT + field] = width
+        put_big_endian(block + LOWS_AT + 8 * field, low, 8)
+        put_big_endian(block + LOWS_AT + 8 * (FIELDS + field), high, 8)
+        for at in range(count):
+            put_big_endian(block + end, values[at][field] - low, width)
+            end += width
+    return PyBytes_FromStringAndSize(<const char *>block, end)
 
 
 cdef Segment segment_of(keys, slots, int flags) except *:

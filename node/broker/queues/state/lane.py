@@ -250,6 +250,13 @@ class Lane:
         self.returned_kept = min(self.returned_kept, at)
         return first_part(run, 1)
 
+    def put_back(self, runs: list[Run]) -> None:
+        """Like `prepend`, for a few runs that are about to be taken."""
+        if self.packed and not self.ready:
+            self._unpack()
+        self.ready = [*runs, *self.ready]
+        self._fit_ready()
+
     def prepend(self, blocks: list[bytes]) -> None:
         """Put runs before all that were never delivered. All get new positions."""
         self.pack()

@@ -83,8 +83,13 @@ class ParkedRuns:
 
         The newest of them comes first, as it is most likely of a quiet key. The others keep the order of the log.
         """
-        positions = sorted(self.by_key.pop_firsts(keys))
-        return self._take(positions[-1:] + positions[:-1])
+        runs = self._take(sorted(self.by_key.pop_firsts(keys)))
+        return runs[-1:] + runs[:-1]
+
+    def take_all(self) -> list[Run]:
+        slots = [(number, block.slots) for number, block in self.packed.items()]
+        slots.append((self.end // BLOCK_POSITIONS, bytes(self._tail)))
+        return self._take([number * BLOCK_POSITIONS + slot for number, some in slots for slot in some])
 
     def _take(self, positions: list[int]) -> list[Run]:
         runs = loops.take_runs(self.packed, self._tail, positions, BLOCK_POSITIONS)
@@ -183,7 +188,7 @@ class ParkedRuns:
             )
 
     def _packed_tail(self) -> Block:
-        return Block(packed.pack(self._tail.values()), bytes(self._tail))
+        return Block(loops.pack_runs(list(self._tail.values())), bytes(self._tail))
 
 
 def _singles(run: Run) -> list[Run]:

@@ -36,8 +36,13 @@ def cut_by_key(run: Run, keys: list[int]) -> list[Run]:
     return parts
 
 
+def pack_runs(runs: list[Run]) -> bytes:
+    """At most 256."""
+    return packed.pack(runs)
+
+
 def take_runs(blocks: dict[int, Block], tail: dict[int, Run], positions: list[int], size: int) -> list[Run]:
-    """Remove runs from blocks of `size` positions, or else from the tail. No empty block stays."""
+    """Remove the runs at ascending positions from blocks of this `size`, or else from the tail. No empty block stays."""
     taken = []
     for position in positions:
         number, slot = divmod(position, size)

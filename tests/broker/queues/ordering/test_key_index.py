@@ -114,8 +114,11 @@ def test_compiled_loops_agree_with_their_reference(seed: int) -> None:
         widths = draw.choices((0, 8, 16, 32, 63), k=packed.FIELDS)
         runs = [packed.run_of([7 + draw.getrandbits(bits) for bits in widths]) for _ in range(256)]
         blocks, tail = {0: parked_reference.Block(packed.pack(runs), bytes(range(256)))}, {0: runs[0]}
-        for position in draw.sample(range(257), 257):
-            assert loops.take_runs(blocks, tail, [position], 256) == [runs[position % 256]]
+        yield loops.pack_runs(runs)
+        left = draw.sample(range(257), 257)
+        while some := sorted(left[: draw.randint(1, 40)]):
+            del left[: len(some)]
+            assert loops.take_runs(blocks, tail, some, 256) == [runs[position % 256] for position in some]
             yield dict(blocks)
         hashes, busy, ranks = (0, 1, 5, 77, (1 << 32) - 1), {}, parked_reference.Ranks({}, [], {})
         for _ in range(20):
