@@ -42,7 +42,7 @@ def pack_runs(runs: list[Run]) -> bytes:
 
 
 def take_runs(blocks: dict[int, Block], tail: dict[int, Run], positions: list[int], size: int) -> list[Run]:
-    """Remove the runs at ascending positions from blocks of this `size`, or else from the tail. No empty block stays."""
+    """Remove the runs at ascending positions from blocks of this `size`, or from the tail. No empty block stays."""
     taken = []
     for position in positions:
         number, slot = divmod(position, size)
