@@ -159,7 +159,7 @@ class EffectBuffer:
     ) -> None:
         """Like `deliver` for each of the runs that a consumer has just been given. Neighbours share a slice."""
         uid, key = consumer.queue_uid, consumer.key
-        is_plain = runs[1:] and uid not in self.witness.followed and not any(map(_returns_of, runs))
+        is_plain = runs[1:] and not any(map(_returns_of, runs))
         for run in runs[:1] if is_plain else runs:
             self.deliver(consumer, run, first_id, run[FAILURES] if counts_attempts else 0, is_ordered)
             first_id += run[COUNT]
@@ -167,6 +167,9 @@ class EffectBuffer:
             self.delivered[key[0]][uid] += consumer.next_id - first_id
             if key in self.deliveries:
                 _extend(self.deliveries[key], runs[1:])
+            for run in runs[1:] if uid in self.witness.followed else ():
+                self.witness.assigned(consumer, run, first_id)
+                first_id += run[COUNT]
 
     def deliver_many(self, node: int, consumers: list[Consumer], slices: list[Slice], count: int) -> None:
         """These consumers of a node have just been given the same `count` messages, none of which is followed."""
