@@ -450,6 +450,12 @@ class Settings:
         return age_ms(self.max_age or self.retain_acked)
 
     @cached_property
+    def is_timed(self) -> bool:
+        """Whether time alone can change the queue, whatever its messages and consumers are."""
+        has_rate = bool(self.delivery_rate or self.key_delivery_rate)
+        return has_rate or self.ttl_ms >= 0 or self.expires_ms > 0 or self.retention_ms > 0
+
+    @cached_property
     def counts_bytes(self) -> bool:
         """Whether the queue knows the sizes of its messages."""
         return self.bytes_max >= 0 or self.history_bytes_max >= 0 or self.is_stream

@@ -133,11 +133,7 @@ class Queue(CountedByOwner):
             settings.is_limited or settings.is_scheduled or settings.counts_bytes or settings.is_unique
         )
         self.unique_ids = (self.unique_ids or UniqueIds()) if settings.is_unique else None
-        self.is_timed = (
-            self.is_timed or settings.ttl_ms >= 0 or settings.expires_ms > 0 or settings.retention_ms > 0
-        )
-        if settings.delivery_rate or settings.key_delivery_rate:
-            self.is_timed = True
+        self.is_timed = self.is_timed or settings.is_timed
         self.counts_bytes = settings.counts_bytes
         self.keeps_acked = bool(settings.retain_acked) and not config.exclusive
         self.consumers.is_single_active = settings.single_active
