@@ -237,6 +237,7 @@ class Moves(Part):
             if not machine.has_queue(uid):
                 holders.discard(gid)
                 continue
+            holders.difference_update([each for each in holders if self._has_just_left(uid, each)])
             holders.add(gid)
             if len(holders) > 1:
                 raise Violation("two serving shards", f"{name} is in {sorted(holders)}")
@@ -250,6 +251,15 @@ class Moves(Part):
         for uid, copy in machine.state_of(MoveMarks).incoming.by_uid.items():
             progress = (len(copy.places.blocks).bit_length(), bool(copy.rows))
             self._on_step_of_move(sim, "copying", (gid, uid, copy.head.plan, progress))
+
+    def _has_just_left(self, uid: int, gid: int) -> bool:
+        """Whether a replica has sealed the queue in an entry that is not observed yet, because it has paused."""
+        groups = [core.host.groups.get(gid) for core in self.run.cluster.cores.values()]
+        return any(
+            group.applied >= self._foremost[gid] and group.is_amid_entry and not group.machine.has_queue(uid)
+            for group in groups
+            if group is not None
+        )
 
     def _follow(self, name: str, gid: int) -> None:
         """The checks of order and arrival go on across shards."""

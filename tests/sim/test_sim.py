@@ -62,7 +62,9 @@ def test_nothing_is_violated_in_a_scripted_run(script: str, seed: int) -> None:
 
 @pytest.mark.parametrize("case", sweep(RECORDED, sample=RECORDED[:1]), ids=str)
 def test_bugs_found_once_stay_away(case: Case) -> None:
-    report = swarm.run_without_limits(case.seed) if case.workload == "swarm" else case.run()
+    report = case.run()
+    if case.workload == "swarm" and not report.failure:
+        report = swarm.run_without_limits(case.seed)
     assert not report.failure, f"{report.failure}\n{report.where}"
 
 
