@@ -42,7 +42,7 @@ def test_acks_make_room_within_the_limit(broker: Broker, subscriber_under, sees)
 
 @pytest.mark.parametrize("limit", [{"key-max-unacked": 1}, {"key-delivery-rate": "1/m"}], ids=str)
 def test_key_at_its_limit_lets_others_pass(broker: Broker, subscriber_under, sees, limit) -> None:
-    has_headers = broker.dialect.column != "MQTT 3.1.1"
+    has_headers = broker.dialect.column != "MQTT 3.1.1" and broker.dialect.protocol != "toy"
     subscriber = subscriber_under({"fair-by": "header:tenant" if has_headers else "routing-key", **limit})
     if not has_headers:
         subscriber.subscribe("u")

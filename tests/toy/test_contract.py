@@ -14,6 +14,7 @@ from tests.contract import drivers, table
 from tests.contract.broker import PASSWORD, USER, VHOST
 from tests.contract.conftest import broker, keys_file, oauth_broker, sees, signer, start  # noqa: F401
 from tests.contract.driver import Dialect
+from tests.contract.test_delivery_limits import subscriber_under  # noqa: F401
 from tests.contract.test_mass_closes import ends  # noqa: F401
 from tests.contract.test_monitoring import get  # noqa: F401
 from tests.contract.test_permissions import limited  # noqa: F401
