@@ -41,7 +41,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "a queue forgets deduplication ids before their window ends"
-          description: "`warren status` names the queue. Raise its x-dedup-max, or shorten its x-dedup-window."
+          description: "The metric warren_queue_dedup_ids_evicted_early_total names the queue. Raise its x-dedup-max, or shorten its x-dedup-window."
 
       - alert: WarrenStandbyIsBehind
         expr: max by (job) (warren_alarm{job="warren", alarm=~"standby_behind"}) > 0

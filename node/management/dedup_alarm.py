@@ -8,15 +8,16 @@ EVICTION_MS = 600_000
 
 
 def early_evictions(core: NodeCore) -> str | None:
-    """The text, which names one queue of this node's replicas."""
+    """The text, for one queue of this node's replicas. It names none, because all tenants see alarms."""
     for group, machine in core.queues.items():
         for uid, ids in machine.evicting_ids():
             is_recent = core.host.directory.log_time(group) < (ids.evicted_early_at_ms or 0) + EVICTION_MS
-            if is_recent and (record := core.metadata.topology.queue_by_uid(uid)) is not None:
+            if is_recent and core.metadata.topology.queue_by_uid(uid) is not None:
                 return (
-                    f"queue '{record.name}' of vhost '{record.vhost}' has forgotten deduplication ids after "
+                    "a queue has forgotten deduplication ids after "
                     f"{(ids.lasted_ms or 0) // 1000} s, before their window ended, as it keeps only "
                     f"{ids.max_ids}, so a resent message can be stored twice: raise its x-dedup-max "
-                    f"(up to {DEDUP_IDS_MAX}), or shorten its x-dedup-window"
+                    f"(up to {DEDUP_IDS_MAX}), or shorten its x-dedup-window; "
+                    "the metric warren_queue_dedup_ids_evicted_early_total shows which queue it is"
                 )
     return None

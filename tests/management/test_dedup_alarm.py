@@ -24,7 +24,8 @@ def test_cap_evicts_ids_before_their_window_ends(flag: str, monkeypatch: pytest.
     assert not watched.alarms(1)
     publish("c")
     with watched.advice_of("dedup_window", 1) as text:
-        assert "queue 'q'" in text and "raise its x-dedup-max" in text
+        assert "raise its x-dedup-max" in text and "warren_queue_dedup_ids_evicted_early_total" in text
+        assert "'q'" not in text, "the users of other vhosts see alarms too"
         shown = apis[2]("GET", "queues/%2F/q").json["deduplication"]
         assert (shown["ids"], shown["max_ids"], shown["evicted_early"]) == (2, 2, 1)
         assert 0 < watched.cluster.cores[1].cluster_ms() - shown["oldest_at_ms"] < 5_000

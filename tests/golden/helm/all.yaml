@@ -1158,8 +1158,8 @@ spec:
         severity: warning
     - alert: WarrenDedupWindowIsCutShort
       annotations:
-        description: '`warren status` names the queue. Raise its x-dedup-max, or shorten
-          its x-dedup-window.'
+        description: The metric warren_queue_dedup_ids_evicted_early_total names the
+          queue. Raise its x-dedup-max, or shorten its x-dedup-window.
         summary: a queue forgets deduplication ids before their window ends
       expr: max by (job) (warren_alarm{job="shop-warren-nodes", namespace="sales", alarm=~"dedup_window"})
         > 0
