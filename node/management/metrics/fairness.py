@@ -14,7 +14,7 @@ from node.management.api.request import ApiRequest
 from node.management.interfaces import Metric
 from node.management.metrics import queues
 from node.management.metrics.exposition import Column, Parts, label, series
-from node.management.stats.keys import FoundKey, read_backlogs, read_fairness, read_held_by
+from node.management.stats.keys import MessageKey, read_backlogs, read_fairness, read_held_by
 from node.management.stats.shard_levels import GroupLevels
 from node.management.stats.totals import queues_among
 from node.session.access.access_control import access_error
@@ -29,7 +29,7 @@ _OF_QUEUE: Final[tuple[Column[FairSummary], ...]] = (
         lambda each: each.messages_unindexed,
     ),
 )
-_OF_KEY: Final[tuple[Column[tuple[FoundKey, KeyBacklog]], ...]] = (
+_OF_KEY: Final[tuple[Column[tuple[MessageKey, KeyBacklog]], ...]] = (
     Column("queue_key_messages_ready", "Ready messages of a key.", lambda each: each[1].waiting),
     Column("queue_key_messages_unacked", "Unacknowledged messages of a key.", lambda each: each[1].unacked),
     Column(
@@ -80,7 +80,7 @@ async def readable_uids(request: ApiRequest) -> list[int]:
 
 async def of_keys(core: NodeCore, uids: Iterable[int]) -> Parts:
     """Two long keys may look the same. Only the larger is exported, because a series must be unique."""
-    rows: dict[str, tuple[FoundKey, KeyBacklog]] = {}
+    rows: dict[str, tuple[MessageKey, KeyBacklog]] = {}
     for record in filter(None, map(core.metadata.topology.queue_by_uid, uids)):
         if record.group in core.shards and core.leads(record.group):
             labels = queues.labels_of(core, record.uid, None)

@@ -21,7 +21,7 @@ KEY_BYTES_MAX: Final = 255
 """A longer key is shown cut."""
 
 
-class FoundKey(NamedTuple):
+class MessageKey(NamedTuple):
     """With `Found.provenance` and the time of its message. All None: that has just left, or is under repair."""
 
     key: bytes | None = None
@@ -49,7 +49,7 @@ def read_fairness(machine: QueueMachine, uid: int) -> FairSummary | None:
 
 async def read_backlogs(
     core: NodeCore, group: int, uid: int, count: int, only: int | None = None
-) -> AsyncIterator[tuple[FoundKey, KeyBacklog] | None]:
+) -> AsyncIterator[tuple[MessageKey, KeyBacklog] | None]:
     """See `largest_backlogs`. None: a peer that waits for the answer needs a sign of life."""
     sent_s = monotonic()
     if group in core.shards and (queue := core.shards[group].stored_queues().get(uid)) is not None:
@@ -62,7 +62,7 @@ async def read_backlogs(
             await yield_if_due()
 
 
-async def read_key(core: NodeCore, group: int, key_by: str, message: tuple[int, int, int]) -> FoundKey:
+async def read_key(core: NodeCore, group: int, key_by: str, message: tuple[int, int, int]) -> MessageKey:
     index, command_offset, record = message
     while group in core.shards:
         try:
@@ -76,5 +76,5 @@ async def read_key(core: NodeCore, group: int, key_by: str, message: tuple[int, 
             if not found.data:
                 break
             ts = arrival_ms(found.data, found.command_offset, entry.ts)
-            return FoundKey(read_keys(key_by, *found)[0], found.provenance, ts)
-    return FoundKey()
+            return MessageKey(read_keys(key_by, *found)[0], found.provenance, ts)
+    return MessageKey()

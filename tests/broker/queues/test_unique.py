@@ -247,7 +247,7 @@ def test_a_later_round_of_a_move_replaces_and_deletes_pages():
         pages = shard.state.unique_ids.pages
         for number in copy.pages | pages:
             copy.put_row(number, pages.get(number))
-    copy.finish_rows()
+    copy.sort_pages()
     assert copy.count == 2
     assert [len([*copy.holders(each)]) for each in digests_of([b"0", b"1", b"299", b"a"])] == [1, 0, 0, 1]
 

@@ -57,7 +57,7 @@ class Backfill(NamedTuple):
         last: log index. After this backfill, all messages up to this entry are done.
         run_count: the runs that the queue has of these commands, and as many more as their blocks cost.
         order_by: where the keys are, if the queue needs them.
-        has_unique_ids: the queue needs these too.
+        needs_unique_ids: the queue needs these too.
     """
 
     revision: int
@@ -66,13 +66,13 @@ class Backfill(NamedTuple):
     last: int
     run_count: int
     order_by: str = ""
-    has_unique_ids: bool = False
+    needs_unique_ids: bool = False
 
     def read(self, data: bytes, index: int, command_offset: int, ts: int) -> EntryTraits:
         """Read one of the commands from its entry."""
         traits = read_traits(data, index, command_offset, ts, has_sizes=self.has_sizes)
         keys = read_all_hashes(self.order_by, data, command_offset) if self.order_by else ()
-        ids = read_all_digests(data, command_offset) if self.has_unique_ids else ()
+        ids = read_all_digests(data, command_offset) if self.needs_unique_ids else ()
         return traits._replace(keys=keys, unique_ids=ids)
 
 

@@ -101,7 +101,7 @@ class IncomingCopies:
         copy = self.by_uid[uid]
         if rows.has_ids(key):
             copy.ids.put_row(int.from_bytes(key[QUEUE_KEY.size :]), value)
-        elif rows.has_unique_ids(key):
+        elif rows.is_unique_id_page(key):
             copy.unique_ids.put_row(LANE_KEY.unpack(key)[-1], value)
         if rows.is_name(key):
             table = copy.names.tables(uid)[key[: QUEUE_KEY.size]]

@@ -68,7 +68,7 @@ def has_ids(key: bytes) -> bool:
     return key[_SECTION] == layout.DEDUP
 
 
-def has_unique_ids(key: bytes) -> bool:
+def is_unique_id_page(key: bytes) -> bool:
     return key[_SECTION] == layout.UNIQUE_IDS
 
 
@@ -96,7 +96,7 @@ def runs_of(key: bytes, value: bytes) -> list[Run]:
 
 
 def translated(key: bytes, value: bytes, translate: Callable[[Run], Run]) -> bytes:
-    if has_unique_ids(key):
+    if is_unique_id_page(key):
         return translated_page(value, translate)
     if not has_runs(key):
         return value
@@ -122,7 +122,7 @@ def import_rows(
     version = (layout.VERSION_KEY, bytes([layout.ROW_VERSION]))
     if QUEUE_KEY.pack(b"Q", uid, layout.HEADER) not in rows:
         return None
-    rows = {key: value for key, value in rows.items() if not has_unique_ids(key)}
+    rows = {key: value for key, value in rows.items() if not is_unique_id_page(key)}
     indexed = {
         layout.NUMBER_KEY.pack(b"Q", uid, layout.DEDUP, at): row
         for at, row in enumerate(ids.chunks, ids.first)
@@ -139,7 +139,7 @@ def import_rows(
     )
     queue = queues[uid]
     if unique_ids.pages:
-        unique_ids.finish_rows()
+        unique_ids.sort_pages()
         queue.unique_ids = unique_ids
         queue.saved_blocks = {**queue.saved_blocks, (layout.UNIQUE_IDS, 0): dict(unique_ids.pages)}
     if is_indexed and indexed:

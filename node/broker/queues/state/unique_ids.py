@@ -209,10 +209,10 @@ class UniqueIds:
         for number, page in pages.items():
             self.put_row(number, page)
             yield
-        self.finish_rows()
+        self.sort_pages()
 
     def put_row(self, number: int, page: bytes | None) -> None:
-        """Add, replace or delete a page. The invariant holds again after `finish_rows`."""
+        """Add, replace or delete a page. The invariant holds again after `sort_pages`."""
         if page and len(page) % _RECORD_BYTES:
             raise ValueError(f"a row of {len(page)} bytes is not a page of unique ids")
         self._unindex(number, self.pages.pop(number, b""))
@@ -220,7 +220,7 @@ class UniqueIds:
             self.pages[number] = page
             self._index(number, page)
 
-    def finish_rows(self) -> None:
+    def sort_pages(self) -> None:
         pages = self.pages
         self._numbers = sorted(pages, key=pages.__getitem__)
         self._floors = [pages[number][:_DIGEST_AT] for number in self._numbers]

@@ -18,7 +18,7 @@ from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.browse import COUNT_DEFAULT, COUNT_MAX, name_holders, open_queue
 from node.management.api.resources.messages.search import generation_of, message_id_of
-from node.management.stats.keys import FoundKey, read_backlogs, read_key
+from node.management.stats.keys import MessageKey, read_backlogs, read_key
 from node.management.stats.shard_queries import ShardQuery
 from node.system.cooperative import yield_if_due
 
@@ -87,7 +87,7 @@ async def answer_keys(core: NodeCore, query: ShardKeys) -> AsyncIterator[list[An
     yield rows
 
 
-def _show_backlog(found: FoundKey, backlog: KeyBacklog, now_ms: int) -> dict[str, Any]:
+def _show_backlog(found: MessageKey, backlog: KeyBacklog, now_ms: int) -> dict[str, Any]:
     return {
         "key": found.name,
         "messages_waiting": backlog.waiting,
