@@ -190,6 +190,7 @@ class Instance:
             has_lease=lambda: core.lease.is_valid and not core.metadata.standbys.is_fenced,
             is_limited=self._is_limited,
             on_stopped=node.link_stopped.fire,
+            warn=lambda text: node.report(Report(f"{link}: {text}", is_warning=True)),
         )
         progress = partial(core.metadata.links.progress, link[:3], link.within_parameter)
         self._link = spec.build(

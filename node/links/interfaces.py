@@ -47,6 +47,7 @@ class LinkContext:
         has_lease: whether the node has its metadata lease. Without it, the link may have been paused or deleted.
         is_limited: whether a local queue, given by vhost and name, has a limit on deliveries.
         on_stopped: called when the link has closed its ends. It must not call the link.
+        warn: logs a loss that does not stop the link.
     """
 
     key: int
@@ -61,6 +62,7 @@ class LinkContext:
     has_lease: Callable[[], bool] = lambda: True
     is_limited: Callable[[str, str], bool] = lambda _vhost, _name: False
     on_stopped: Callable[[], None] = lambda: None
+    warn: Callable[[str], None] = lambda _: None
 
 
 class Stop(Enum):

@@ -18,10 +18,11 @@ from node.links.connection import HEARTBEAT_S, LinkConnection
 from node.links.ends import Message
 from node.links.interfaces import LinkContext
 from node.links.uri import Uri
+from node.message.content_header import ORIGINAL
 from node.message.field_types import Table
 from node.protocols.amqp091.wire import methods
 from node.protocols.amqp091.wire.codec import scan
-from node.protocols.amqp091.wire.link_methods import CAPABILITY
+from node.protocols.amqp091.wire.link_methods import CAPABILITY, ORIGINALS_CAPABILITY
 from node.protocols.amqp091.wire.methods import Method, decode_method, frame, method_frame
 from node.protocols.amqp091.wire.scan_items import ACK, BODY, HEADER, HEARTBEAT, METHOD
 
@@ -37,6 +38,8 @@ FRAME_BYTES_MIN: Final = 4_096
 RECEIVED_FRAME_BYTES_MAX: Final = 16 << 20
 """A broker cannot split a content header, so that may exceed the agreed size."""
 
+_ORIGINAL_EXTRA_BYTES: Final = 1_024
+"""An original is mostly at most so much larger than the headers that it converts to."""
 _DELIVER: Final = 60 << 16 | 60
 _CAPABILITIES: Final = (
     "authentication_failure_close",
@@ -45,6 +48,7 @@ _CAPABILITIES: Final = (
     "consumer_cancel_notify",
     "exchange_exchange_bindings",
     "publisher_confirms",
+    ORIGINALS_CAPABILITY,
 )
 
 
@@ -78,7 +82,7 @@ class AmqpClient(LinkConnection):
         self.close_code = 0
         self.frame_max = FRAME_BYTES_MAX
         self._scripts: deque[Script] = deque()  # the first one waits for a reply, if `_is_logged_in`
-        self._is_deaf = False
+        self._is_deaf = self._has_warned = False
         self._buffer = b""
         self._incoming: Message | None = None  # its content is not complete
         self._body: list[bytes] = []
@@ -120,6 +124,14 @@ class AmqpClient(LinkConnection):
 
     def send_method(self, method: Method, channel: int = DATA) -> None:
         self.write(method_frame(channel, method))
+
+    def warn_of_small_frames(self) -> None:
+        if not self._has_warned:
+            self._has_warned = True
+            self.context.warn(
+                f"{self.uri}: its frames of {self.frame_max} bytes have no room for the AMQP 1.0 form of a message "
+                "with large properties, so only converted fields arrive: raise that broker's frame size"
+            )
 
     def stop_reading(self) -> None:
         """For good. The connection stays open, and holds no part of a message."""
@@ -190,6 +202,11 @@ class AmqpClient(LinkConnection):
             return
         if is_header:
             message.header = payload
+            may_lack_original = self.is_numbered and 2 * len(payload) + _ORIGINAL_EXTRA_BYTES > self.frame_max
+            if (
+                may_lack_original and ORIGINAL not in payload
+            ):  # a broker does not say that it has left one out
+                self.warn_of_small_frames()
             self._missing_bytes = int.from_bytes(payload[4:12], "big")
             if self._missing_bytes > self.context.message_bytes_max:
                 message.fault = (

@@ -11,13 +11,12 @@ from dataclasses import dataclass
 from itertools import takewhile
 from typing import Final
 
-from node.limits import FRAME_MAX_BYTES_DEFAULT
 from node.links.amqp.client import DATA, AmqpClient, Script
 from node.links.amqp.declarations import Setup, nothing
 from node.links.ends import DestinationEvents, Message
 from node.links.interfaces import LinkContext
 from node.links.uri import Uri
-from node.message.content_header import without_original
+from node.message.content_header import ORIGINAL
 from node.message.reference import RECORD_HEAD
 from node.protocols.amqp091.wire import methods
 from node.protocols.amqp091.wire.codec import content_frames
@@ -66,7 +65,6 @@ class AmqpDestination(AmqpClient):
         self._confirmed: list[Message] = []  # in this read
         self._returned: Counter[tuple[bytes, bytes, bytes]] = Counter()  # less those that were matched
         self._unroutable_tag = 0  # Warren has stored none from this one on
-        self._failure = ""  # it waits for the answers to earlier messages
         self.run(self._open())
 
     def _open(self) -> Script:
@@ -75,27 +73,7 @@ class AmqpDestination(AmqpClient):
         yield from self._options.setup(self)
         self.send_method(methods.ConfirmSelect())
 
-    def tick(self) -> None:
-        super().tick()
-        if self._failure and not self._unconfirmed:
-            self.fail(self._failure)
-
-    def _within_frames(self, messages: Sequence[Message]) -> Sequence[Message]:
-        """Those before the first whose properties no client could read. A local end's extra room is for originals."""
-        frame_max = self.frame_max - FRAME_MAX_BYTES_DEFAULT
-        if self.uri.is_local and frame_max > 0:
-            room = frame_max - _FRAME_HEAD.size - len(_FRAME_END)
-            for at, message in enumerate(messages):
-                if message.size_bytes > room and len(without_original(message.header)) > room:
-                    self._failure = (
-                        f"the next message's properties exceed {room} bytes: raise frame_size_bytes_max"
-                    )
-                    return messages[:at]
-        return messages
-
     def send(self, messages: Sequence[Message], low: int) -> None:
-        if self._failure or not (messages := self._within_frames(messages)):
-            return
         if not self._unconfirmed:
             self._returned.clear()
             self._unroutable_tag = 0
@@ -113,7 +91,10 @@ class AmqpDestination(AmqpClient):
     def _publish(self, messages: Sequence[Message], frames: list[bytes]) -> None:
         """Add to `frames`. At a large body, they are written, and the body behind them."""
         parts: list[bytes] = []
+        room = self.frame_max - _FRAME_HEAD.size - len(_FRAME_END)
         for message in messages:
+            if message.size_bytes > room and len(message.header) > room and ORIGINAL in message.header:
+                self.warn_of_small_frames()  # `content_frames` leaves it out
             exchange, key = self._address(message)
             head = b"%c%b%c%b%b" % (len(exchange), exchange, len(key), key, message.header)
             if message.size_bytes <= COPIED_BYTES_MAX:

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Final
 
 from node import __version__
 from node.config.settings import Config
-from node.limits import FRAME_MAX_BYTES_DEFAULT
 from node.runtime.protocols.client_protocol import ClientPort, ClientProtocol
 
 if TYPE_CHECKING:
@@ -21,19 +20,15 @@ def amqp_sessions(config: Config, *, is_internal: bool = False) -> "SessionFacto
 
 
 def amqp_options(config: Config, *, is_internal: bool = False) -> "AmqpOptions":
-    """`is_internal`: for the local ends of links. They log in by password, and need no default prefetch.
-
-    Their frames have room for the original of an AMQP 1.0 message, beside the headers that it converts to.
-    """
+    """`is_internal`: for the local ends of links. They log in by password, and need no default prefetch."""
     from node.protocols.amqp091.connection.handshake import AmqpOptions  # noqa: PLC0415
 
     prefetch = 0 if is_internal else config.default_prefetch
-    frame_max = config.frame_size_bytes_max
     return AmqpOptions(
         information=f"Warren {__version__}",
         cluster_name=config.cluster_name,
         platform=f"Python {sys.version_info.major}.{sys.version_info.minor}",
-        frame_max=frame_max + FRAME_MAX_BYTES_DEFAULT if is_internal and frame_max else frame_max,
+        frame_max=config.frame_size_bytes_max,
         channel_max=config.channels_max,
         heartbeat_s=config.heartbeat_s,
         message_size_bytes_max=config.message_size_bytes_max,

@@ -132,11 +132,10 @@ def test_topic_is_refused_at_a_rabbitmq_without_subscriptions(monkeypatch):
     assert "bind a queue" in site.row["reason"] and site.queues_there() == []
 
 
-@pytest.mark.parametrize("keys", [PULL, PUSH])
+@pytest.mark.parametrize("keys", [PULL, PUSH, {"src_uri": THERE}, {"dest_uri": THERE}])
 def test_message_with_the_largest_properties_stays_whole(keys):
     site = Site()
-    site.here.sessions["amqp"] = amqp_sessions(Config(), is_internal=True)
-    source, destination = (site.there, site.here) if keys is PULL else (site.here, site.there)
+    source, destination = (site.there, site.here) if "src_uri" in keys else (site.here, site.there)
     sent = Message(
         properties=Properties(subject="s"), application_properties={"a": "a" * 122_000}, body=data_body(b"")
     )
@@ -144,16 +143,41 @@ def test_message_with_the_largest_properties_stays_whole(keys):
     Peer(source).send("/queues/in", encode_message(sent))
     site.wait(1)
     assert encode_message(Peer(destination).receive("out")).endswith(encode_message(sent))
+    assert not any(report.is_warning for report in site.reports)
 
 
-def test_other_properties_must_still_fit_the_frames_of_clients():
+@pytest.mark.parametrize("end", ["src_uri", "dest_uri"])
+def test_link_warns_once_if_the_frames_of_an_older_release_have_no_room_for_originals(monkeypatch, end):
+    login = AmqpClient._login
+
+    def log_in(client):
+        start_ok = login(client)
+        if not client.uri.is_local:
+            del start_ok.client_properties["capabilities"]["warren.originals"]
+        return start_ok
+
+    monkeypatch.setattr(AmqpClient, "_login", log_in)
     site = Site()
-    site.here.sessions["amqp"] = amqp_sessions(Config(frame_size_bytes_max=8_192), is_internal=True)
+    source, destination = (site.there, site.here) if end == "src_uri" else (site.here, site.there)
+    site.shovel(**{end: THERE})
+    for size_bytes, warnings in ((65_000, 0), (65_520, 1), (100_000, 1)):
+        sent = Message(application_properties={"a": "a" * size_bytes}, body=data_body(b""))
+        Peer(source).send("/queues/in", encode_message(sent))
+        site.wait(1)
+        assert sum("AMQP 1.0 form" in report.text for report in site.reports) == warnings
+    assert destination.counts("out")[0] == 3
+
+
+@pytest.mark.parametrize("uri", [THERE, "amqp://"])
+def test_other_properties_must_still_fit_the_frames_of_clients(uri):
+    site = Site()
+    destination = site.there if uri == THERE else site.here
     site.there.queue("in", b"1", b"2")
     Peer(site.there).send(
         "in", encode_message(Message(application_properties={"a": "a" * 9_000}, body=data_body(b"")))
     )
     site.there.queue("in", b"behind")
-    site.shovel(**PULL, seconds=5)
-    assert site.here.counts("out")[0] == 2
+    destination.sessions["amqp"] = amqp_sessions(Config(frame_size_bytes_max=8_192))
+    site.shovel(**PULL, dest_uri=uri, seconds=5)
+    assert destination.counts("out")[0] == 2
     assert "raise frame_size_bytes_max" in site.row["last_error"]

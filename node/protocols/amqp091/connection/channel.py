@@ -41,8 +41,6 @@ from node.protocols.amqp091.wire.methods import (
 from node.protocols.amqp091.wire.scan_items import ACK, BODY, HEADER, METHOD, PUBLISH, Item
 from node.protocols.unacked import UnackedWindow, merged, unknown_tag
 
-_BODY_LENGTH: Final = slice(4, 8)
-"""The body length in a record."""
 _TICKET_BYTES: Final = 2
 _OPEN: Final = ChannelState.OPEN  # enum attribute access is slow
 _new: Final = tuple.__new__  # makes a named tuple in a third of the time
@@ -216,7 +214,7 @@ class Channel:
         """Number a burst. Raises for the first run that is refused, after those before it."""
         count, size_bytes, flags = totals(runs)
         error = None
-        if size_bytes > self._shared.budget.message_size_bytes_max or flags & IMMEDIATE:
+        if size_bytes > self._shared.budget.unchecked_bytes_max or flags & IMMEDIATE:
             runs, error = self._until_refused(runs)
             count = totals(runs)[0]
         if runs:
@@ -234,9 +232,9 @@ class Channel:
             try:
                 if args[-1] & IMMEDIATE:
                     parse_publish(args)
-                if count == 1 and len(packed) > budget.message_size_bytes_max:
+                if count == 1 and len(packed) > budget.unchecked_bytes_max:
                     # A run of several messages has no oversized one: see Connection's run_bytes_max.
-                    budget.check_size(int.from_bytes(packed[_BODY_LENGTH], "big"))
+                    budget.check_record(packed)
             except AmqpError as error:
                 error.drop_traceback()
                 return runs[:at], error

@@ -4,6 +4,7 @@ A `Connection` owns its channels. It answers a SoftError with channel.close, and
 does no IO and knows no queue. Whatever a client sends, `receive_data` raises nothing.
 """
 
+from dataclasses import replace
 from typing import Final
 
 from node.connection.lifecycle import (
@@ -27,7 +28,13 @@ from node.errors import (
     NotAllowed,
     UnexpectedFrame,
 )
-from node.limits import CLOSE_TIMEOUT_MS, INITIAL_FRAME_MAX_BYTES, NEVER_MS, SILENT_CLOSE_MS
+from node.limits import (
+    CLOSE_TIMEOUT_MS,
+    FRAME_MAX_BYTES_DEFAULT,
+    INITIAL_FRAME_MAX_BYTES,
+    NEVER_MS,
+    SILENT_CLOSE_MS,
+)
 from node.message.channel_events import ChannelClosed
 from node.message.content_header import frame_fault, frame_snippet
 from node.message.field_types import Table
@@ -37,6 +44,7 @@ from node.protocols.amqp091.connection.events import ChannelOpened, Event, Event
 from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.connection.states import EXPECTED, ChannelState, Step
 from node.protocols.amqp091.wire.codec import scan
+from node.protocols.amqp091.wire.link_methods import ORIGINALS_CAPABILITY
 from node.protocols.amqp091.wire.methods import (
     ConnectionClose,
     ConnectionCloseOk,
@@ -67,12 +75,13 @@ class Connection(ProtocolConnection[Event]):
     Attributes:
         channels: by number, except those that the client has closed.
         frame_max, channel_max, heartbeat_s: as negotiated; 0: none.
+        original_bytes: the part of a link's frames that only the original of an AMQP 1.0 message may fill.
         client_properties, capabilities, mechanism: from start-ok; empty until Login.
     """
 
     __slots__ = (
         "_certified_user", "_options", "_run_bytes_max", "_shared", "capabilities", "channel_max", "channels",
-        "client_properties", "frame_max", "heartbeat_s", "mechanism", "step",
+        "client_properties", "frame_max", "heartbeat_s", "mechanism", "original_bytes", "step",
     )  # fmt: skip
 
     heartbeat_frame = b"\x08\x00\x00\x00\x00\x00\x00\xce"
@@ -82,7 +91,7 @@ class Connection(ProtocolConnection[Event]):
         self.step = Step.HANDSHAKE
         self.frame_max = INITIAL_FRAME_MAX_BYTES
         self.channel_max = options.channel_max
-        self.heartbeat_s = 0
+        self.heartbeat_s = self.original_bytes = 0
         self.client_properties: Table = {}
         self.capabilities: Table = {}
         self.mechanism = ""
@@ -283,9 +292,17 @@ class Connection(ProtocolConnection[Event]):
         self.client_properties = start_ok.client_properties
         capabilities = start_ok.client_properties.get("capabilities")
         self.capabilities = capabilities if isinstance(capabilities, dict) else {}
+        if ORIGINALS_CAPABILITY in self.capabilities and self._options.frame_max:
+            self._widen_frames(self._options.frame_max)
         events.append(Login(start_ok.mechanism, user, password))
         self.step = Step.SECURING
         self._enter(LOGGING_IN)
+
+    def _widen_frames(self, frame_max: int) -> None:
+        self.original_bytes = FRAME_MAX_BYTES_DEFAULT
+        self._options = replace(self._options, frame_max=frame_max + self.original_bytes)
+        self._run_bytes_max = min(self._run_bytes_max, frame_max)
+        self._shared.budget.limit_headers(frame_max)
 
     def _tune_ok(self, tune_ok: ConnectionTuneOk) -> None:
         handshake.check_tune_ok(self._options, tune_ok)

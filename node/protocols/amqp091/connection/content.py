@@ -10,7 +10,9 @@ from typing import Final
 from node.errors import AmqpNotImplemented, FrameError, PreconditionFailed, ResourceError, UnexpectedFrame
 from node.limits import ASSEMBLY_MESSAGES_MAX, MESSAGE_SIZE_BYTES_MAX
 from node.message.codec import check_header, is_special
+from node.message.content_header import without_original
 from node.message.published_run import Destination, PublishedRun, parse_destination
+from node.message.reference import address_end, record_at
 from node.protocols.amqp091.wire.scan_items import publish_args
 
 _RECORD: Final = struct.Struct(">II")
@@ -32,14 +34,39 @@ def parse_publish(args: bytes) -> Destination:
 
 
 class AssemblyBudget:
-    """Bounds a connection's partly received messages: `used_bytes` so far, `partial_bytes` when complete."""
+    """Bounds a connection's partly received messages: `used_bytes` so far, `partial_bytes` when complete.
 
-    __slots__ = ("message_size_bytes_max", "partial_bytes", "used_bytes")
+    A record of up to `unchecked_bytes_max` cannot fail `check_record`.
+    """
+
+    __slots__ = (
+        "_header_bytes_max",
+        "message_size_bytes_max",
+        "partial_bytes",
+        "unchecked_bytes_max",
+        "used_bytes",
+    )
 
     def __init__(self, message_size_bytes_max: int) -> None:
-        self.message_size_bytes_max = message_size_bytes_max
+        self.message_size_bytes_max = self.unchecked_bytes_max = message_size_bytes_max
+        self._header_bytes_max = 0
         self.used_bytes = 0
         self.partial_bytes = 0
+
+    def limit_headers(self, bytes_max: int) -> None:
+        """For a link, whose frames are larger than those of the consumers. Originals do not count."""
+        self._header_bytes_max = bytes_max
+        self.unchecked_bytes_max = min(self.unchecked_bytes_max, bytes_max)
+
+    def check_record(self, record: bytes) -> None:
+        """Like `check_size`, and for the properties too."""
+        head_at, body_at, end = record_at(record, 0)
+        self.check_size(end - body_at)
+        if 0 < (bytes_max := self._header_bytes_max) < body_at - head_at:
+            header = record[address_end(record, head_at, body_at) : body_at]
+            if len(without_original(header)) > bytes_max:
+                msg = f"the message's properties exceed {bytes_max} bytes: raise frame_size_bytes_max"
+                raise PreconditionFailed(msg)
 
     def check_size(self, body_bytes: int) -> None:
         """Raise 406 if a body is too large, and 501 if its size is impossible."""

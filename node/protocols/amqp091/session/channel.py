@@ -138,7 +138,7 @@ class AmqpChannel(ClientChannel):
 
     @property
     def header_bytes_max(self) -> int:
-        return max(self._connection.frame_max - FRAME_OVERHEAD_BYTES, 0)
+        return max(self._connection.frame_max - self._connection.original_bytes - FRAME_OVERHEAD_BYTES, 0)
 
     def write_records(
         self, data: bytes, offset: int, piece: Slice, head: bytes, holder: int, *, tail: bytes = b""

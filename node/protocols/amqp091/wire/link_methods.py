@@ -10,6 +10,8 @@ from typing import Final
 from node.protocols.amqp091.wire.fields import Bit, Longlong, Longstr, Method, Shortstr, amqp_method
 
 CAPABILITY: Final = "warren.links"
+ORIGINALS_CAPABILITY: Final = "warren.originals"
+"""Of a client: it is offered larger frames, with room for the original of an AMQP 1.0 message beside its headers."""
 LINK_ARGUMENT: Final = "x-warren-link"
 """Of basic.consume: the key of the link. Its deliveries are numbered, and stay reserved for it when it fails."""
 INCARNATIONS_ARGUMENT: Final = "x-warren-incarnations"
