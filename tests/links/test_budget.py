@@ -19,6 +19,7 @@ from node.session.flow_control.charges import LINK
 from node.session.flow_control.memory_guard import UNMEASURED, Room
 from node.session.flow_control.output_budget import STALL_TIMEOUT_MS
 from tests.links import pair
+from tests.links.amqp10.test_queues import PUSH
 from tests.links.managed import Site
 from tests.links.mqtt.sites import Sites
 
@@ -272,3 +273,19 @@ def test_destination_is_given_views_of_a_large_body():
     wire.is_mute = False
     site.wait(1)
     assert site.here.bodies("out0") == [bytes(3 * MIB)]
+
+
+@pytest.mark.parametrize("is_aborted", [False, True])
+def test_frames_of_a_large_message_count_until_an_amqp10_destination_has_it(is_aborted):
+    site = Site()
+    site.shovel(**PUSH)
+    wire = site.network.wire_to("there")
+    wire.is_mute = True
+    _publish(site, "in", 3 * MIB, broker=site.here)
+    site.wait(1)
+    assert site.manager.budget.held_bytes // MIB == 6
+    if is_aborted:
+        site.manager.abort()
+    wire.is_mute = False
+    site.wait(1)
+    assert site.manager.budget.held_bytes == 0

@@ -10,6 +10,7 @@ from typing import Final
 from node.errors import AmqpError
 from node.links.amqp10.client import HANDLE, OUTCOMES, UNSETTLED_STATE, Amqp10Client, Terminus, with_error
 from node.links.amqp10.messages import records_of
+from node.links.budget import LARGE_BYTES
 from node.links.ends import DestinationEvents, Message
 from node.links.interfaces import LinkContext
 from node.protocols.amqp10.connection.serial import MASK, remaining, unwrap
@@ -39,6 +40,7 @@ class Amqp10Destination(Amqp10Client):
         self._link, self._is_mandatory = link, is_mandatory
         self._unsent: deque[Message] = deque()
         self._unsettled: dict[int, Message] = {}  # by delivery id, unwrapped
+        self._copied_bytes = 0  # the frames of the large ones among them, which may still wait here
         self._confirmed: list[Message] = []  # not reported yet
         self._refusal = ""  # why the first of `_unsent` cannot be sent; the next tick reports it
         self._next_id = self._delivery_count = self._credit = self._bytes_max = self._moved_ms = 0
@@ -73,6 +75,11 @@ class Amqp10Destination(Amqp10Client):
             self._report_confirmed()
         if self._refusal and not self.is_closed:
             self._refuse([], self._refusal)
+
+    def close(self) -> None:
+        super().close()
+        self.context.budget.held_bytes -= self._copied_bytes
+        self._copied_bytes = 0
 
     def send(self, messages: Sequence[Message], low: int) -> None:  # noqa: ARG002 - an override
         if not (self._unsent or self.session.holds_frames):
@@ -109,12 +116,19 @@ class Amqp10Destination(Amqp10Client):
                 f"the next message has {largest_bytes} bytes, and the broker takes at most {self._bytes_max}"
             )
         self._unsettled.update(enumerate(messages, self._next_id))
+        self._count_copies(messages, 1)
         self._next_id += count
         self._delivery_count += count
         self._credit -= count
         self._moved_ms = self.context.now_ms()
         self.session.send_transfers(frames, frame_count)
         return ""
+
+    def _count_copies(self, messages: list[Message], sign: int) -> None:
+        if not self.is_closed:
+            size_bytes = sign * sum([each.size_bytes for each in messages if each.size_bytes > LARGE_BYTES])
+            self._copied_bytes += size_bytes
+            self.context.budget.held_bytes += size_bytes
 
     # -- events
 
@@ -172,7 +186,9 @@ class Amqp10Destination(Amqp10Client):
         unsettled, first = self._unsettled, unwrap(first_id, near=self._next_id)
         ids = range(first, first + ((last_id - first_id) & MASK) + 1)
         known = ids if len(ids) <= len(unsettled) else [each for each in unsettled if each in ids]
-        return [unsettled.pop(each) for each in known if each in unsettled]
+        messages = [unsettled.pop(each) for each in known if each in unsettled]
+        self._count_copies(messages, -1)
+        return messages
 
     def _refuse(self, messages: list[Message], reason: str) -> None:
         """With all that wait, which would overtake them."""
