@@ -1,7 +1,7 @@
 """At most one connection for a container id in a vhost (OASIS, "Enforcing Connection Uniqueness").
 
 The lock is an exclusive queue, so it ends with its connection or its node. It exists only in the metadata, where no
-policy can let it expire. Only the user who holds it can take it over.
+policy can let it expire. As with an MQTT client id, only its user or an administrator can take it over.
 """
 
 from functools import partial
@@ -14,6 +14,7 @@ from node.errors import AmqpError, ResourceLocked
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
 from node.protocols.amqp10.wire.types import Symbol
 from node.session.access import login
+from node.session.access.access_control import has_tag
 from node.session.clients.client import ClientSession
 from node.session.flow_control import charges
 from node.session.pending_requests import Script, Task
@@ -46,7 +47,8 @@ def acquire(task: Task, session: ClientSession, container_id: str, *, closes_exi
         if not isinstance(answer, ResourceLocked):
             raise answer
         if lock is not None and not session.ended:
-            if not (closes_existing and attempts_left) or lock.arguments.get(_USER) != session.user:
+            may_take = lock.arguments.get(_USER) == session.user or has_tag(session, "administrator")
+            if not (closes_existing and attempts_left and may_take):
                 break
             yield from task.ask(METADATA_GROUP, changes.delete_queue, lock.uid)
     text = "another connection has this container id: close it, or choose another id"

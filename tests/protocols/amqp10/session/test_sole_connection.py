@@ -43,7 +43,7 @@ def test_second_connection_is_refused_until_the_first_has_closed() -> None:
     assert connect(site, 2, REFUSE).closed is None
 
 
-def test_only_the_same_user_takes_over() -> None:
+def test_only_the_same_user_or_an_administrator_takes_over() -> None:
     site = Site(3)
     site.core.submit(METADATA_GROUP, changes.add_user(0, "eve", GUEST_SALT, GUEST_HASH, ()))
     site.core.submit(METADATA_GROUP, changes.set_permissions(0, "eve", "/", ".*", ".*", ".*"))
@@ -53,6 +53,8 @@ def test_only_the_same_user_takes_over() -> None:
     assert connect(site, 2, CLOSE_EXISTING).closed is None
     error = first.closed.error
     assert (error.condition, error.info) == ("amqp:resource-locked", {"sole-connection-enforcement": True})
+    for user in ("eve", "eve", "guest"):
+        assert connect(site, 1, CLOSE_EXISTING, user=user, container_id="other").closed is None
 
 
 @pytest.mark.parametrize("policy", [REFUSE, CLOSE_EXISTING])
