@@ -37,7 +37,7 @@ class NetworkDialer:
 
     def dial(self, uri: Uri, receiver: Receiver) -> Socket:
         if uri.is_local:
-            return LocalSocket(self._accept(uri.protocol), receiver)
+            return LocalSocket(self._accept(uri.protocol), receiver, self._pacer)
         return RemoteSocket(partial(self._connect, uri), receiver, self._sockets, self._pacer)
 
     def close(self) -> None:

@@ -8,9 +8,10 @@ import asyncio
 from collections.abc import Iterable
 from typing import Any, Final
 
+from cluster.pacer import Pacer
 from node.links.interfaces import Receiver
 from node.net.byte_queue import ByteQueue
-from node.net.client_socket import BEHIND_BYTES, LINGER_S
+from node.net.client_socket import BEHIND_BYTES, LINGER_S, READ_BYTES_MAX
 from node.net.internal_transport import InternalTransport
 from node.net.outbound.receiver import GuardedReceiver
 from node.session.interfaces import LINK
@@ -24,8 +25,8 @@ READ_BYTES: Final = 256 << 10
 class LocalSocket:
     """A `Socket`. It is not the transport itself, whose `write` and `close` are those of the node's side."""
 
-    def __init__(self, peer: asyncio.Protocol, receiver: Receiver) -> None:
-        self._transport = _LinkTransport(peer, receiver)
+    def __init__(self, peer: asyncio.Protocol, receiver: Receiver, pacer: Pacer) -> None:
+        self._transport = _LinkTransport(peer, receiver, pacer)
 
     def write(self, data: bytes | memoryview) -> None:
         self._transport.send(data)
@@ -38,7 +39,8 @@ class LocalSocket:
 
 
 class _LinkTransport(InternalTransport):
-    def __init__(self, peer: asyncio.Protocol, receiver: Receiver) -> None:
+    def __init__(self, peer: asyncio.Protocol, receiver: Receiver, pacer: Pacer) -> None:
+        self._pacer = pacer
         self._loop = asyncio.get_running_loop()
         self._receiver = GuardedReceiver(receiver, self.abort)
         self._unread = ByteQueue()
@@ -86,17 +88,26 @@ class _LinkTransport(InternalTransport):
     def _on_ready(self) -> None:
         if not self._is_scheduled:
             self._is_scheduled = True
-            self._loop.call_soon(self._exchange)
+            self._loop.call_soon(self._pacer.run, self._exchange)
+
+    @property
+    def _is_readable(self) -> bool:
+        """The last bytes say why the node has closed, so they reach a link that does not read, too, if they are few."""
+        size_bytes = self._unread.size_bytes
+        return size_bytes > 0 and (self._is_receiving or (self._is_closed and size_bytes <= READ_BYTES))
 
     def _exchange(self) -> None:
-        # The last bytes say why the node has closed, so they reach a link that does not read, too, if they are few.
-        while self._unread.size_bytes and (
-            self._is_receiving or (self._is_closed and self._unread.size_bytes <= READ_BYTES)
-        ):
-            self._receiver.received(self._unread.take(READ_BYTES))
+        left_bytes = READ_BYTES_MAX
+        while left_bytes > 0 and self._is_readable:
+            data = self._unread.take(READ_BYTES)
+            left_bytes -= len(data)
+            self._receiver.received(data)
         self._is_scheduled = False  # not earlier: the link's answer goes to the node in this call
-        if self._is_closed:
+        if self._is_readable:
+            self._on_ready()
+        elif self._is_closed:
             self._receiver.lost("this node has closed the connection")
+        if self._is_closed:
             return
         self._report_lag()
         self._feed(READ_BYTES)

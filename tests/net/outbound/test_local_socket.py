@@ -1,5 +1,6 @@
 """The connection of a link to its own node's listener."""
 
+import asyncio
 from collections.abc import Awaitable, Callable
 
 import pytest
@@ -19,7 +20,9 @@ def play(scenario: Callable[[Server, LocalSocket, Events], Awaitable[None]]) -> 
     async def main() -> None:
         node, events = Server(), Events()
         node.socket.close()
-        await scenario(node, LocalSocket(node.listener.accept(AmqpSession), events), events)
+        await scenario(
+            node, LocalSocket(node.listener.accept(AmqpSession), events, node.listener.pacer), events
+        )
 
     run(main())
 
@@ -31,6 +34,21 @@ def test_neither_side_runs_inside_the_other() -> None:
         assert node.frontend.received == events.data == b""
         await passes()
         assert (bytes(node.frontend.received), bytes(events.data)) == (b"ask", b"answer")
+
+    play(scenario)
+
+
+def test_link_waits_behind_other_clients_and_reads_a_bounded_part_in_each_step() -> None:
+    async def scenario(node: Server, _socket: LocalSocket, events: Events) -> None:
+        await passes()
+        pacer, seen = node.listener.pacer, list[int]()
+        pacer.left_s = 0
+        node.listener.execute([Write(1, [bytes(3 * READ_BYTES_MAX)]), Close(1)])
+        pacer.defer(lambda: seen.append(len(events.data)))
+        while not events.reasons:
+            await asyncio.sleep(0)
+            seen.append(len(events.data))
+        assert sorted(set(seen)) == [step * READ_BYTES_MAX for step in range(4)]
 
     play(scenario)
 
@@ -96,7 +114,7 @@ def test_last_words_of_the_node_come_before_the_loss() -> None:
 
 def test_fault_of_a_receiver_ends_only_its_socket() -> None:
     async def scenario(node: Server, _socket: LocalSocket, events: Events) -> None:
-        LocalSocket(node.listener.accept(AmqpSession), other := Events())
+        LocalSocket(node.listener.accept(AmqpSession), other := Events(), node.listener.pacer)
         node.listener.execute([Write(1, [b"poison"]), Write(2, [b"fine"])])
         await passes()
         assert events.reasons == ["unexpected KeyError: see the log of the link's node"]
@@ -109,7 +127,7 @@ def test_fault_of_a_receiver_ends_only_its_socket() -> None:
 def test_closed_socket_leaves_nothing_to_the_collector() -> None:
     async def scenario(node: Server, _socket: LocalSocket, events: Events) -> None:
         with no_cycles():
-            LocalSocket(node.listener.accept(AmqpSession), events).close()
+            LocalSocket(node.listener.accept(AmqpSession), events, node.listener.pacer).close()
             await until(lambda: ("disconnect", 2) in node.frontend.calls)
             await passes()
 
