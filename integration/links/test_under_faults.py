@@ -31,9 +31,10 @@ def test_each_message_reaches_another_cluster_once_and_in_order(
 
 @pytest.mark.long
 @pytest.mark.parametrize("route", ["from-rabbitmq", "to-rabbitmq"])
-def test_no_message_is_lost_with_rabbitmq(route: str, tmp_path: Path) -> None:
+def test_no_message_is_lost_or_overtaken_with_rabbitmq(route: str, tmp_path: Path) -> None:
     try:
         with trial(route, tmp_path) as running:
-            assert running.run(2_000 * len(FAULTS), FAULTS, 20, print).lost == 0
+            found = running.run(2_000 * len(FAULTS), FAULTS, 20, print)
+            assert (found.lost, found.overtaken) == (0, 0)
     except Missing as error:
         pytest.skip(str(error))

@@ -64,6 +64,10 @@ class Source(End, Protocol):
         """Whether it is known to hold its backlog back on purpose."""
 
     @property
+    def wait_reason(self) -> str:
+        """Why `consume` has no effect yet, or ""."""
+
+    @property
     def is_consuming(self) -> bool:
         """Whether messages may still come: from `consume` until `cancel` has taken effect."""
 
@@ -99,7 +103,7 @@ class Destination(End, Protocol):
 
 class SourceEvents(Protocol):
     def changed(self) -> None:
-        """The end has opened, or has ceased to consume."""
+        """The end has opened, may now consume, or has ceased to."""
 
     def delivered(self, messages: list[Message]) -> None: ...
 

@@ -492,6 +492,8 @@ class Link:
             self._show(State.BLOCKED, f"destination: {self._refusal}")
         elif destination is None or not all(is_open):
             self._show(State.STARTING)
+        elif source is not None and source.wait_reason:
+            self._show(State.STARTING, f"source: {source.wait_reason}")
         elif self._held and self._held[0].fault:
             self._show(State.BLOCKED, f"source: {self._held[0].fault}")
         elif reason := self._refusal or destination.blocked_reason:

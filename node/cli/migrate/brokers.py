@@ -6,6 +6,7 @@ from dataclasses import replace
 from functools import cache
 from typing import Any, Final
 
+from node.broker.exchanges.federation_upstream import PURPOSE
 from node.cli.api_client import ApiClient
 from node.cli.http_client import NotFound, RequestError
 from node.cli.migrate.decisions import Client, Name, Queue, obstacle_of
@@ -14,6 +15,7 @@ from node.cli.migrate.policies import Policies
 from node.cli.migrate.probe import TITLE, Probe
 from node.cli.migrate.settings import by_rabbitmq, by_warren
 from node.cli.output import Item, find
+from node.links.rabbitmq.options import LOCK_PURPOSE
 from node.links.uri import Uri
 from node.management.definitions.files import ONLINE_ARGUMENTS
 from node.management.definitions.rabbitmq_policies import major_of, quorum_rules
@@ -112,7 +114,7 @@ class Broker:
 
     def _queue_rows(self) -> list[Item]:
         if not self.is_warren:
-            return self.rows("queues")
+            return [row for row in self.rows("queues") if find(row, f"arguments.{PURPOSE}") != LOCK_PURPOSE]
         rows = []
         for row in self.rows("queues", settings="true"):
             with suppress(NotFound):  # an earlier release lists no settings

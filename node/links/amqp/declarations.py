@@ -9,6 +9,7 @@ from node.protocols.amqp091.wire.methods import Method, QueueDeclare
 
 NOT_FOUND: Final = 404
 ACCESS_REFUSED: Final = 403
+RESOURCE_LOCKED: Final = 405
 
 Setup = Callable[[AmqpClient], Script]
 """Runs on each new connection of an end. It may keep the client, to run more scripts until that `is_closed`."""

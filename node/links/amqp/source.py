@@ -1,7 +1,7 @@
 """A queue of any AMQP 0-9-1 broker as the source of a link.
 
 Warren numbers its deliveries, and keeps the numbers when the link fails. For other brokers this end numbers them, which
-lasts as long as its connection.
+lasts as long as its connection. At RabbitMQ, source_lock.py keeps the order from one connection to the next.
 
 The queue may be a stream, which stream_cursor.py reads. AMQP cannot ask for that, and any message may have the header
 x-stream-offset. So each connection first consumes with an argument that only streams refuse.
@@ -19,11 +19,13 @@ from cluster.replication import incarnations
 from node.errors import AmqpError
 from node.links.amqp.client import DATA, PREFETCH_MAX, REPLY_SUCCESS, AmqpClient, ChannelError, Script
 from node.links.amqp.declarations import ACCESS_REFUSED, NOT_FOUND, Setup, nothing
+from node.links.amqp.source_lock import SourceLock
 from node.links.amqp.stream_cursor import StreamCursor, rename_offset_header
 from node.links.amqp.stream_tail import StreamError, Tail, TailSearch
 from node.links.checkpointer import Checkpointer
 from node.links.ends import Message, SourceEvents
 from node.links.interfaces import LinkContext
+from node.links.rabbitmq.options import SOURCE_LOCK
 from node.links.uri import Uri
 from node.message.content_header import ORIGINAL, without_original
 from node.message.field_types import Long, Table
@@ -80,6 +82,7 @@ class AmqpSource(AmqpClient):
         self._count: int | None = None  # of the queue's messages
         self._cursor: StreamCursor | None = None  # None: it is no stream, as far as is known
         self._search: TailSearch | None = None
+        self._lock: SourceLock | None = None  # from the first `consume` on
         self._is_finishing = self._is_suspended = False
         self._polled_ms = self._delivered_ms = 0
         self._next = LinkDeliveries(int.from_bytes(context.random_bytes(8), "big"), 1)
@@ -96,6 +99,14 @@ class AmqpSource(AmqpClient):
     @property
     def is_limited(self) -> bool:
         return self.uri.is_local and self.context.is_limited(self.uri.vhost or "/", self._options.queue)
+
+    @property
+    def is_rabbitmq(self) -> bool:
+        return not self.is_numbered and self.server.get("product") == "RabbitMQ"
+
+    @property
+    def wait_reason(self) -> str:
+        return "" if self._lock is None else self._lock.wait_reason
 
     def _open(self) -> Script:
         yield from self._options.setup(self)
@@ -146,8 +157,12 @@ class AmqpSource(AmqpClient):
             is_idle = not self.backlog and self._delivered_ms < self._polled_ms
             if self.context.now_ms() >= self._polled_ms + (IDLE_POLL_MS if is_idle else BUSY_POLL_MS):
                 self.run(self._poll())
+        if self._lock is not None:
+            self._lock.tick()
 
     def consume(self, count_max: int | None) -> None:
+        if not self._try_lock():
+            return
         options = self._options
         self.is_consuming, self._is_cancelled = True, False
         arguments = dict(options.arguments)
@@ -155,10 +170,25 @@ class AmqpSource(AmqpClient):
             arguments = self._cursor.resume()
         elif self.is_numbered:
             arguments[LINK_ARGUMENT] = Long(self.context.key)
-        elif self.server.get("product") == "RabbitMQ":
+        elif self.is_rabbitmq:
             arguments.setdefault("x-priority", Long(0))
         prefetch = min(options.prefetch or PREFETCH_MAX, count_max or PREFETCH_MAX, PREFETCH_MAX)
         self._start_consumer(prefetch, arguments)
+
+    def _try_lock(self) -> bool:
+        """Returns whether it may consume."""
+        if self._lock is None and self.is_rabbitmq and self.uri.options.get(SOURCE_LOCK) != "false":
+            self._lock = SourceLock(
+                self,
+                self._options.queue,
+                awaits_consumers=self._awaits_consumers,
+                on_change=self._link.changed,
+            )
+            self.run(self._lock.acquire())
+        return self._lock is None or self._lock.may_consume
+
+    def _awaits_consumers(self) -> bool:
+        return False
 
     def _start_consumer(self, prefetch: int, arguments: Table) -> None:
         options = self._options
@@ -226,6 +256,8 @@ class AmqpSource(AmqpClient):
             return False
         self.is_open = self.is_consuming = False
         self._cursor = StreamCursor(self, options.checkpointer, options.queue, options.arguments)
+        if self._lock is not None:  # a stream withholds nothing from the next owner
+            self.run(self._lock.release())
         self.run(self._poll())
         return True
 

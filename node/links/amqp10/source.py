@@ -38,6 +38,7 @@ class Amqp10Source(TransferReader):
 
     role = "source"
     is_limited = False
+    wait_reason = ""
 
     def __init__(
         self, context: LinkContext, options: ReceiverOptions, link: SourceEvents, attempt: int

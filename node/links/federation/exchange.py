@@ -24,7 +24,7 @@ from typing import Any, Final
 from node.broker.exchanges.federation_upstream import DOWNSTREAM, MAX_HOPS, FederationUpstream, Site
 from node.limits import NAME_BYTES_MAX
 from node.links.amqp.client import AmqpClient, ChannelError, Script
-from node.links.amqp.declarations import declare_missing
+from node.links.amqp.declarations import RESOURCE_LOCKED, declare_missing
 from node.links.amqp.destination import AmqpDestination, DestinationOptions
 from node.links.amqp.source import IDLE_POLL_MS, AmqpSource, SourceOptions
 from node.links.federation import headers
@@ -45,7 +45,6 @@ from node.protocols.amqp091.wire.methods import (
 
 RENEW_MS: Final = IDLE_POLL_MS
 """Nothing tells a link that its exchanges or bindings upstream are gone, so it checks them this often."""
-RESOURCE_LOCKED: Final = 405
 PRECONDITION_FAILED: Final = 406
 _MAIN, _SPARE, _LOCK = " A", " B", " L"
 

@@ -39,6 +39,7 @@ class MqttSource:
     is_numbered = False
     backlog = None
     is_limited = False
+    wait_reason = ""
 
     def __init__(self, budget: Budget, notices: Notices) -> None:
         self.is_consuming = False

@@ -2,6 +2,9 @@
 
 from typing import Final
 
+LOCK_PURPOSE: Final = "link-lock"
+"""The x-internal-purpose of the queue of a `SourceLock`."""
+SOURCE_LOCK: Final = "source_lock"
 SKIP_GAPS: Final = "skip_stream_gaps"
 KEEP_AMQP10: Final = "keep_amqp10"
 DELIVERY_LIMIT: Final = "delivery_limit"

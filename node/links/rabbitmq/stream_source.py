@@ -65,10 +65,6 @@ class StreamSource(AmqpSource):
         self._is_waking = self._is_leaving_amqp = False
         super().__init__(context, options, link, attempt)
 
-    @property
-    def is_rabbitmq(self) -> bool:
-        return not self.is_numbered and self.server.get("product") == "RabbitMQ"
-
     def tick(self) -> None:
         super().tick()
         if self._port is not None:

@@ -13,8 +13,7 @@ behind all that have come back earlier, so a window grows until it has those too
 limit, so a message that is near the limit is not released, and goes to the link as AMQP 1.0 shows it. So does
 one that RabbitMQ cannot convert. Both overtake the rest of their window.
 
-A window costs much processor time. With hundreds at once, each would last for seconds, and after a change of owner the
-next window would overtake it. So the links of a node take turns.
+A window costs much processor time, and hundreds at once would starve the node. So its links take turns.
 """
 
 from collections.abc import Sequence
@@ -147,6 +146,13 @@ class WholeSource(StreamSource):
         if self._port is None and self._cursor is not None and self._is_asked and self.is_rabbitmq:
             return self._open_receiver()
         return super()._choose_feed()
+
+    def _awaits_consumers(self) -> bool:
+        """A silent owner's receiver outlasts its lock. A migration, which yields to consumers, can always wait."""
+        priority = self._options.arguments.get("x-priority")
+        is_yielding = isinstance(priority, int) and priority < 0
+        is_successor = self._lock is not None and self._lock.was_contended
+        return self._is_asked and not self._is_stream and (is_yielding or is_successor)
 
     def _start_consumer(self, prefetch: int, arguments: Table) -> None:
         slots = self.context.budget.slots  # the last window has arrived
