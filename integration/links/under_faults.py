@@ -104,7 +104,7 @@ class Amqp091Side:
     def is_empty(self) -> bool:
         if isinstance(self.broker, Cluster):
             return not sum(self.broker.counts(QUEUE, _serving(self.broker)[0]))
-        return not int(self.broker.control("list_queues", "--no-table-headers", "messages") or 1)
+        return f"{QUEUE}\t0" in self.broker.control("list_queues", "name", "messages").splitlines()
 
 
 class Trial:
